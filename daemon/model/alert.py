@@ -25,8 +25,8 @@ _REPEAT_MIN_NS = 600 * NS_PER_S
 REJECTED = "a message was rejected: "
 #: the feature level of `Message.reported_ns`.
 PAGING_SINCE = 5
-#: the feature level of `Uptime.ended`.
-ENDS_SINCE = 6
+#: the feature levels of `Uptime.ended`, and of the causes of alerts.
+ENDS_SINCE = CAUSES_SINCE = 6
 #: the alert that `notifier test` sends.
 TEST_ID = "cluster/test"
 NOTIFIERS_MAX, SILENCES_MAX, QUEUE_MAX = 50, 200, 100
@@ -40,6 +40,8 @@ Status = Literal["firing", "event", "resolved"]
 
 class Alert(Wire, frozen=True, kw_only=True):
     """A condition, an event, or both: a failed launch is an event, and a condition until the next success."""
+
+    newer: ClassVar[dict[str, int]] = {"cause": CAUSES_SINCE}
 
     #: a path that begins with the kind, such as `job/default/web`.
     id: str
@@ -57,6 +59,8 @@ class Alert(Wire, frozen=True, kw_only=True):
     details: tuple[str, ...] = ()
     #: only in lists.
     silenced_until_ns: int = 0
+    #: the id of the alert from which it follows. In lists and messages: the one under which its reader finds it.
+    cause: str = ""
 
     @property
     def kind(self) -> str:
@@ -76,8 +80,9 @@ class Alert(Wire, frozen=True, kw_only=True):
 
     @property
     def order(self) -> str:
-        """The key by which alerts are sorted."""
-        return f"{KINDS.index(self.kind)}{self.id}"
+        """The key by which alerts are sorted. An effect comes right after its cause."""
+        ids = filter(None, (self.cause, self.id))
+        return " ".join(f"{KINDS.index(id_.partition('/')[0])}{id_}" for id_ in ids)
 
 
 class Silence(Wire, frozen=True, kw_only=True):
@@ -228,7 +233,7 @@ class StoredNotifier(Wire, frozen=True, kw_only=True):
 class Reported(Wire, frozen=True, kw_only=True):
     """What a notifier has last said about an alert."""
 
-    newer: ClassVar[dict[str, int]] = {"is_rejected": OUTAGES_SINCE}
+    newer: ClassVar[dict[str, int]] = {"is_rejected": OUTAGES_SINCE, "direct_cause": CAUSES_SINCE}
 
     notifier: str
     alert: Alert
@@ -238,6 +243,8 @@ class Reported(Wire, frozen=True, kw_only=True):
     relapses: int = 0
     #: the receiver has refused the message that said so.
     is_rejected: bool = False
+    #: the id of the alert from which it followed then, even if this notifier does not receive that one.
+    direct_cause: str = ""
 
 
 def is_webhook(url: str) -> bool:

@@ -1,7 +1,7 @@
 """`python -m daemon.notify SECONDS`: reads an order, and prints an `Outcome`, both as JSON.
 
-An order has `url` and `deadline_s`, and may have `payload`, `secret` and, for paging services, `unlisted` and `paged`.
-Without a payload, an HTTP URL gets a heartbeat, and an Apprise URL is only parsed.
+An order has `url` and `deadline_s`, and may have `payload`, `secret` and, for paging services, `unlisted`,
+`related` and `paged`. Without a payload, an HTTP URL gets a heartbeat, and an Apprise URL is only parsed.
 
 Theory: the process keeps the deadline itself. So the time begins only after the slow imports, and what was delivered
 until the deadline is known.

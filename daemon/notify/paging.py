@@ -1,6 +1,6 @@
-"""Opens and closes one incident for each alert at a paging service.
+"""Opens and closes incidents at a paging service.
 
-Theory: the key of an incident follows from the alert, so a repeated request changes nothing, and nothing is stored.
+Theory: the key of an incident follows from its alert, so a repeated request changes nothing, and nothing is stored.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from apprise.plugins.jira import JIRA_API_LOOKUP
 from apprise.plugins.opsgenie import OPSGENIE_API_LOOKUP
 
 from daemon.model.alert import REJECTED, TEST_ID
+from daemon.notify.incidents import incidents
 from daemon.notify.outcome import PARTIAL, Outcome, is_final
 from daemon.notify.services import Notification, Responses, Service, load
 
@@ -61,13 +62,8 @@ class Pages(Notification):
         self._sets_severity = bool(self._pager.severity) and f"{self._pager.severity}=" not in order["url"]
 
     def send(self) -> Outcome:
-        """Page each alert: open before resolved ones, and critical ones first.
-
-        An alert that the service rejects does not hold up the others.
-        """
-        alerts = [*self.order["payload"]["alerts"], *self.order.get("unlisted", ())]
-        alerts.sort(key=lambda each: (each["status"] == "resolved", each["severity"] != "critical"))
-        for alert in alerts:
+        """Page each incident. One that the service rejects does not hold up the others."""
+        for alert in incidents(self.order):
             if alert["id"] in self._paged:
                 continue
             outcome = self._page(alert)

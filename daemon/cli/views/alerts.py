@@ -28,13 +28,19 @@ def _since(alert: Alert, now_ns: int) -> str:
     return age(alert.since_ns, now_ns) or "-"
 
 
+def _summary(alert: Alert, now_ns: int) -> str:
+    """An effect is marked as a branch of its cause, which is listed above it."""
+    return ("└ " if alert.cause else "") + clean(alert.summary)
+
+
 def _identify(alert: Alert) -> dict[str, str]:
+    cause = [f"It follows from {alert.cause}."] if alert.cause else []
     return {
         "id": alert.id,
         "job": alert.job_id,
         "namespace": alert.namespace,
         "node": alert.node_id,
-        "text": "\n".join(map(clean, (alert.summary, *alert.details))),
+        "text": "\n".join(map(clean, (alert.summary, *alert.details, *cause))),
     }
 
 
@@ -46,7 +52,7 @@ ALERTS: Listing[Alert] = Listing(
         Field("ID", lambda alert, now_ns: clean(alert.id), width=36, rank=1),
         Field("Status", _status, width=8),
         Field("Since", _since, width=9, sort_key=lambda alert: alert.since_ns),
-        Field("Summary", lambda alert, now_ns: clean(alert.summary), width=40, grows=True),
+        Field("Summary", _summary, width=40, grows=True),
     ),
     identify=_identify,
 )

@@ -31,7 +31,9 @@ const dismiss = (page, alert) => action(page, "Dismiss", "Alert.Dismiss", {
 
 function summary(alert) {
   const url = alert.JobID ? to.job(alert.JobID, alert.Namespace) : alert.NodeID && to.node(alert.NodeID);
-  return [url ? link(url, alert.Summary) : alert.Summary, alert.Details?.map((line) => h("div", muted(line)))];
+  const text = [url ? link(url, alert.Summary) : alert.Summary, alert.Details?.map((line) => h("div", muted(line)))];
+  // the server lists an effect right after its cause
+  return alert.Cause ? h(".effect", { title: `Follows from ${alert.Cause}` }, text) : text;
 }
 
 const alertTable = (page, rows) => table([

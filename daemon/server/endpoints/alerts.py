@@ -32,6 +32,7 @@ from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext
+from daemon.server.controllers.alerts.causes import as_listed
 from daemon.server.controllers.alerts.cluster_conditions import lost_nodes
 from daemon.server.endpoints.resource import ResourceEndpoints
 from daemon.server.leader import Leader
@@ -66,9 +67,16 @@ class AlertEndpoints(ResourceEndpoints):
                 return False
             return is_listed(alert.namespace)
 
-        current = await self._leader().alerts.current()
-        found = (each for each in current if may_see(each) and each.id.startswith(request.prefix))
-        taken, token = page(sorted(found, key=lambda each: each.order), lambda each: each.order, request)
+        current = {alert.id: alert for alert in await self._leader().alerts.current()}
+        shown = {id_ for id_, alert in current.items() if may_see(alert) and id_.startswith(request.prefix)}
+
+        def is_heard(cause: Alert) -> bool:
+            return cause.id in shown and not cause.silenced_until_ns
+
+        alerts = sorted(
+            (as_listed(current[id_], current, is_heard) for id_ in shown), key=lambda alert: alert.order
+        )
+        taken, token = page(alerts, lambda alert: alert.order, request)
         silences = (
             each
             for each in self._silences()

@@ -139,14 +139,14 @@ def mail(authority):
     smtp.stop()
 
 
-def alert(id_, status="firing", severity="critical"):
+def alert(id_, status="firing", severity="critical", cause=""):
     texts = {"summary": f"{id_} has failed", "details": [], "url": "", "since": "today"}
-    return {"id": id_, "status": status, "severity": severity} | texts
+    return {"id": id_, "status": status, "severity": severity, "cause": cause} | texts
 
 
 async def send(url, *alerts, region="global", **more):
     payload = {"title": "title", "text": "the text", "counts": {}, "region": region, "alerts": alerts}
-    return await sender.send({"url": url, "payload": payload} | more)
+    return await sender.send({"url": url, "payload": payload | {"dropped": 0}} | more)
 
 
 def verdict(outcome):
@@ -229,6 +229,23 @@ async def test_a_warning_that_becomes_critical_stays_one_incident(web):
     first, second, raised = web.got
     assert first.body["alias"] == second.body["alias"]
     assert f"/{first.body['alias']}/priority" in raised.path and raised.body == {"priority": "P1"}
+
+
+async def test_effects_update_the_incident_of_their_cause(web):
+    driver = alert("driver", severity="warning")
+    await send(PAGERDUTY, driver, alert("web", cause="driver"))
+    await send(
+        PAGERDUTY,
+        alert("db", severity="warning", cause="driver"),
+        related=[driver, alert("web", cause="driver")],
+    )
+    await send(PAGERDUTY, alert("driver", "resolved"), alert("web", "resolved", cause="driver"))
+    opened, updated, closed = web.got
+    assert opened.body["dedup_key"] == updated.body["dedup_key"] == closed.body["dedup_key"]
+    assert opened.body["payload"]["severity"] == updated.body["payload"]["severity"] == "critical"
+    assert "web has failed" in opened.text
+    assert "db has failed" in updated.text
+    assert closed.body["event_action"] == "resolve"
 
 
 async def test_regions_and_clusters_have_their_own_incidents(web):

@@ -18,7 +18,7 @@ from daemon.model.backup import BackupRepository
 from daemon.model.base import NS_PER_S
 from daemon.model.node import HEARTBEAT_MISSED, VOLUME_PROBLEM, Node
 from daemon.model.server import ServerHealth
-from daemon.model.volume import UNAVAILABLE, Step
+from daemon.model.volume import UNAVAILABLE, DynamicVolume, Step
 from daemon.model.wording import iso, span
 from daemon.state.state import State
 
@@ -34,17 +34,34 @@ _SHORT_TOKEN_NS = 24 * _HOUR_NS
 _DRAIN_NS, _VOLUME_STEP_NS = _HOUR_NS, 6 * _HOUR_NS
 
 
+def down_alert_id(name: str, node_id: str) -> str:
+    return f"node/{name}/down/{node_id[:8]}"
+
+
+def volume_alert_id(volume: DynamicVolume) -> str:
+    return f"cluster/volume/{volume.namespace}/{volume.name}/{volume.id[:8]}"
+
+
+def backup_alert_id(volume: DynamicVolume) -> str:
+    return f"cluster/backup/{volume.namespace}/{volume.name}"
+
+
 def of_nodes(state: State, now_ns: int) -> Iterator[Alert]:
     """The alerts about nodes, including lost ones whose records were garbage-collected."""
     for row in lost_nodes(state, now_ns):
         node = state.node(row.id)
+        details = [f"See {AGENT_LOG}. If it is gone for good, run `encamp alerts dismiss {row.id[:8]}`."]
+        if row.id in state.routes.settings.approved:
+            details.insert(
+                0, "It is an ingress node, and its address may still get visitors; take it out of DNS."
+            )
         yield Alert(
-            id=f"node/{row.name}/down/{row.id[:8]}",
+            id=down_alert_id(row.name, row.id),
             summary=f"node {row.name} is {node.status if node is not None else 'down'}",
             critical=True,
             node_id=row.id,
             since_ns=row.since_ns,
-            details=(f"See {AGENT_LOG}. If it is gone for good, run `encamp alerts dismiss {row.id[:8]}`.",),
+            details=tuple(details),
         )
     for node in state.nodes():
         if not node.lost:
@@ -199,7 +216,7 @@ def of_volumes(state: State, now_ns: int) -> Iterator[Alert]:
     for volume in state.table("volumes").values():
         if volume.copy_of and not volume.is_found:
             continue
-        id_ = f"cluster/volume/{volume.namespace}/{volume.name}/{volume.id[:8]}"
+        id_ = volume_alert_id(volume)
         if volume.state == UNAVAILABLE:
             yield from _from_check(
                 id_, "Volumes", Facts(now_ns=0, volumes=[volume]), namespace=volume.namespace
@@ -267,7 +284,7 @@ def of_schedules(state: State, day_ns: int) -> Iterator[Alert]:
         yield from _from_check(f"cluster/state-backup/{target.name}", "Backups", facts)
     for volume in state.table("volumes").values():
         if repositories := rows.get((volume.namespace, volume.name)):
-            id_ = f"cluster/backup/{volume.namespace}/{volume.name}"
+            id_ = backup_alert_id(volume)
             facts = Facts(day_ns, volumes=[volume], repositories=repositories)
             yield from _from_check(id_, "Backups", facts, namespace=volume.namespace)
 

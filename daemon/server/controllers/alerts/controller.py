@@ -12,7 +12,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from daemon.model.alert import ENDS_SINCE, UPTIME_NS, Alert, Reported, StoredNotifier
+from daemon.model.alert import CAUSES_SINCE, ENDS_SINCE, UPTIME_NS, Alert, Reported, StoredNotifier
 from daemon.model.enums import JobHealth
 from daemon.model.errors import EncampError
 from daemon.model.server import ServerHealth
@@ -20,6 +20,7 @@ from daemon.model.variable import APPLY_RECORDS
 from daemon.server.cluster.member import MemberInfo
 from daemon.server.context import ServerContext
 from daemon.server.controllers.alerts import cluster_conditions, conditions
+from daemon.server.controllers.alerts.causes import with_causes
 from daemon.server.controllers.alerts.messages import compose
 from daemon.server.controllers.alerts.rules import Grouping, Tracker, silenced_until
 from daemon.server.controllers.alerts.survey import Examine, Survey
@@ -71,6 +72,7 @@ class AlertController(Controller):
         self._groupings: dict[str, Grouping] = {}
         #: a rule has failed in the last pass, so the absence of an alert says nothing.
         self._is_incomplete = False
+        self._are_causes_broken = False
         self._survey = Survey(self._context, self._members, self._examine)
         #: the alerts about the sets of `apply`, and the index of the variables that they come from.
         self._set_alerts: list[Alert] = []
@@ -89,10 +91,11 @@ class AlertController(Controller):
         await keep_running("alerts", super().run)
 
     async def current(self) -> list[Alert]:
-        """The conditions that hold now."""
+        """The conditions that hold now, each with its direct cause."""
         await self._survey.refresh()
         healths = await self._context.health_of_jobs()
         firing = {alert.id: alert for alert in self._derive(healths) if alert.status == "firing"}
+        firing = self._with_causes(firing, healths)
         spans = self._tracker.spans
         day_ns = self._context.clock.wall_ns()
         silences = [each for each in self._context.state.table("silences").values() if each.until_ns > day_ns]
@@ -119,8 +122,12 @@ class AlertController(Controller):
         healths = await self._context.health_of_jobs()
         self._note_strengths(healths)
         reported = list(state.table("reported").values())
+        alerts = {alert.id: alert for alert in self._derive(healths)}
+        if state.feature_level >= CAUSES_SINCE:
+            # messages are stored, and an older leader would page each of their alerts
+            alerts = self._with_causes(alerts, healths)
         self._tracker.update(
-            self._derive(healths),
+            alerts.values(),
             reported,
             lambda alert: self._is_undecided(alert, healths),
             clock.now_ns(),
@@ -235,6 +242,19 @@ class AlertController(Controller):
                     self.log.exception("internal error in a rule for alerts")
                 self._is_incomplete = True
                 yield cluster_conditions.of_broken_rule(error)
+
+    def _with_causes(self, alerts: dict[str, Alert], healths: conditions.Healths) -> dict[str, Alert]:
+        """The alerts with their direct causes. After a fault they have none, and one more says so."""
+        try:
+            linked = with_causes(self._context.state, alerts, healths, self._context.clock.now_ns())
+        except Exception as error:  # grouping must never silence an alert
+            if not self._are_causes_broken:
+                self.log.exception("internal error in the rules for the causes of alerts")
+            self._are_causes_broken = True
+            broken = cluster_conditions.of_broken_rule(error)
+            return alerts | {broken.id: broken}
+        self._are_causes_broken = False
+        return linked
 
     async def _record_uptime(self) -> None:
         """Record at intervals that the leader can write, so that a gap reveals an outage."""

@@ -119,7 +119,15 @@ class Deliveries(Controller):
             row = self._context.state.table("notifiers").get(name)
             if row is None or not row.queue or row.queue[0] != message:
                 return
-            outcome = await self._attempt(row, message, unlisted=self._unlisted(row, message), paged=paged)
+            unlisted = self._unlisted(row, message)
+            related = self._related(row, (*message.alerts, *unlisted))
+            outcome = await self._attempt(
+                row,
+                message,
+                unlisted=self._as_json(row, message, unlisted),
+                related=self._as_json(row, message, related),
+                paged=paged,
+            )
             if outcome.problem.startswith(PARTIAL):
                 # a partial delivery is stored as a success followed by a failure, which older servers can read too
                 await self._record(name, message.id, error="")
@@ -137,18 +145,32 @@ class Deliveries(Controller):
             await asyncio.sleep(max(retry_s, outcome.retry_after_s))
             retry_s = min(RETRY_MAX_S, 2 * retry_s)
 
-    def _unlisted(self, row: StoredNotifier, message: Message) -> list[dict[str, Any]]:
+    def _unlisted(self, row: StoredNotifier, message: Message) -> list[Alert]:
         """For a paging service: the alerts for which this message has no room, and those of lost messages."""
         lists_all_alerts = len(message.alerts) == sum(message.counts.values())
         if lists_all_alerts and not row.dropped:
             return []
         listed = {each.id for each in message.alerts}
-        records = (
-            each for each in self._context.state.table("reported").values() if each.notifier == row.name
-        )
-        due = (each.alert for each in records if _belongs_to_message(each, row, message))
-        alerts = tuple(each for each in due if each.id not in listed)
-        return self._payload(row, replace(message, alerts=alerts))["alerts"] if alerts else []
+        due = (record.alert for record in self._records(row) if _belongs_to_message(record, row, message))
+        return [alert for alert in due if alert.id not in listed]
+
+    def _related(self, row: StoredNotifier, changed: Sequence[Alert]) -> list[Alert]:
+        """For a paging service: the other open alerts of the incidents to which these alerts belong."""
+        changed_ids = {alert.id for alert in changed}
+        incident_ids = {alert.cause or alert.id for alert in changed}
+        others = (record.alert for record in self._records(row) if record.alert.id not in changed_ids)
+        return [
+            alert
+            for alert in others
+            if alert.status == "firing" and (alert.cause or alert.id) in incident_ids
+        ]
+
+    def _records(self, row: StoredNotifier) -> list[Reported]:
+        records = self._context.state.table("reported").values()
+        return [record for record in records if record.notifier == row.name]
+
+    def _as_json(self, row: StoredNotifier, message: Message, alerts: list[Alert]) -> list[dict[str, Any]]:
+        return self._payload(row, replace(message, alerts=tuple(alerts)))["alerts"] if alerts else []
 
     async def _keep_beating(self, name: str) -> None:
         """Call a notifier's heartbeat URL at intervals, but only while alerts can arrive."""

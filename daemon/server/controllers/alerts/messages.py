@@ -27,8 +27,7 @@ def compose(state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns
     listed = []
     explained: set[tuple[str, str]] = set()
     seen: Counter[tuple[str, str]] = Counter()
-    urgent_first = sorted(alerts, key=lambda alert: (alert.status == "resolved", not alert.critical))
-    for alert in urgent_first:
+    for alert in _urgent_first(alerts):
         seen[alert.kind, alert.status] += 1
         if seen[alert.kind, alert.status] > _LISTED:
             continue
@@ -55,6 +54,18 @@ def compose(state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns
         counts=dict(sorted(counts.items())),
         reported_ns=reported_ns,
     )
+
+
+def _urgent_first(alerts: Sequence[Alert]) -> list[Alert]:
+    """Each cause is followed by its effects, and is as urgent as the worst of them."""
+    families: dict[str, list[Alert]] = {}
+    for alert in sorted(alerts, key=lambda alert: (alert.status == "resolved", not alert.critical)):
+        family = families.setdefault(alert.cause or alert.id, [])
+        if alert.cause:
+            family.append(alert)
+        else:
+            family.insert(0, alert)
+    return [alert for family in families.values() for alert in family]
 
 
 def _explanation(state: State, job: Job, alert: Alert, now_ns: int, *, is_brief: bool) -> tuple[str, ...]:
@@ -130,10 +141,7 @@ def payload(message: Message, notifier: StoredNotifier, region: str, ui_url: str
     """The JSON of a webhook. Other services get its `title` and `text`."""
     base = (notifier.spec.ui_url or ui_url).rstrip("/").removesuffix("/ui")
     total = sum(message.counts.values())
-    lines = []
-    for alert in message.alerts:
-        lines.append(_headline(alert))
-        lines += [f"  {line}" for line in (*alert.details, _link(base, alert)) if line]
+    lines = _lines(message.alerts, base)
     if total > len(message.alerts):
         lines.append(f"... and {total - len(message.alerts)} more. `encamp alerts` lists the current alerts.")
     if notifier.dropped:
@@ -155,11 +163,26 @@ def payload(message: Message, notifier: StoredNotifier, region: str, ui_url: str
     }
 
 
+def _lines(alerts: Sequence[Alert], base: str) -> list[str]:
+    """The text about the alerts. Effects are indented under their cause, or under its id if it was sent earlier."""
+    lines = []
+    heading = ""
+    for alert in alerts:
+        if alert.cause not in ("", heading):
+            lines.append(f"Under the alert {alert.cause}:")
+        heading = alert.cause or alert.id
+        bullet, indent = ("  - ", "    ") if alert.cause else ("", "  ")
+        lines.append(bullet + _headline(alert))
+        lines += [indent + line for line in (*alert.details, _link(base, alert)) if line]
+    return lines
+
+
 def _alert_payload(alert: Alert, base: str) -> dict[str, Any]:
     return {
         "id": alert.id,
         "kind": alert.kind,
         "status": alert.status,
+        "cause": alert.cause,
         "summary": alert.summary,
         "details": alert.details,
         "severity": "critical" if alert.critical else "warning",

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from daemon.model.alert import EVENT_NS, Alert, Notifier, Reported, Silence, StoredNotifier, Uptime
 from daemon.model.base import NS_PER_S
+from daemon.server.controllers.alerts.causes import as_listed, chain_of
 
 #: a condition has ended when it has been absent for this long. Each relapse quadruples that, up to CLEAR_MAX_NS.
 CLEAR_NS, CLEAR_MAX_NS = 15 * NS_PER_S, 120 * NS_PER_S
@@ -32,6 +33,8 @@ URGENT_NS = 20 * NS_PER_S
 RELAPSE_NS, REJECTED_NS = 60 * NS_PER_S, 120 * NS_PER_S
 #: a critical alert is sent again when it has been only a warning for this long.
 BETTER_NS = 120 * NS_PER_S
+#: an open alert is sent again when its cause has been gone, or another, for this long, or for a shorter `after`.
+HANDOVER_NS = 60 * NS_PER_S
 #: limits the size of a log entry.
 CHANGES_MAX, _PENDING_MAX = 2000, 100
 
@@ -39,6 +42,10 @@ CHANGES_MAX, _PENDING_MAX = 2000, 100
 def silenced_until(silences: Iterable[Silence], alert: Alert) -> int:
     """The end of the longest silence of this alert, which may be past; 0: it has none."""
     return max((each.until_ns for each in silences if each.covers(alert)), default=0)
+
+
+def _handover_ns(spec: Notifier) -> int:
+    return min(spec.after_ns, HANDOVER_NS)
 
 
 @dataclass(slots=True)
@@ -55,12 +62,20 @@ class Span:
     down_groups: frozenset[str] = frozenset()
     #: its absence has been certain for CLEAR_NS, so planned work that begins now has nothing to do with it.
     has_ended: bool = False
+    #: the ids of its causes, the direct one first, and when they last changed.
+    causes: tuple[str, ...] = ()
+    causes_changed_ns: int = 0
 
     def note_critical(self, now_ns: int, previous_pass_ns: int) -> None:
         """Note that the condition is critical now. After a gap of CLEAR_NS, a new critical period begins."""
         if not self.critical_first_ns or previous_pass_ns - self.critical_last_ns >= CLEAR_NS:
             self.critical_first_ns = now_ns
         self.critical_last_ns = now_ns
+
+    def note_causes(self, causes: tuple[str, ...], now_ns: int) -> None:
+        if causes != self.causes:
+            self.causes = causes
+            self.causes_changed_ns = now_ns
 
     def prolong(self, now_ns: int) -> None:
         """Assume that the condition still holds, and is as severe as when it was last seen."""
@@ -90,7 +105,10 @@ class Tracker:
         now_ns: int,
         day_ns: int,
     ) -> None:
-        """Take the alerts of a new pass. `is_undecided`: whether the absence of one says nothing about its end."""
+        """Take the alerts of a new pass, with their direct causes.
+
+        `is_undecided`: whether the absence of one says nothing about its end.
+        """
         # events of earlier passes are carried over, because the state may drop one before it has been reported
         events = (replace(each, status="event") for each in self.alerts.values() if each.event_ns)
         self.alerts = {
@@ -117,7 +135,7 @@ class Tracker:
                 continue
             first_ns = self.pending.get(id_, now_ns)
             since_ns = alert.since_ns or (day_ns - (now_ns - first_ns))
-            span = Span(replace(alert, since_ns=since_ns), first_ns, now_ns)
+            span = Span(replace(alert, since_ns=since_ns), first_ns, now_ns, causes_changed_ns=now_ns)
             if id_ in open_ and id_ in self.ended:
                 span.last_ns = self.ended[id_]
                 span.has_ended = True
@@ -137,6 +155,7 @@ class Tracker:
             has_ended_unreported = id_ not in open_ and span.last_ns < previous_pass_ns
             if alert is not None and alert.status == "firing":
                 self.alerts[id_] = replace(alert, since_ns=span.alert.since_ns)
+                span.note_causes(tuple(cause.id for cause in chain_of(alert, self.alerts)), now_ns)
                 if alert.critical:
                     span.note_critical(now_ns, previous_pass_ns)
                 elif is_undecided(span.alert):
@@ -161,13 +180,20 @@ class Tracker:
         self, notifier: StoredNotifier, last_reports: Mapping[str, Reported], silences: Sequence[Silence]
     ) -> tuple[list[Reported], bool]:
         """What the notifier has not said yet, and whether more conditions are about to be due."""
+        open_ = {id_: old.alert for id_, old in last_reports.items() if old.alert.status == "firing"}
+        on_their_own = {id_ for id_, alert in open_.items() if not alert.cause}
+
+        def is_heard(cause: Alert) -> bool:
+            return notifier.spec.wants(cause) and silenced_until(silences, cause) <= self.day_ns
+
         due = {}
         is_more_coming = False
         for id_, alert in self.alerts.items():
             if not notifier.spec.wants(alert):
                 continue
             old = last_reports.get(id_)
-            wait_ns = self._wait_ns(notifier, alert, old)
+            listed = as_listed(alert, self.alerts, is_heard, on_their_own)
+            wait_ns = self._wait_ns(notifier, listed, old)
             if wait_ns is None or wait_ns > GAP_NS:
                 continue
             occurred_ns = self.day_ns if alert.status == "firing" else alert.event_ns
@@ -176,12 +202,11 @@ class Tracker:
             if wait_ns > 0:
                 is_more_coming = True
                 continue
-            relapses = old.relapses if old is not None else 0
-            if old is not None and old.alert.status != "firing":
-                relapses += 1
-            due[id_] = Reported(
-                notifier=notifier.name, alert=alert, time_ns=self.now_ns, relapses=min(relapses, 4)
-            )
+            due[id_] = self._record(notifier, listed, old)
+            if listed.cause and listed.cause not in on_their_own:
+                # the cause is sent early, so that its effect is neither late nor paged on its own
+                cause = replace(self.alerts[listed.cause], cause="")
+                due[cause.id] = self._record(notifier, cause, last_reports.get(cause.id))
         due.update(self._resolved(notifier, last_reports))
         # the receiver may reject the same alerts again, so they are retried only when there is nothing else to send
         fresh = [
@@ -191,6 +216,19 @@ class Tracker:
         ]
         news = sorted(fresh or due.values(), key=lambda record: record.alert.order)
         return news[:CHANGES_MAX], is_more_coming
+
+    def _record(self, notifier: StoredNotifier, listed: Alert, old: Reported | None) -> Reported:
+        """The record of an alert that is sent now. `old`: its last report, if any."""
+        relapses = old.relapses if old is not None else 0
+        if old is not None and old.alert.status != "firing":
+            relapses += 1
+        return Reported(
+            notifier=notifier.name,
+            alert=listed,
+            time_ns=self.now_ns,
+            relapses=min(relapses, 4),
+            direct_cause=self.alerts[listed.id].cause,
+        )
 
     def _resolved(
         self, notifier: StoredNotifier, last_reports: Mapping[str, Reported]
@@ -203,6 +241,11 @@ class Tracker:
                 if absent_ns >= min(CLEAR_MAX_NS, CLEAR_NS * 4**old.relapses):
                     ended = replace(old.alert, status="resolved")
                     resolved[id_] = replace(old, alert=ended, time_ns=self.now_ns, is_rejected=False)
+        # a cause waits for its effects, so that its incident is open until they have ended or get their own
+        lasting = [old.alert for id_, old in last_reports.items() if id_ not in resolved]
+        for cause in {alert.cause for alert in lasting if alert.status == "firing"} & resolved.keys():
+            if self.now_ns < self.spans[cause].last_ns + _handover_ns(notifier.spec):
+                del resolved[cause]
         return resolved
 
     def _wait_ns(self, notifier: StoredNotifier, alert: Alert, old: Reported | None) -> int | None:
@@ -215,7 +258,11 @@ class Tracker:
                 return None
             if is_new_event and may_repeat:
                 return 0
-            return self._wait_again_ns(notifier.spec, alert, old)
+            waits_ns = (
+                self._wait_again_ns(notifier.spec, alert, old),
+                self._wait_for_new_cause_ns(notifier.spec, alert, old),
+            )
+            return min((wait_ns for wait_ns in waits_ns if wait_ns is not None), default=None)
         if alert.status == "firing":
             if is_new_event:
                 return 0
@@ -241,6 +288,19 @@ class Tracker:
         if spec.repeat_ns:
             return old.time_ns + spec.repeat_ns - self.now_ns
         return None
+
+    def _wait_for_new_cause_ns(self, spec: Notifier, listed: Alert, old: Reported) -> int | None:
+        """How long to wait before a reported condition is sent with another cause, or none; None if it has the same."""
+        changed_ns = self.spans[listed.id].causes_changed_ns
+        direct_cause = self.alerts[listed.id].cause
+        if old.alert.cause and listed.cause != old.alert.cause:
+            # counted from the end of the old cause at the latest, or causes that keep changing would put it off
+            old_cause = self.spans.get(old.alert.cause)
+            changed_ns = min(changed_ns, old_cause.last_ns if old_cause is not None else 0)
+        elif listed.kind != "job" or direct_cause in ("", old.direct_cause):
+            # only the message about a job has a diagnosis that a new cause changes
+            return None
+        return changed_ns + _handover_ns(spec) - self.now_ns
 
     def obsolete(self, notifier: StoredNotifier, last_reports: Mapping[str, Reported]) -> list[str]:
         """The ids of the records that no decision needs any more."""
