@@ -29,21 +29,23 @@ class Receiver:
         if message["id"] in self._message_ids:
             return ""
         self._message_ids.add(message["id"])
+        known = (*self.firing.values(), *message["alerts"])
+        is_machine_troubled = any(alert["id"].startswith(("node/", "cluster/volume/")) for alert in known)
         for alert in message["alerts"]:
-            self._record(alert)
+            self._record(alert, is_machine_troubled)
         for alert in message["alerts"]:
             for listener in self.on_alert:
                 listener(alert)
         return ""
 
-    def _record(self, alert):
+    def _record(self, alert, is_machine_troubled):
         id_ = alert["id"]
         self._world.note("MESSAGE", alert["status"], id_, alert["summary"])
         self._world.saw(f"{id_} {alert['status']}")
         if alert["status"] == "firing":
             if id_ not in self.firing:
                 self._times_fired[id_] += 1
-            elif not self._is_news(alert):
+            elif not (self._is_news(alert) or self._has_new_cause(alert, is_machine_troubled)):
                 self._world.violated(f"{id_} was reported twice")
             self.firing[id_] = alert
             self._fired_s[id_] = self._world.loop.time()
@@ -51,6 +53,13 @@ class Receiver:
             if id_ not in self.firing:
                 self._world.violated(f"{id_} was resolved, but not firing")
             self.firing.pop(id_, None)
+
+    def _has_new_cause(self, alert, is_machine_troubled):
+        """It is listed under another alert, or a machine's failure has changed the diagnosis of a job."""
+        before = self.firing[alert["id"]]
+        if alert["cause"] != before["cause"]:
+            return True
+        return is_machine_troubled and alert["kind"] == "job" and alert["details"] != before["details"]
 
     def _is_news(self, alert):
         """Its severity has changed, or the subject has run again since the last message."""
