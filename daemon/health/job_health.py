@@ -61,6 +61,8 @@ class Assessment(NamedTuple):
     problem: str = ""
     #: the ids of some of the allocations that should serve, but do not.
     failing: tuple[str, ...] = ()
+    #: nothing is wrong but that the deployment has failed.
+    is_only_deployment: bool = False
 
     @property
     def severity(self) -> Severity:
@@ -134,15 +136,12 @@ def _of_service(state: State, job: Job, deadlines: Deadlines, trusts_counters: b
         return found._replace(health=JobHealth.DEGRADED, problem=problem)
     if found.phase is JobPhase.DEPLOYMENT_FAILED:
         health = JobHealth.DEGRADED if totals.running else JobHealth.FAILED
-        return found._replace(health=health, problem=failed_deployment_problem(job))
+        problem = f"the deployment of version {job.version} has failed"
+        return found._replace(health=health, problem=problem, is_only_deployment=True)
     if unplaced := sum(each.unplaced for each in counted):
         health = JobHealth.DEGRADED if totals.running else JobHealth.BLOCKED
         return found._replace(health=health, problem=f"{many(unplaced, 'allocation')} cannot be placed")
     return found._replace(health=_of_phase(found, totals))
-
-
-def failed_deployment_problem(job: Job) -> str:
-    return f"the deployment of version {job.version} has failed"
 
 
 def _censuses(state: State, job: Job, deadlines: Deadlines, trusts_counters: bool) -> dict[str, Census]:

@@ -2,10 +2,10 @@
 
 from typing import ClassVar
 
-from daemon.model import older_texts
 from daemon.model.base import Wire
 from daemon.model.enums import Eligibility, NodeEventKind, NodeStatus
 from daemon.model.levels import ATTRIBUTE
+from daemon.model.older import texts as older_texts
 
 #: attributes that begin so say what is wrong with a fingerprinter, a device plugin or a whole plugin. They are unique,
 #: so that they do not put the node into a class of its own.
@@ -32,8 +32,6 @@ VOLUME_PROBLEM = "unique.storage.volume-problem."
 LEAVE_MARK = "leave"
 #: beside it: the machine was not shutting down, so an operator has taken the node out of service.
 BY_HAND_MARK = "by_hand"
-#: the message of the event with which a node is lost.
-HEARTBEAT_MISSED = "Node heartbeat missed"
 #: the feature level from which the events of a node have a kind.
 EVENT_KINDS_SINCE = 6
 

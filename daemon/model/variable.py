@@ -11,9 +11,9 @@ from typing import ClassVar
 
 from msgspec.structs import asdict, replace
 
-from daemon.model import older_texts
 from daemon.model.base import NS_PER_S, Strict, Wire
 from daemon.model.errors import EncampError, InvalidInput
+from daemon.model.older import texts as older_texts
 
 PATH_MAX = 128
 #: bytes of all keys and values together.

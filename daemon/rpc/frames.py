@@ -18,8 +18,8 @@ from typing import Any
 
 import msgspec
 
-from daemon.model import older_texts
 from daemon.model.errors import EncampError, InvalidInput, PeerFault, rebuild
+from daemon.model.older import texts as older_texts
 
 #: frames that a side may send before it needs more credit.
 STREAM_CREDIT = 32

@@ -33,7 +33,8 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, TaskGroup
 from daemon.model.job_kinds import is_parent, is_system
 from daemon.model.metrics import AllocMetric
-from daemon.model.tasks import CHECK_EVENTS, REQUESTED, EventType, TaskState
+from daemon.model.older.conditions import latest_crash
+from daemon.model.tasks import REQUESTED, EventType, TaskState
 from daemon.model.wording import many
 from daemon.scheduler.explain.explain import explain_metric
 from daemon.server.mesh import upstream_lines
@@ -413,12 +414,8 @@ def _waits_out_delay(alloc: Allocation, due: dict[str, str]) -> bool:
         return alloc.id in due and not alloc.server_terminal
     if alloc.terminal or alloc.client_status == ClientStatus.UNKNOWN:
         return False
-    return any(map(_is_in_restart_delay, alloc.task_states.values()))
-
-
-def _is_in_restart_delay(state: TaskState) -> bool:
-    last = next((event for event in reversed(state.events) if event.type not in CHECK_EVENTS), None)
-    return state.waits_for_restart and last is not None and last.details.get("start_delay", "0") != "0"
+    crash = latest_crash(alloc)
+    return crash is not None and not crash.restarted_at_ns
 
 
 def _without_space(state: State, live: list[Allocation]) -> list[str]:

@@ -13,14 +13,16 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
+from daemon.health.conditions import condition_of
 from daemon.health.job_health import Assessment
+from daemon.model.absence import start_limit_ns
 from daemon.model.alert import Alert
 from daemon.model.alloc import Allocation
+from daemon.model.condition import Phase
 from daemon.model.enums import ClientStatus, JobHealth, JobPhase
 from daemon.model.job import Job, TaskGroup
 from daemon.model.job_kinds import is_system
 from daemon.model.node import BRIDGE_BLOCKED, CUT_OFF, ENGINE_BLOCKED, VOLUME_PROBLEM, Node
-from daemon.model.policies import UpdateStrategy
 from daemon.model.volume import DynamicVolume, source_of
 from daemon.server.controllers.alerts.cluster_conditions import (
     backup_alert_id,
@@ -213,13 +215,11 @@ class _Facts:
 
     def _is_starting(self, group: TaskGroup, replacement: Allocation) -> bool:
         """Whether it is still on its way. Once it has served or failed, its problems are its own."""
-        verdict = replacement.deployment_status
-        if replacement.terminal or (verdict is not None and verdict.healthy is not None):
+        condition = condition_of(self._state, replacement, group)
+        has_history = condition.has_been_ready or condition.crash is not None
+        if replacement.terminal or has_history or condition.phase is not Phase.STARTING:
             return False
-        if any(task.restarts for task in replacement.task_states.values()):
-            return False
-        limit_ns = (group.update or UpdateStrategy()).healthy_deadline_ns
-        return self._now_ns < replacement.create_time_ns + limit_ns
+        return self._now_ns < replacement.create_time_ns + start_limit_ns(group)
 
     def _causes_of_alloc(self, group: TaskGroup, alloc: Allocation, *, is_failing: bool) -> Iterator[str]:
         """The ids of the alerts of its node that explain why the allocation does not serve."""

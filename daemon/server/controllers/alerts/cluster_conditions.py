@@ -16,7 +16,8 @@ from daemon.model.alert import Alert, LostNode
 from daemon.model.authority import HTTPS
 from daemon.model.backup import BackupRepository
 from daemon.model.base import NS_PER_S
-from daemon.model.node import HEARTBEAT_MISSED, VOLUME_PROBLEM, Node
+from daemon.model.enums import NodeEventKind
+from daemon.model.node import VOLUME_PROBLEM, Node
 from daemon.model.server import ServerHealth
 from daemon.model.volume import UNAVAILABLE, DynamicVolume, Step
 from daemon.model.wording import iso, span
@@ -72,7 +73,7 @@ def of_nodes(state: State, now_ns: int) -> Iterator[Alert]:
 
 def _flapping(state: State, node: Node, now_ns: int) -> Iterator[Alert]:
     """An event for a node that was lost repeatedly, because each loss may be too short to be reported."""
-    missed = (event.timestamp_ns for event in node.events if event.message == HEARTBEAT_MISSED)
+    missed = (event.timestamp_ns for event in node.events if event.has_kind(NodeEventKind.LOSS))
     times = [time_ns for time_ns in missed if now_ns < time_ns + _FLAPPING_NS]
     if len(times) >= FAILURES and not node.is_drained:
         yield Alert(

@@ -9,7 +9,7 @@ from typing import Any
 
 from daemon.health.batch import START_NS, overdue_launch
 from daemon.health.deadlines import Deadlines
-from daemon.health.job_health import Assessment, failed_deployment_problem, reverted_deployment, stuck_launch
+from daemon.health.job_health import Assessment, reverted_deployment, stuck_launch
 from daemon.model.alert import Alert
 from daemon.model.deployment import Deployment
 from daemon.model.enums import DeploymentStatus, JobHealth, JobPhase
@@ -94,7 +94,7 @@ def _is_only_about_deployment(state: State, job: Job, assessment: Assessment) ->
 
     That is so if the job was reverted, or if all its instances became available after the deployment had failed.
     """
-    if assessment.problem == failed_deployment_problem(job) and assessment.available == assessment.wanted > 0:
+    if assessment.is_only_deployment and assessment.available == assessment.wanted > 0:
         return not is_behind(job, state.alloc_outlines(*job.key))
     return assessment.health is JobHealth.REVERTED
 

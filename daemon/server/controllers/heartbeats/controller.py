@@ -13,7 +13,7 @@ from daemon.consensus.peer_status import PeerStatus
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import NodeEventKind, NodeStatus
 from daemon.model.errors import EncampError, Unavailable
-from daemon.model.node import EVENT_KINDS_SINCE, HEARTBEAT_MISSED, Node, NodeEvent
+from daemon.model.node import EVENT_KINDS_SINCE, Node, NodeEvent
 from daemon.model.write import WriteId
 from daemon.rpc.timeouts import SILENT_S
 from daemon.server.context import ServerContext
@@ -261,7 +261,7 @@ class HeartbeatController(Controller):
                     status=status,
                     description=reason,
                     event=NodeEvent(
-                        message=HEARTBEAT_MISSED, subsystem="Cluster", timestamp_ns=now, kind=kind
+                        message="Node heartbeat missed", subsystem="Cluster", timestamp_ns=now, kind=kind
                     ),
                     evaluations=evals.for_nodes(self._context, nodes, held),
                     held=tuple(sorted(held)),

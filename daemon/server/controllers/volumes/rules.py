@@ -11,13 +11,13 @@ from daemon.health.budget import Budget
 from daemon.health.conditions import condition_of, is_paused
 from daemon.health.vacancies import SETTLE_NS, waits_for_volume
 from daemon.jobspec.cron import next_launch_ns
-from daemon.model import older_texts
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.disruption import Availability
 from daemon.model.enums import JobType, NodeStatus, TaskStateName
 from daemon.model.health import migrate_rules
 from daemon.model.job import Job, TaskGroup
+from daemon.model.older import texts as older_texts
 from daemon.model.policies import PeriodicConfig
 from daemon.model.stops import StopReason
 from daemon.model.volume import BACKUP, MOVE, RESTORE, DynamicVolume, Step, VolumeOperation

@@ -1,7 +1,6 @@
 """The facts that older agents, and the data that they have written, state only in a sentence. Pure.
 
-Theory: whoever knows a fact states it in a field. This is the only module that compares encamp's own sentences. They
-are those of released versions, and so never follow a change of today's messages.
+The sentences are those of released versions, and so never follow a change of today's messages.
 """
 
 import re
