@@ -105,8 +105,10 @@ def test_a_canary_that_hangs_is_not_promoted(machines):
     route = PLAIN + "canary_percent = 20"
     run(node, routed(route=route))
     stuck = node.home / "stuck.py"
+    # it responds to its first probe, and then to nothing
     stuck.write_text(
-        "import signal, socket, sys\ns = socket.create_server(('', int(sys.argv[1])))\nsignal.pause()"
+        "import signal, socket, sys\ns = socket.create_server(('', int(sys.argv[1])))\n"
+        "while not (c := s.accept()[0]).recv(9): pass\nc.sendall(b'HTTP/1.1 204 \\r\\n\\r\\n')\nsignal.pause()"
     )
     job = routed(route=route, app=str(stuck), update="canary = 1\nauto_promote = true")
     with Load(Browser(desk, node, timeout=1)):

@@ -1,4 +1,4 @@
-"""Guarantee 2: every outage is reported, and so is its end; nothing is reported without a cause."""
+"""Guarantee 2: missing instances are reported, and so is their return; nothing is reported without a cause."""
 
 from __future__ import annotations
 

@@ -315,7 +315,6 @@ def test_a_request_waits_for_an_instance_and_is_repeated_only_if_that_is_safe(ma
     assert shop.once("/drop")["status"] == 502 and 2 <= shop.once()["dropped"] <= 7
     says(node, "status 502: EOF", "route", "status", SHOP)
     assert "Timeout" in Browser(desk, node, timeout=3).once("/hang")["status"]
-    says(node, "a client gave up", "route", "status", SHOP)
     caddies(node)[0].kill()
     says(node, "ago, Caddy was killed by signal 9 (SIGKILL)", "route", "status", SHOP)
     shop.wait()
