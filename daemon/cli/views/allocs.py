@@ -11,6 +11,7 @@ from daemon.cli.text import Cell, Report, Section, age, clean, iso, pairs, short
 from daemon.cli.views.devices import of_task
 from daemon.model.addresses import host_port
 from daemon.model.alloc import Allocation
+from daemon.model.condition import Condition
 from daemon.model.job import Job
 from daemon.model.tasks import START_FAILURES, EventType, TaskEvent, TaskState
 
@@ -38,6 +39,8 @@ def alloc_pairs(
         ("Created", when(alloc.create_time_ns)),
         ("Modified", when(alloc.modify_time_ns)),
     ]
+    if alloc.condition is not None and not alloc.terminal:
+        items.append(("Condition", _condition(alloc.condition, when(alloc.condition.since_ns))))
     if alloc.deployment_id:
         items.append(("Deployment ID", short(alloc.deployment_id, verbose)))
     if alloc.deployment_status is not None:
@@ -60,6 +63,12 @@ def alloc_pairs(
     if events:
         items.append(("Reschedules", str(len(events))))
     return pairs(items)
+
+
+def _condition(condition: Condition, since: str) -> str:
+    reasons = (condition.cause, condition.stop.reason if condition.stop is not None else "")
+    details = ", ".join(filter(None, reasons))
+    return f"{condition.phase} since {since}" + (f" ({details})" if details else "")
 
 
 def health_word(alloc: Allocation) -> Cell:
