@@ -104,6 +104,7 @@ class Connections:
             try:
                 sock = await connect(instance)
             except OSError as error:
+                tls.clear_error_queue()
                 self._routes.failed(instance)
                 why = f"{instance.host}:{instance.port}: {_text(error)}"
             else:
@@ -155,6 +156,7 @@ class Connections:
             self._counted("inbound", source, destination).denied += 1
             _refuse(sock, DENIED)
         except OSError as error:
+            tls.clear_error_queue()
             # the ingress nodes probe this port without a handshake
             if not is_route or source != UNKNOWN or isinstance(error, ssl.SSLCertVerificationError):
                 self._failed(self._counted("inbound", source, destination), destination, error)
@@ -232,7 +234,7 @@ def _refuse(sock: ssl.SSLSocket | None, answer: bytes) -> None:
             if answer:
                 sock.send(answer)
         except OSError:
-            pass  # the peer has given up
+            tls.clear_error_queue()  # the peer has given up
         sockets.close(sock)
 
 

@@ -12,7 +12,7 @@ import socket
 import ssl
 from dataclasses import dataclass
 
-from daemon.proxy import sockets
+from daemon.proxy import sockets, tls
 
 #: the most data in a TLS record.
 _RECORD = 16 * 1024
@@ -68,6 +68,7 @@ class _Direction:
             if not size:
                 return
         except OSError:
+            tls.clear_error_queue()
             self._finish(is_complete=False)
             return
         if not size:
@@ -87,6 +88,7 @@ class _Direction:
         except _WOULD_BLOCK:
             pass
         except OSError as error:
+            tls.clear_error_queue()
             # what the target has sent before must still reach the source. The kernel reports a reset only once
             self.other.is_reset = not isinstance(error, BrokenPipeError)
             self._stop()

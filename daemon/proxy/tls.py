@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 import ssl
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Any, TypeVar
 
 from daemon.model.intention import identity_in, parts
@@ -16,6 +17,7 @@ T = TypeVar("T")
 
 #: lets a plain `shutdown` end one direction (relay.py). OpenSSL before 3 lacks the option, so Python does it.
 _PLAIN_EOF: int = getattr(ssl, "OP_IGNORE_UNEXPECTED_EOF", 0)
+_UNUSED_CONTEXT = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
 
 
 class Contexts:
@@ -91,6 +93,16 @@ def wrap(context: ssl.SSLContext, sock: socket.socket, server_name: str | None =
         # some versions of Python would also take a reset for the end of the data
         suppress_ragged_eofs=not _PLAIN_EOF,
     )
+
+
+def clear_error_queue() -> None:
+    """Call this after an error of a TLS socket, before any other is used.
+
+    Python 3.13 leaves a failed write in OpenSSL's queue, and then fails each connection whose read would block
+    (CPython issue 148594). It has no call that only clears the queue, but a refused list of ciphers does so.
+    """
+    with suppress(ssl.SSLError):
+        _UNUSED_CONTEXT.set_ciphers("none")
 
 
 async def complete(sock: ssl.SSLSocket, step: Callable[[], T]) -> T:

@@ -194,6 +194,27 @@ async def test_a_connection_that_is_cut_does_not_look_complete(site):
     writer.close()
 
 
+async def test_a_download_that_is_cancelled_does_not_cut_an_upload(site):
+    async def flood(reader, writer):
+        while True:
+            writer.write(bytes(1 << 16))
+            await writer.drain()
+
+    upload_reader, upload = await site.connect()
+    upload.write(b"x")
+    assert await upload_reader.read(1) == b"x"
+    site.behaviour = flood
+    for _ in range(5):
+        download_reader, download = await site.connect()
+        await download_reader.read(1)
+        download.transport.abort()
+        await until(lambda: site.traffic("far").open <= 1)
+        # a whole record makes the proxy read until it would block
+        upload.write(bytes(16384))
+        assert await upload_reader.readexactly(16384) == bytes(16384)
+    upload.close()
+
+
 async def test_without_an_instance_the_connection_is_reset(site):
     await site.change("near", instances={})
     assert await site.ask() is None
