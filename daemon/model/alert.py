@@ -21,8 +21,8 @@ LOST_NODES_MAX = 10_000
 #: while there are notifiers, the leader writes an entry this often. A gap of more than OUTAGE_NS is reported.
 UPTIME_NS, OUTAGE_NS = 20 * NS_PER_S, 60 * NS_PER_S
 _REPEAT_MIN_NS = 600 * NS_PER_S
-#: begins the error of a message that is not retried, because it would block the later ones.
-REJECTED = "a message was rejected: "
+#: the feature level of `NotifierAttempt.is_rejected`.
+REJECTIONS_SINCE = 6
 #: the feature level of `Message.reported_ns`.
 PAGING_SINCE = 5
 #: the feature levels of `Uptime.ended`, and of the causes of alerts.

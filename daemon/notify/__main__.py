@@ -20,7 +20,7 @@ from typing import Any
 from daemon.model.alert import is_webhook
 from daemon.notify.attempt import Attempt, Redactor
 from daemon.notify.native import native_url
-from daemon.notify.outcome import Outcome
+from daemon.notify.outcome import Fate, Outcome
 from daemon.notify.webhook import Webhook
 
 
@@ -46,10 +46,11 @@ def _carry_out(order: dict[str, Any]) -> Outcome:
         attempt = _prepare(order)
     except LookupError:
         return Outcome(
-            "Apprise cannot use this URL; check its format in Apprise's documentation of the service"
+            Fate.RETRIED,
+            "Apprise cannot use this URL; check its format in Apprise's documentation of the service",
         )
     except Exception as error:
-        return Outcome(Redactor(order).describe(error))
+        return Outcome(Fate.RETRIED, Redactor(order).describe(error))
     if "payload" not in order and not isinstance(attempt, Webhook):
         return Outcome()
     # in a thread, because no signal interrupts the lookup of a name

@@ -10,7 +10,7 @@ from email.utils import mktime_tz, parsedate_tz
 from typing import Any
 from urllib.parse import unquote
 
-from daemon.notify.outcome import QUOTE, Outcome
+from daemon.notify.outcome import Fate, Outcome
 
 #: a retry of the same message would get these again.
 FINAL_STATUSES = (400, 413, 422)
@@ -54,15 +54,14 @@ class Redactor:
             error = error.__context__
         return self.clean(str(error)) or type(error).__name__
 
-    def refusal(self, status: int, body: bytes) -> str:
+    def refusal(self, status: int, body: bytes, *, is_final: bool) -> Outcome:
         """The status of HTTP or SMTP, with the receiver's reason."""
         text = body[:BODY_BYTES].decode(errors="replace")
         if len(body) >= BODY_BYTES:
             # half of a secret would not be recognized
             text = re.sub(r"\b\w+$", "", text)
-        reason = self.clean(text)
-        problem = f"the receiver responded with status {status}"
-        return problem + QUOTE + reason if reason else problem
+        fate = Fate.REJECTED if is_final else Fate.RETRIED
+        return Outcome(fate, f"the receiver responded with status {status}", quote=self.clean(text))
 
 
 class Attempt(ABC):

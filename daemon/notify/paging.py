@@ -10,14 +10,15 @@ import json
 from dataclasses import dataclass, replace
 from typing import Any
 
+import msgspec
 import requests
 from apprise import NotifyType
 from apprise.plugins.jira import JIRA_API_LOOKUP
 from apprise.plugins.opsgenie import OPSGENIE_API_LOOKUP
 
-from daemon.model.alert import REJECTED, TEST_ID
+from daemon.model.alert import TEST_ID
 from daemon.notify.incidents import incidents
-from daemon.notify.outcome import PARTIAL, Outcome, is_final
+from daemon.notify.outcome import Fate, Outcome
 from daemon.notify.services import Notification, Responses, Service, load
 
 
@@ -58,7 +59,7 @@ class Pages(Notification):
     def __init__(self, order: dict[str, Any], service: Service) -> None:
         super().__init__(order, service)
         self._pager = PAGERS[type(service).__name__]
-        self._paged: dict[str, str] = dict(order.get("paged", {}))
+        self._paged = msgspec.convert(order.get("paged", {}), dict[str, Outcome])
         self._sets_severity = bool(self._pager.severity) and f"{self._pager.severity}=" not in order["url"]
 
     def send(self) -> Outcome:
@@ -67,28 +68,29 @@ class Pages(Notification):
             if alert["id"] in self._paged:
                 continue
             outcome = self._page(alert)
-            if alert["id"] == TEST_ID and not outcome.problem:
+            if alert["id"] == TEST_ID and outcome.fate is Fate.DELIVERED:
                 outcome = self._page(alert | {"status": "resolved"})
-            if not is_final(outcome.problem):
+            if not outcome.is_final:
                 return replace(outcome, paged=self._paged)
-            self._paged[alert["id"]] = outcome.problem
-        return Outcome(self._problem())
+            self._paged[alert["id"]] = outcome
+        return self._sum_up()
 
     def interrupted(self, cause: str) -> Outcome:
         """A retryable outcome that lists the finished alerts, so that the next attempt sends only the others."""
-        return Outcome(cause, self.responses.retry_after_s, dict(self._paged))
+        return Outcome(
+            Fate.RETRIED, cause, retry_after_s=self.responses.retry_after_s, paged=dict(self._paged)
+        )
 
-    def _problem(self) -> str:
-        """Sum up the failures of all alerts; "" if there were none."""
-        failed = [id_ for id_, problem in self._paged.items() if problem]
-        if not failed:
-            return ""
-        first = self._paged[failed[0]]
-        if all(each.startswith(REJECTED) for each in self._paged.values()):
+    def _sum_up(self) -> Outcome:
+        """The outcome of the whole message, after each of its alerts has a final one."""
+        failed_ids = [id_ for id_, outcome in self._paged.items() if outcome.fate is not Fate.DELIVERED]
+        if not failed_ids:
+            return Outcome()
+        first = self._paged[failed_ids[0]]
+        if all(outcome.fate is Fate.REJECTED for outcome in self._paged.values()):
             return first
-        reason = first.removeprefix(REJECTED).removeprefix(PARTIAL)
-        others = f" and {len(failed) - 1} more" if len(failed) > 1 else ""
-        return f"{PARTIAL}for {failed[0]}{others}, {reason}"
+        others = f" and {len(failed_ids) - 1} more" if len(failed_ids) > 1 else ""
+        return Outcome(Fate.PARTIAL, f"for {failed_ids[0]}{others}, {first.reason}", first.quote)
 
     def _page(self, alert: dict[str, Any]) -> Outcome:
         """Open or close the incident of one alert."""
@@ -105,7 +107,7 @@ class Pages(Notification):
         if alert["severity"] != "critical":
             return self.notify(service, title, text, NotifyType.WARNING)
         outcome = self.notify(service, title, text, NotifyType.FAILURE)
-        if self._pager.api and self._sets_severity and not outcome.problem:
+        if self._pager.api and self._sets_severity and outcome.fate is Fate.DELIVERED:
             # an open incident keeps the priority of its warning. The API key may lack the right to change that, which
             # must not hold up other pages.
             self._change(service, requests.put, "priority", {"priority": f"P{service.priority}"})

@@ -8,15 +8,14 @@ from __future__ import annotations
 
 import logging
 import smtplib
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import apprise
 from requests.adapters import HTTPAdapter
 
-from daemon.model.alert import REJECTED
 from daemon.notify.attempt import FINAL_STATUSES, Attempt, retry_after_s
-from daemon.notify.outcome import PARTIAL, Outcome
+from daemon.notify.outcome import Fate, Outcome
 from plugins.tls import configure_libraries
 
 #: one of Apprise's plugins, each of which has attributes of its own.
@@ -40,27 +39,23 @@ class Responses:
     """What the targets have said about one message."""
 
     is_accepted_by_any: bool = False
-    final: list[str] = field(default_factory=list)
-    transient: list[str] = field(default_factory=list)
+    failures: list[Outcome] = field(default_factory=list)
     retry_after_s: float = 0
 
-    def add(self, problem: str, *, is_final: bool = False) -> None:
-        """Note a failure."""
-        problems = self.final if is_final else self.transient
-        problems.append(problem)
+    def add_transient(self, reason: str) -> None:
+        """Note a failure without a response."""
+        self.failures.append(Outcome(Fate.RETRIED, reason))
 
     def failure(self, fallback: str) -> Outcome:
         """The outcome of a failed message.
 
         A message is retried unless a target has accepted it, or all failures are final.
         """
-        problems = self.transient + self.final
-        problem = problems[0] if problems else fallback
+        transient = [failure for failure in self.failures if not failure.is_final]
+        decisive = transient or self.failures or [Outcome(Fate.RETRIED, fallback)]
         if self.is_accepted_by_any:
-            return Outcome(PARTIAL + problem)
-        if self.final and not self.transient:
-            return Outcome(REJECTED + problem)
-        return Outcome(problem, self.retry_after_s)
+            return replace(decisive[0], fate=Fate.PARTIAL)
+        return replace(decisive[0], retry_after_s=self.retry_after_s)
 
 
 class _Log(logging.Handler):
@@ -101,7 +96,7 @@ class Notification(Attempt):
 
     def interrupted(self, cause: str) -> Outcome:
         """Count the interruption as a transient failure, which is retried unless a target has the message."""
-        self.responses.add(cause)
+        self.responses.add_transient(cause)
         return self.responses.failure(cause)
 
     def notify(self, service: Service, title: str, text: str, kind: apprise.NotifyType) -> Outcome:
@@ -142,13 +137,14 @@ class Notification(Attempt):
             try:
                 response = original(adapter, request, **options)
             except OSError as error:
-                self.responses.add(self.redactor.describe(error))
+                self.responses.add_transient(self.redactor.describe(error))
                 raise
             if not response.ok:
                 pause_s = retry_after_s(response.headers.get("Retry-After", ""))
                 self.responses.retry_after_s = max(self.responses.retry_after_s, pause_s)
-                problem = self.redactor.refusal(response.status_code, response.content)
-                self.responses.add(problem, is_final=response.status_code in FINAL_STATUSES)
+                is_final = response.status_code in FINAL_STATUSES
+                refusal = self.redactor.refusal(response.status_code, response.content, is_final=is_final)
+                self.responses.failures.append(refusal)
             return response
 
         HTTPAdapter.send = send  # type: ignore[method-assign, assignment]
@@ -159,8 +155,8 @@ class Notification(Attempt):
 
         def note(*refusals: tuple[int, Any]) -> None:
             for status, reason in refusals:
-                problem = self.redactor.refusal(status, reason)
-                self.responses.add(problem, is_final=status in _FINAL_SMTP_STATUSES)
+                refusal = self.redactor.refusal(status, reason, is_final=status in _FINAL_SMTP_STATUSES)
+                self.responses.failures.append(refusal)
 
         def sendmail(*arguments: Any, **options: Any) -> Any:
             try:
@@ -172,7 +168,7 @@ class Notification(Attempt):
                 note((error.smtp_code, error.smtp_error))
                 raise
             except OSError as error:
-                self.responses.add(self.redactor.describe(error))
+                self.responses.add_transient(self.redactor.describe(error))
                 raise
             # Apprise counts a mail as not delivered if only one of its copies was refused
             self.responses.is_accepted_by_any = True

@@ -7,13 +7,13 @@ import hmac
 import json
 import time
 import urllib.request
+from dataclasses import replace
 from http.client import HTTPResponse
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
-from daemon.model.alert import REJECTED
 from daemon.notify.attempt import BODY_BYTES, FINAL_STATUSES, Attempt, retry_after_s
-from daemon.notify.outcome import Outcome
+from daemon.notify.outcome import Fate, Outcome
 from plugins.tls import client_context
 
 #: healthchecks.io responds with the status 200 also to a ping that it does not record, and says so in the body.
@@ -49,13 +49,12 @@ class Webhook(Attempt):
         """The status counts even if the body does not arrive."""
         if self._is_accepted:
             return Outcome()
-        return Outcome(cause) if self._refusal is None else self._refused(self._refusal, b"")
+        return Outcome(Fate.RETRIED, cause) if self._refusal is None else self._refused(self._refusal, b"")
 
     def _refused(self, response: HTTPResponse, body: bytes) -> Outcome:
-        problem = self.redactor.refusal(response.status, body)
-        if "payload" in self.order and response.status in FINAL_STATUSES:
-            return Outcome(REJECTED + problem)
-        return Outcome(problem, retry_after_s(response.headers.get("Retry-After", "")))
+        is_final = "payload" in self.order and response.status in FINAL_STATUSES
+        refusal = self.redactor.refusal(response.status, body, is_final=is_final)
+        return replace(refusal, retry_after_s=retry_after_s(response.headers.get("Retry-After", "")))
 
     def _request(self) -> urllib.request.Request:
         parts = urlsplit(self.order["url"])
@@ -78,4 +77,5 @@ class Webhook(Attempt):
 
 
 def _of_heartbeat(body: bytes) -> Outcome:
-    return Outcome(_IGNORED_PINGS.get(body.strip(), ""))
+    reason = _IGNORED_PINGS.get(body.strip())
+    return Outcome(Fate.RETRIED, reason) if reason else Outcome()

@@ -7,7 +7,7 @@ from random import Random
 from daemon.api.access import Role
 from daemon.config.settings import AclSettings, ServerSettings
 from daemon.consensus.raft.messages import decode_message, encode_message
-from daemon.notify.outcome import Outcome
+from daemon.notify.outcome import Fate, Outcome
 from daemon.rpc.address import parse_address
 from daemon.rpc.dispatch import Dispatcher
 from daemon.server.clock import Clock
@@ -116,7 +116,8 @@ class SimServer:
         ports |= {"wrapping_keys": WrappingKeys((b"w" * 32,)), "signing_key": lambda: (b"signs", "public")}
 
         async def notify(order):
-            return Outcome(await self.world.notify(order))
+            reason = await self.world.notify(order)
+            return Outcome(Fate.RETRIED, reason) if reason else Outcome()
 
         server = Server(config, ServerPorts(**ports, notify=notify))
         try:

@@ -33,6 +33,11 @@ def is_interruption(error: str) -> bool:
     )
 
 
+def is_rejection(error: str) -> bool:
+    """Whether a notifier's error, written below feature level 6, says that its message is given up."""
+    return error.startswith("a message was rejected: ")
+
+
 def node_event_kind(message: str) -> NodeEventKind | None:
     if message.startswith("Node marked as"):
         return NodeEventKind.ELIGIBILITY

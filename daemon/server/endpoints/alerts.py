@@ -194,9 +194,11 @@ class AlertEndpoints(ResourceEndpoints):
                     f"there is no namespace {name[:140]!r}; leave out `namespaces` to select all"
                 )
         url = spec.url or deliveries.variable(spec.url_from)["url"]
-        # without a message, `send` only checks the URL
-        if not is_webhook(url) and (problem := await deliveries.send(url=url)):
-            raise InvalidInput(f"notifier {spec.name!r}: {problem}")
+        if not is_webhook(url):
+            # without a message, `send` only checks the URL
+            outcome = await deliveries.send(url=url)
+            if outcome.problem:
+                raise InvalidInput(f"notifier {spec.name!r}: {outcome.problem}")
         secret = None
         if spec.secrets:
             await self._tokens.need_key()
@@ -223,10 +225,8 @@ class AlertEndpoints(ResourceEndpoints):
         day_ns = self._context.clock.wall_ns()
         alert = Alert(id=TEST_ID, summary=f"a test of notifier {row.name}", status="event", event_ns=day_ns)
         message = Message(id=self._context.ids.new(), time_ns=day_ns, alerts=(alert,), counts={"event": 1})
-        message_problem, heartbeat_problem = await asyncio.gather(
-            deliveries.deliver(row, message), deliveries.beat(row)
-        )
-        if problem := message_problem or heartbeat_problem:
+        delivery, heartbeat = await asyncio.gather(deliveries.deliver(row, message), deliveries.beat(row))
+        if problem := delivery.problem or heartbeat.problem:
             raise Conflict(f"the test of notifier {row.name!r} failed: {problem}")
         return api.Empty(index=self._context.state.index)
 

@@ -11,7 +11,6 @@ from daemon.model.alert import (
     OUTAGE_NS,
     OUTAGES_SINCE,
     QUEUE_MAX,
-    REJECTED,
     SILENCES_MAX,
     LostNode,
     StoredNotifier,
@@ -19,6 +18,7 @@ from daemon.model.alert import (
 )
 from daemon.model.errors import Conflict
 from daemon.model.node import Node
+from daemon.model.older import texts as older_texts
 from daemon.state.apply.acl import key_fault
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands.alerts import (
@@ -85,7 +85,7 @@ def apply_attempt(draft: Draft, command: NotifierAttempt) -> None:
     queue = tuple(each for each in row.queue if each.id != command.message_id)
     if not command.message_id:
         row = replace(row, heartbeat_error=command.error)
-    elif command.error.startswith(REJECTED):
+    elif command.is_rejected or older_texts.is_rejection(command.error):
         _mark_rejected(draft, row, command.message_id)
         row = replace(row, queue=queue, error=command.error, dropped=row.dropped + 1)
     elif command.error:

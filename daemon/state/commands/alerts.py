@@ -5,7 +5,16 @@ from __future__ import annotations
 from typing import ClassVar
 
 from daemon.model.acl import Sealed
-from daemon.model.alert import ALERTS_SINCE, ENDS_SINCE, OUTAGES_SINCE, Message, Notifier, Reported, Silence
+from daemon.model.alert import (
+    ALERTS_SINCE,
+    ENDS_SINCE,
+    OUTAGES_SINCE,
+    REJECTIONS_SINCE,
+    Message,
+    Notifier,
+    Reported,
+    Silence,
+)
 from daemon.model.ingress import FailingRoutes
 from daemon.state.commands.base import Command
 
@@ -43,10 +52,13 @@ class NotifierAttempt(Command, frozen=True, kw_only=True):
     """The result of sending a message or, without `message_id`, a heartbeat."""
 
     since: ClassVar[int] = ALERTS_SINCE
+    newer: ClassVar[dict[str, int]] = {"is_rejected": REJECTIONS_SINCE}
 
     name: str
     message_id: str = ""
     error: str = ""
+    #: the message leaves the queue although nobody has it.
+    is_rejected: bool = False
 
 
 class SilencePut(Command, frozen=True, kw_only=True):

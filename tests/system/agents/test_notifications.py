@@ -10,7 +10,6 @@ import psutil
 import pytest
 from aiosmtpd.controller import Controller
 
-from daemon.model.alert import REJECTED
 from daemon.server.controllers.alerts import sender
 from tests.support.harness import wait_for, with_word
 from tests.support.loopback import logs, loopback_cluster
@@ -146,8 +145,8 @@ async def test_an_error_of_mail_has_its_cause_and_says_whether_to_retry(receiver
 
     receivers.is_down = True
     final, passing = await error("gone"), await error("ops")
-    assert final.startswith(REJECTED) and "no such mailbox" in final
-    assert not passing.startswith(REJECTED) and "try again later" in passing
+    assert final.startswith("a message was rejected: ") and "no such mailbox" in final
+    assert not passing.startswith("a message was rejected: ") and "try again later" in passing
 
 
 @pytest.mark.long

@@ -16,8 +16,8 @@ from typing import Any, NamedTuple
 import pytest
 from aiosmtpd.controller import Controller
 
-from daemon.model.alert import REJECTED, TEST_ID
-from daemon.notify.outcome import PARTIAL, is_final
+from daemon.model.alert import TEST_ID
+from daemon.notify.outcome import Fate
 from daemon.server.controllers.alerts import sender
 from daemon.server.controllers.ingress.certificates import ask_acme
 from tests.support.webkit import Answer, Handler, Web, serving
@@ -149,20 +149,19 @@ async def send(url, *alerts, region="global", **more):
     return await sender.send({"url": url, "payload": payload | {"dropped": 0}} | more)
 
 
-def verdict(outcome):
-    if not is_final(outcome.problem):
-        return "retry"
-    return next((each for each in (PARTIAL, REJECTED) if outcome.problem.startswith(each)), "")
-
-
 @pytest.mark.parametrize("url", ["ntfys://hook.test/one/two?mode=private", "tgram://123456789:hush/11/22"])
 @pytest.mark.parametrize(
     ("statuses", "expected"),
-    [((200, 403), PARTIAL), ((400, 200), PARTIAL), ((400, 503), "retry"), ((400, 400), REJECTED)],
+    [
+        ((200, 403), Fate.PARTIAL),
+        ((400, 200), Fate.PARTIAL),
+        ((400, 503), Fate.RETRIED),
+        ((400, 400), Fate.REJECTED),
+    ],
 )
 async def test_a_message_is_retried_only_if_no_target_has_it(web, url, statuses, expected):
     web.respond = lambda request: OK._replace(status=statuses[len(web.got) - 1])
-    assert verdict(await send(url)) == expected
+    assert (await send(url)).fate == expected
     assert len(web.got) == 2
 
 
@@ -170,21 +169,21 @@ async def test_a_target_that_hangs_does_not_repeat_the_message_for_the_others(we
     monkeypatch.setattr(sender, "DEADLINE_S", 3)
     web.respond = lambda request: OK if len(web.got) == 1 else None
     outcome = await send("ntfys://hook.test/one/two?mode=private&rto=600")
-    assert outcome.problem == f"{PARTIAL}no response within 3 s"
+    assert outcome.problem == "a message was delivered only in part: no response within 3 s"
 
 
 @pytest.mark.parametrize(
     ("recipients", "expected"),
     [
-        ("to=ops@a.test,gone@a.test", PARTIAL),
-        ("to=ops@a.test&cc=busy@a.test", PARTIAL),
-        ("to=gone@a.test,busy@a.test", "retry"),
-        ("to=gone@a.test", REJECTED),
+        ("to=ops@a.test,gone@a.test", Fate.PARTIAL),
+        ("to=ops@a.test&cc=busy@a.test", Fate.PARTIAL),
+        ("to=gone@a.test,busy@a.test", Fate.RETRIED),
+        ("to=gone@a.test", Fate.REJECTED),
     ],
 )
 async def test_a_mail_is_retried_only_if_no_recipient_has_it(mail, recipients, expected):
-    assert verdict(await send(f"{mail.url}&{recipients}")) == expected
-    assert mail.got == (["ops@a.test"] if expected == PARTIAL else [])
+    assert (await send(f"{mail.url}&{recipients}")).fate == expected
+    assert mail.got == (["ops@a.test"] if expected == Fate.PARTIAL else [])
 
 
 @pytest.mark.parametrize(
@@ -267,7 +266,7 @@ async def test_a_retry_continues_with_the_page_that_failed(web, monkeypatch, fau
     alerts = [alert(name) for name in "abc"]
     web.respond = lambda request: fault if len(web.got) == 2 else OK
     outcome = await send(PAGERDUTY, *alerts)
-    assert verdict(outcome) == "retry"
+    assert outcome.fate == Fate.RETRIED
     assert (await send(PAGERDUTY, *alerts, paged=outcome.paged)).problem == ""
     assert [each.body["payload"]["summary"][0] for each in web.got] == list("abbc")
     assert web.got[1].body == web.got[2].body
@@ -276,8 +275,18 @@ async def test_a_retry_continues_with_the_page_that_failed(web, monkeypatch, fau
 async def test_a_rejected_page_is_named_and_holds_up_no_other(web):
     web.respond = lambda request: Answer(status=400) if "odd has" in request.text else OK
     outcome = await send(PAGERDUTY, alert("odd"), alert("web"))
-    assert outcome.problem.startswith(f"{PARTIAL}for odd,") and len(web.got) == 2
-    assert verdict(await send(PAGERDUTY, alert("odd"))) == REJECTED
+    assert outcome.problem.startswith("a message was delivered only in part: for odd,") and len(web.got) == 2
+    assert (await send(PAGERDUTY, alert("odd"))).fate == Fate.REJECTED
+
+
+async def test_a_retry_remembers_a_rejected_page_with_the_words_of_the_service(web):
+    answers = [Answer(b"no such team", 400), Answer(status=503), OK]
+    web.respond = lambda request: answers[len(web.got) - 1]
+    first = await send(PAGERDUTY, alert("odd"), alert("web"))
+    second = await send(PAGERDUTY, alert("odd"), alert("web"), paged=first.paged)
+    summary = "a message was delivered only in part: for odd, the receiver responded with status 400"
+    assert second.summary == summary
+    assert second.problem == f"{summary}, saying: no such team"
 
 
 @pytest.mark.parametrize(
@@ -329,7 +338,9 @@ async def test_the_reason_of_a_refusal_is_short_and_has_no_secret(web, scheme):
 
     web.respond = echo
     problem = (await send(f"{scheme}://me:password@hook.test/hush_path?t=hush", secret="hush_key")).problem
-    assert problem.startswith(f"{REJECTED}the receiver responded with status 400, saying: no card")
+    assert problem.startswith(
+        "a message was rejected: the receiver responded with status 400, saying: no card"
+    )
     assert len(problem) < 300 and problem.isprintable()
     assert "hush" not in problem and web.got[0].headers["Authorization"].split()[1][:8] not in problem
 

@@ -19,4 +19,7 @@ def test_retry_after_is_bounded(header):
 
 def test_a_secret_at_the_end_of_what_is_read_is_not_shown_in_part():
     body = b" " * (BODY_BYTES - 4) + b"hushhush"
-    assert "hush" not in Redactor({"url": "https://hook.test/hushhush"}).refusal(400, body)
+    assert (
+        "hush"
+        not in Redactor({"url": "https://hook.test/hushhush"}).refusal(400, body, is_final=True).problem
+    )

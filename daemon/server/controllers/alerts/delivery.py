@@ -1,7 +1,7 @@
 """The controller that delivers queued messages, and calls heartbeat URLs.
 
 Theory: each notifier has its own tasks, so a receiver that hangs does not delay the others. A message leaves the queue
-only after its delivery or rejection. A failure is written to the log when it begins, and not for each retry.
+only after its delivery or rejection. A leader writes a failure to the log when it begins, and not for each retry.
 """
 
 from __future__ import annotations
@@ -17,11 +17,19 @@ from msgspec.structs import replace
 
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
-from daemon.model.alert import UPTIME_NS, Alert, Message, Reported, StoredNotifier, check_secrets
+from daemon.model.alert import (
+    REJECTIONS_SINCE,
+    UPTIME_NS,
+    Alert,
+    Message,
+    Reported,
+    StoredNotifier,
+    check_secrets,
+)
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.scopes import DEFAULT
-from daemon.notify.outcome import PARTIAL, QUOTE, Outcome, is_final
+from daemon.notify.outcome import Fate, Outcome
 from daemon.server.context import ServerContext
 from daemon.server.controllers.alerts.messages import payload
 from daemon.server.controllers.alerts.sender import Send
@@ -40,11 +48,6 @@ _PROCESSES_MAX = 8
 _CONFIRM_S = 15.0
 #: heartbeats stop when a message has been failing for this long.
 _STUCK_NS = 600 * NS_PER_S
-
-
-def _differ(problem: str, recorded: str) -> bool:
-    """Whether two errors differ, apart from the receiver's own words, which may have a new request id each time."""
-    return problem.partition(QUOTE)[0] != recorded.partition(QUOTE)[0]
 
 
 def _belongs_to_message(record: Reported, row: StoredNotifier, message: Message) -> bool:
@@ -114,7 +117,8 @@ class Deliveries(Controller):
         """Try to deliver a message, with exponential backoff, until it has left the queue."""
         retry_s = RETRY_S
         # the alerts that a paging service has got so far. They are not stored, because such a service ignores repeats
-        paged: dict[str, str] = {}
+        paged: dict[str, Outcome] = {}
+        recorded_summary = ""
         while True:
             row = self._context.state.table("notifiers").get(name)
             if row is None or not row.queue or row.queue[0] != message:
@@ -128,11 +132,11 @@ class Deliveries(Controller):
                 related=self._as_json(row, message, related),
                 paged=paged,
             )
-            if outcome.problem.startswith(PARTIAL):
+            if outcome.fate is Fate.PARTIAL:
                 # a partial delivery is stored as a success followed by a failure, which older servers can read too
-                await self._record(name, message.id, error="")
-            if is_final(outcome.problem):
-                await self._record(name, message.id, outcome.problem)
+                await self._record(name, message.id, Outcome())
+            if outcome.is_final:
+                await self._record(name, message.id, outcome)
                 return
             has_progressed = len(outcome.paged) > len(paged)
             if has_progressed:
@@ -140,8 +144,9 @@ class Deliveries(Controller):
                 retry_s = RETRY_S
                 if outcome.is_out_of_time and not outcome.retry_after_s:
                     continue
-            if _differ(outcome.problem, row.error):
-                await self._record(name, message.id, outcome.problem)
+            if outcome.summary != recorded_summary:
+                await self._record(name, message.id, outcome)
+                recorded_summary = outcome.summary
             await asyncio.sleep(max(retry_s, outcome.retry_after_s))
             retry_s = min(RETRY_MAX_S, 2 * retry_s)
 
@@ -177,6 +182,7 @@ class Deliveries(Controller):
         clock = self._context.clock
         began_ns = clock.now_ns()
         has_warned = False
+        recorded_summary = ""
         while row := self._context.state.table("notifiers").get(name):
             next_s = clock.mono_s() + HEARTBEAT_S
             if self._obstacle(began_ns):
@@ -187,9 +193,12 @@ class Deliveries(Controller):
                     has_warned = await self._warn_directly(row, obstacle)
             elif not self._is_stuck(row):
                 has_warned = False
-                error = await self.beat(row)
-                if _differ(error, row.heartbeat_error):
-                    await self._record(name, message_id="", error=error)
+                outcome = await self.beat(row)
+                # the stored error may be that of an earlier leader
+                has_recovered = outcome.fate is Fate.DELIVERED and bool(row.heartbeat_error)
+                if has_recovered or outcome.summary != recorded_summary:
+                    await self._record(name, message_id="", outcome=outcome)
+                    recorded_summary = outcome.summary
             await asyncio.sleep(next_s - clock.mono_s())
 
     def _is_stuck(self, row: StoredNotifier) -> bool:
@@ -222,63 +231,66 @@ class Deliveries(Controller):
             details=("See `encamp cluster status` and `encamp alerts`.",),
         )
         message = Message(id=self._context.ids.new(), time_ns=day_ns, alerts=(alert,), counts={"event": 1})
-        return not row.spec.wants(alert) or is_final(await self.deliver(row, message))
+        return not row.spec.wants(alert) or (await self.deliver(row, message)).is_final
 
-    async def _record(self, name: str, message_id: str, error: str) -> None:
+    async def _record(self, name: str, message_id: str, outcome: Outcome) -> None:
         """Store the result of a delivery or, without `message_id`, of a heartbeat.
 
         It retries until the leadership ends: otherwise, a log that refuses writes would repeat a message for ever.
         """
-        row = self._context.state.table("notifiers").get(name)
+        state = self._context.state
+        row = state.table("notifiers").get(name)
+        error = outcome.problem
         if row is None or row.spec.url_from:
             # whoever may write that variable must not read the responses of any URL that the server can reach
-            error = error.partition(QUOTE)[0]
+            error = outcome.summary
         if error:
             log.warning("notifier %s is failing: %s", name, error)
+        is_rejected = outcome.fate is Fate.REJECTED and state.feature_level >= REJECTIONS_SINCE
         while True:
             now_ns = self._context.clock.now_ns()
+            attempt = NotifierAttempt(
+                time_ns=now_ns, name=name, message_id=message_id, error=error, is_rejected=is_rejected
+            )
             try:
-                await self._context.propose(
-                    NotifierAttempt(time_ns=now_ns, name=name, message_id=message_id, error=error)
-                )
+                await self._context.propose(attempt)
                 return
             except EncampError as refusal:
                 log.debug("cannot record an attempt of notifier %s: %s", name, refusal)
                 await asyncio.sleep(RETRY_S)
 
-    async def deliver(self, row: StoredNotifier, message: Message) -> str:
-        """Send one message directly, without queueing it. Returns why that has failed, or ""."""
+    async def deliver(self, row: StoredNotifier, message: Message) -> Outcome:
+        """Send one message directly, without queueing it."""
         self._context.state.volumes.writer.require_real("notifies nobody")
-        return (await self._attempt(row, message)).problem
+        return await self._attempt(row, message)
 
     async def _attempt(self, row: StoredNotifier, message: Message, **more: object) -> Outcome:
         try:
             secrets = self.secrets(row)
         except EncampError as error:
-            return Outcome(error.message)
+            return Outcome(Fate.RETRIED, error.message)
         body = self._payload(row, message)
-        return await self._run(url=secrets["url"], secret=secrets.get("secret", ""), payload=body, **more)
+        return await self.send(url=secrets["url"], secret=secrets.get("secret", ""), payload=body, **more)
 
     def _payload(self, row: StoredNotifier, message: Message) -> dict[str, Any]:
         return payload(message, row, self._context.region, self._ui_url())
 
-    async def beat(self, row: StoredNotifier) -> str:
+    async def beat(self, row: StoredNotifier) -> Outcome:
         """Call the heartbeat URL, if there is one. This also notices a missing variable before a message needs it."""
         try:
             self._context.state.volumes.writer.require_real("notifies nobody")
             url = self.secrets(row).get("heartbeat_url")
         except EncampError as error:
-            return error.message
+            return Outcome(Fate.RETRIED, error.message)
         if not url:
-            return ""
-        problem = await self.send(url=url)
-        return f"heartbeat_url: {problem}" if problem else ""
+            return Outcome()
+        outcome = await self.send(url=url)
+        if outcome.fate is Fate.DELIVERED:
+            return outcome
+        return Outcome(outcome.fate, f"heartbeat_url: {outcome.reason}", outcome.quote)
 
-    async def send(self, **order: object) -> str:
-        """Run a helper process. Returns why it has failed, or ""."""
-        return (await self._run(**order)).problem
-
-    async def _run(self, **order: object) -> Outcome:
+    async def send(self, **order: object) -> Outcome:
+        """Run a helper process."""
         async with self._slots:
             return await self._send(order)
 

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from daemon.aio.helper import run_helper
-from daemon.notify.outcome import Outcome
+from daemon.notify.outcome import Fate, Outcome
 
 #: carries out an order for daemon/notify/__main__.py.
 Send = Callable[[dict[str, Any]], Awaitable[Outcome]]
@@ -20,9 +20,10 @@ START_S = 270
 
 async def send(order: dict[str, Any]) -> Outcome:
     """Run the helper for one order. A failure is returned as the outcome."""
+    plain_order = msgspec.to_builtins(order | {"deadline_s": DEADLINE_S})
     try:
-        output = await run_helper("daemon.notify", order | {"deadline_s": DEADLINE_S}, START_S + DEADLINE_S)
+        output = await run_helper("daemon.notify", plain_order, START_S + DEADLINE_S)
         # a library may have printed something before
         return msgspec.json.decode(output.rpartition(b"\n")[2], type=Outcome)
     except (OSError, msgspec.DecodeError) as error:
-        return Outcome(str(error))
+        return Outcome(Fate.RETRIED, str(error))

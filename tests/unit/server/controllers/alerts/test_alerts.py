@@ -10,7 +10,7 @@ from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.config.settings import ServerSettings
 from daemon.model.acl import Token
-from daemon.model.alert import REJECTED, LostNode, Notifier
+from daemon.model.alert import LostNode, Notifier
 from daemon.model.backup import BackupRepository
 from daemon.model.base import encode
 from daemon.model.enums import ClientStatus, JobType
@@ -20,7 +20,7 @@ from daemon.model.scopes import Namespace
 from daemon.model.tasks import STDERR, EventType, TaskEvent
 from daemon.model.volume import BackupPolicy, DynamicVolume
 from daemon.model.write import WriteId
-from daemon.notify.outcome import Outcome
+from daemon.notify.outcome import Fate, Outcome
 from daemon.rpc.dispatch import handles
 from daemon.server.config import ServerConfig
 from daemon.server.controllers.alerts import cluster_conditions
@@ -39,6 +39,8 @@ class Receiver:
 
     def __init__(self):
         self.messages, self.beats, self.problem = [], 0, ""
+        #: of a message, while there is a problem.
+        self.fate = Fate.RETRIED
 
     async def __call__(self, order):
         if order["url"].endswith("hangs"):
@@ -47,7 +49,7 @@ class Receiver:
             self.beats += 1
         elif not self.problem:
             self.messages.append(order["payload"])
-        return Outcome(self.problem)
+        return Outcome(self.fate, self.problem) if self.problem else Outcome()
 
     async def within(self, seconds):
         """The new messages, each as id -> status."""
@@ -305,7 +307,8 @@ async def test_a_write_that_arrives_twice_takes_effect_once(kit):
 
 async def test_a_rejected_message_does_not_block_the_next_and_a_purge_is_no_recovery(kit, got):
     await notifier(kit, after_ns=0)
-    got.problem = f"{REJECTED}too large"
+    got.fate = Fate.REJECTED
+    got.problem = "too large"
     await kit.run(make_job())
     await got.within(10)
     assert "too large" in (await do(kit, api.NOTIFIER_GET, name="ops")).notifier.problem
@@ -324,7 +327,8 @@ async def test_job_why_explains_a_launch_that_fits_nowhere(kit):
 
 async def test_a_rejected_condition_is_sent_again_while_it_holds(kit, got):
     await notifier(kit, after_ns=0)
-    got.problem = f"{REJECTED}status 400"
+    got.fate = Fate.REJECTED
+    got.problem = "status 400"
     await kit.run(make_job())
     await got.within(10)
     got.problem = ""

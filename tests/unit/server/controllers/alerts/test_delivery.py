@@ -3,9 +3,11 @@
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.notify.outcome import PARTIAL, QUOTE, Outcome
+from daemon.notify import outcome
+from daemon.notify.outcome import Fate, Outcome
 from daemon.server.controllers.alerts import messages
 from daemon.state.apply import alerts as apply
 from tests.support.aclkit import WITH_ACLS
@@ -31,8 +33,8 @@ class Helper:
         self.pages += due[:10]
         if len(due) <= 10:
             return Outcome()
-        paged = order["paged"] | {id_: "" for id_, _ in due[:10]}
-        return Outcome("no response", paged=paged, is_out_of_time=True)
+        paged = order["paged"] | {id_: Outcome() for id_, _ in due[:10]}
+        return Outcome(Fate.RETRIED, "no response", paged=paged, is_out_of_time=True)
 
     @property
     def open(self):
@@ -63,26 +65,66 @@ async def block(kit, *names):
 
 
 async def test_a_partial_delivery_is_not_repeated_and_shows_as_a_failure(kit, helper):
-    helper.failure = Outcome(f"{PARTIAL}status 403")
+    helper.failure = Outcome(Fate.PARTIAL, "status 403")
     await block(kit, "web")
     await block(kit, "db")
     assert [each["payload"]["alerts"][0]["job"] for each in helper.orders] == ["web", "db"]
     row = await status(kit)
-    assert (row.problem, row.queued, row.dropped) == (helper.failure.problem, 0, 0)
+    assert (row.problem, row.queued, row.dropped) == (
+        "a message was delivered only in part: status 403",
+        0,
+        0,
+    )
     helper.failure = None
     await block(kit, "cache")
     assert not (await status(kit)).problem
 
 
-async def test_a_retry_waits_as_asked_and_new_words_of_the_receiver_are_not_written(kit, helper):
-    helper.failure = Outcome(f"status 429{QUOTE}request 1", retry_after_s=600)
+@pytest.mark.parametrize("level", [5, 6])
+async def test_a_rejected_message_leaves_the_queue_also_during_an_upgrade(helper, level):
+    kit = await Kit(replace(WITH_ACLS, feature_level=level), notify=helper).start()
+    try:
+        await notifier(kit, after_ns=0, events=("job",))
+        helper.failure = Outcome(Fate.REJECTED, "status 400", "too long")
+        await block(kit, "web")
+        row = await status(kit)
+    finally:
+        await kit.close()
+    assert row.problem == "a message was rejected: status 400, saying: too long"
+    assert (row.queued, row.dropped) == (0, 1)
+
+
+async def test_a_rejection_does_not_depend_on_its_words(kit, helper, monkeypatch):
+    monkeypatch.setitem(outcome._INTRODUCTIONS, Fate.REJECTED, "refused: ")
+    helper.failure = Outcome(Fate.REJECTED, "status 400")
     await block(kit, "web")
-    helper.failure = Outcome(f"status 429{QUOTE}request 2", retry_after_s=600)
+    row = await status(kit)
+    assert (row.problem, row.queued, row.dropped) == ("refused: status 400", 0, 1)
+
+
+async def test_a_heartbeat_keeps_the_first_words_of_its_failure_until_it_recovers(kit, helper):
+    helper.failure = Outcome(Fate.RETRIED, "status 503", "request 1")
+    await notifier(kit, heartbeat_url="http://127.0.0.1/beat")
+    await asyncio.sleep(90)
+    helper.failure = Outcome(Fate.RETRIED, "status 503", "request 2")
+    await asyncio.sleep(90)
+    assert (await status(kit)).problem == "heartbeat_url: status 503, saying: request 1"
+    # applying it again starts new tasks, as a new leader does
+    helper.failure = Outcome()
+    await notifier(kit, heartbeat_url="http://127.0.0.1/other")
+    await asyncio.sleep(90)
+    assert not (await status(kit)).problem
+
+
+async def test_a_retry_waits_as_asked_and_new_words_of_the_receiver_are_not_written(kit, helper):
+    helper.failure = Outcome(Fate.RETRIED, "status 429", "request 1", retry_after_s=600)
+    await block(kit, "web")
+    helper.failure = Outcome(Fate.RETRIED, "status 429", "request 2", retry_after_s=600)
     await asyncio.sleep(500)
     assert len(helper.orders) == 1
     await asyncio.sleep(100)
     assert len(helper.orders) == 2
-    assert (await status(kit)).problem.endswith("request 1")
+    assert (await status(kit)).problem == "status 429, saying: request 1"
 
 
 @pytest.mark.parametrize("is_upgraded", [True, False])
@@ -95,7 +137,7 @@ async def test_alerts_without_room_are_paged_and_closed_after_a_long_outage(
     await block(kit, "db")
     await block(kit, *names)
     assert len(helper.open) == 26 and len(helper.orders[-1]["payload"]["alerts"]) == 20
-    helper.failure = Outcome("status 503")
+    helper.failure = Outcome(Fate.RETRIED, "status 503")
     for name in names:
         await kit.purge(name)
     await asyncio.sleep(4000)
@@ -109,7 +151,7 @@ async def test_alerts_without_room_are_paged_and_closed_after_a_long_outage(
 async def test_the_pages_of_dropped_messages_are_made_up_for(kit, helper, monkeypatch):
     monkeypatch.setattr(apply, "QUEUE_MAX", 1)
     await block(kit, "web")
-    helper.failure = Outcome("status 503")
+    helper.failure = Outcome(Fate.RETRIED, "status 503")
     await kit.purge("web")
     await block(kit, "db")
     await block(kit, "cache")
@@ -122,14 +164,14 @@ async def test_the_pages_of_dropped_messages_are_made_up_for(kit, helper, monkey
 async def test_the_response_of_a_url_from_a_variable_is_not_listed(kit, helper):
     await do(kit, api.VARIABLE_PUT, path="hook", items={"url": "http://127.0.0.1/internal"})
     await notifier(kit, url="", url_from="hook", after_ns=0)
-    helper.failure = Outcome(f"status 403{QUOTE}private")
+    helper.failure = Outcome(Fate.RETRIED, "status 403", "private")
     await block(kit, "web")
     assert (await status(kit)).problem == "status 403"
 
 
 async def test_heartbeats_stop_while_messages_do_not_arrive(kit, helper):
     await notifier(kit, after_ns=0, heartbeat_url="http://127.0.0.1/beat")
-    helper.failure = Outcome("status 403")
+    helper.failure = Outcome(Fate.RETRIED, "status 403")
     await block(kit, "web")
     assert any("payload" not in each for each in helper.orders)
     await asyncio.sleep(600)
