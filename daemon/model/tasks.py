@@ -2,6 +2,7 @@
 
 from daemon.model.base import Wire
 from daemon.model.enums import TaskStateName
+from daemon.model.older import texts as older_texts
 
 
 class TaskEvent(Wire, frozen=True, kw_only=True):
@@ -20,6 +21,11 @@ class TaskEvent(Wire, frozen=True, kw_only=True):
     def lines(self) -> list[str]:
         """The event's text. The first line is complete in itself; further ones show the source of an error."""
         return (self.display_message or self.message or self.type).splitlines()
+
+    @property
+    def is_child_oom(self) -> bool:
+        """True when it says that a process was killed for lack of memory, while the task itself was still running."""
+        return OOM_KILLS in self.details or older_texts.is_oom_kill(self.message)
 
 
 class TaskState(Wire, frozen=True, kw_only=True):
@@ -105,9 +111,7 @@ ENDED_AGENT = "ended_agent"
 STDERR = "stderr"
 #: detail of the same event: the most memory that it has used, in bytes.
 MEMORY_PEAK = "memory_peak"
-#: the message of an event of a task that keeps running.
-CHILD_OOM = "one of its processes was killed because the task ran out of memory (OOM)"
-#: detail of that event: how many processes of this run were killed so far.
+#: detail of an event of a task that keeps running: how many processes of this run were killed so far.
 OOM_KILLS = "oom_kills"
 #: detail of a signalled restart: a user or a changed template has asked for it, not a failing check.
 REQUESTED = "requested"

@@ -13,7 +13,6 @@ from daemon.model.enums import ClientStatus, JobType
 from daemon.model.failure import FAILURES_KEPT, FAILURES_KEPT_NS, Cause, Failure, JobFailures
 from daemon.model.tasks import (
     CHECK_EVENTS,
-    CHILD_OOM,
     MEMORY_PEAK,
     REQUESTED,
     START_FAILURES,
@@ -130,7 +129,7 @@ def _of_tasks(tables: Tables, alloc: Allocation, states: bytes) -> Iterator[Fail
                 message = event.lines[0][:_MESSAGE_CHARS]
                 yield Failure(cause="check", message=message, last_ns=day_ns(event.time_ns), task=name)
             is_end = event.type == EventType.TERMINATED or event.type in START_FAILURES
-            if not is_end and event.message != CHILD_OOM:
+            if not is_end and not event.is_child_oom:
                 continue
             run, begin = state.events[begin:at], at + 1 if is_end else begin
             if (event.type, event.time_ns) in known or not (
@@ -190,14 +189,14 @@ def _why(
     """The cause and message of the end of a run; None if it is no failure. `run`: its events before the end."""
     if end.type in START_FAILURES:
         return "start", f"{end.type}: {end.lines[0]}"
-    if end.message == CHILD_OOM:
+    if end.is_child_oom:
         # the task may have been measured just as it died
         is_fatal = any(
             "oom_killed" in each.details and each.time_ns - end.time_ns < NS_PER_S for each in following
         )
-        return None if is_fatal else ("oom", CHILD_OOM)
+        return None if is_fatal else ("oom", end.message)
     # drivers report an OOM kill for any later failure of a task that has survived one
-    survived = any(each.message == CHILD_OOM and end.time_ns - each.time_ns >= NS_PER_S for each in run)
+    survived = any(event.is_child_oom and end.time_ns - event.time_ns >= NS_PER_S for event in run)
     if "oom_killed" in end.details and (not survived or end.signal == 9 or end.exit_code == 137):
         return "oom", "killed because it ran out of memory (OOM)"
     for each in run:

@@ -10,6 +10,8 @@ from daemon.model.enums import NodeEventKind
 
 _UNKNOWN_METHOD = re.compile(r"no such RPC method: '([^']*)'")
 _NODE_LOST = re.compile("node .* is unreachable")
+_OOM_KILL = "one of its processes was killed because the task ran out of memory (OOM)"
+_OOM_KILL_BYTES = _OOM_KILL.encode()
 
 
 def error_details(message: str) -> dict[str, Any]:
@@ -36,6 +38,16 @@ def is_interruption(error: str) -> bool:
 def is_rejection(error: str) -> bool:
     """Whether a notifier's error, written below feature level 6, says that its message is given up."""
     return error.startswith("a message was rejected: ")
+
+
+def is_oom_kill(message: str) -> bool:
+    """Whether a task event of version 0.5 says that one of the task's processes was killed for lack of memory."""
+    return message == _OOM_KILL
+
+
+def mentions_oom_kill(encoded_states: bytes) -> bool:
+    """False when the task states have no such event."""
+    return _OOM_KILL_BYTES in encoded_states
 
 
 def node_event_kind(message: str) -> NodeEventKind | None:

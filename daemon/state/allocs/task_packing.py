@@ -8,6 +8,7 @@ so a new field (always added at the end, with a default) needs no change here.
 
 from __future__ import annotations
 
+import re
 import zlib
 from typing import Any
 
@@ -15,7 +16,8 @@ import msgspec
 from msgspec.structs import astuple
 
 from daemon.model.base import decode, encode
-from daemon.model.tasks import CHILD_OOM, EventType, TaskEvent, TaskState
+from daemon.model.older import texts as older_texts
+from daemon.model.tasks import OOM_KILLS, EventType, TaskEvent, TaskState
 
 #: first byte of data that was compressed with _USUAL; without it, the data is only encoded (a map, 0x80 and up).
 _DEFLATED = b"\x01"
@@ -38,7 +40,8 @@ _RESTART = b"Restart"
 _MAX_RUN = EventType.MAX_RUN_DURATION.encode()
 _CHECK_FAILING = EventType.CHECK_FAILING.encode()
 _SETUP_FAILURE = EventType.SETUP_FAILURE.encode()
-_CHILD_OOM = CHILD_OOM.encode()
+#: the key with the first byte of a short string after it. A task of that name must not change how a log replays.
+_OOM_KILLS = re.compile(re.escape(encode(OOM_KILLS)) + rb"[\xa1-\xbf]")
 #: copied for each use, because loading the dictionary costs more.
 _DEFLATER = zlib.compressobj(9, zlib.DEFLATED, -_WINDOW_BITS, 1, zlib.Z_DEFAULT_STRATEGY, _USUAL)
 
@@ -101,7 +104,8 @@ def mentions_failure(data: bytes, *, of_any_kind: bool = False) -> bool:
     return (
         _RESTARTING in text
         or _MAX_RUN in text
-        or _CHILD_OOM in text
+        or _OOM_KILLS.search(text) is not None
+        or older_texts.mentions_oom_kill(text)
         or (of_any_kind and (_CHECK_FAILING in text or _SETUP_FAILURE in text))
     )
 

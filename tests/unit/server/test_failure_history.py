@@ -12,7 +12,7 @@ from daemon.model.enums import ClientStatus
 from daemon.model.errors import PermissionDenied
 from daemon.model.failure import FAILURES_KEPT, FAILURES_KEPT_NS
 from daemon.model.job import ReschedulePolicy
-from daemon.model.tasks import CHILD_OOM, TaskState
+from daemon.model.tasks import TaskState
 from daemon.node.runner import task_events as e
 from daemon.server.controllers.gc.rules import Ages, collectable
 from daemon.state import commands as c
@@ -26,6 +26,9 @@ from tests.support.state.random_commands import Commands
 from tests.support.state_factory import World, block, plan, uid
 
 AGAIN = e.restarting(9, 0, "within the policy")
+OOM_KILL = e.oom_kill(2, kills=1, peak_bytes=0)
+#: version 0.5 sends no count.
+OLD_OOM_KILL = e.driver_note(2, "one of its processes was killed because the task ran out of memory (OOM)")
 
 
 def ended(at=5, **result):
@@ -57,9 +60,14 @@ class Placed(World):
     [
         ([ended(exit_code=3), AGAIN], ["exit"]),
         ([ended(), AGAIN], ["exit"]),
-        ([e.driver_note(2, CHILD_OOM)], ["oom"]),
-        ([e.driver_note(2, CHILD_OOM), ended(signal=9, oom_killed=True), AGAIN], ["oom"]),
-        ([e.driver_note(2, CHILD_OOM), ended(10**10, exit_code=3, oom_killed=True), AGAIN], ["exit", "oom"]),
+        ([OOM_KILL], ["oom"]),
+        ([OOM_KILL, ended(signal=9, oom_killed=True), AGAIN], ["oom"]),
+        ([OOM_KILL, ended(10**10, exit_code=3, oom_killed=True), AGAIN], ["exit", "oom"]),
+        ([replace(OOM_KILL, message="other words", display_message="")], ["oom"]),
+        ([replace(OOM_KILL, details={})], ["oom"]),
+        ([OLD_OOM_KILL], ["oom"]),
+        ([OLD_OOM_KILL, ended(signal=9, oom_killed=True), AGAIN], ["oom"]),
+        ([OLD_OOM_KILL, ended(10**10, exit_code=3, oom_killed=True), AGAIN], ["exit", "oom"]),
         ([ended(signal=9, oom_killed=True), AGAIN], ["oom"]),
         ([e.driver_failure(5, "no image"), AGAIN], ["start"]),
         ([e.restart_signaled(2, "a check fails"), e.killing(3, "", 1), ended(signal=2), AGAIN], ["check"]),
