@@ -85,8 +85,10 @@ class NetworkStatus(Wire, frozen=True, kw_only=True):
 class Allocation(Wire, frozen=True, kw_only=True):
     """One placed task group on one node."""
 
+    # `condition` has no level: nodes report it at any level, and a follower passes on no request that is too new.
+    # It enters the log only in a `ClientUpdate`, where it has one
     newer: ClassVar[dict[str, int]] = {"holds_quota": 4, "overlaps": 4} | dict.fromkeys(
-        ("condition", "stop", "predecessor_stop", "awaits_probe"), RECORDS_SINCE
+        ("stop", "predecessor_stop", "awaits_probe"), RECORDS_SINCE
     )
 
     id: str

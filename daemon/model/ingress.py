@@ -221,6 +221,9 @@ class RouteFailure(Wire, frozen=True, kw_only=True):
     text: str
     is_total: bool = False
     time_ns: int = 0
+    #: only from leaders of version 0.5. Without these, their log entries and snapshots could not be read.
+    job_version: int = 0
+    instances: tuple[str, ...] = ()
 
 
 class FailingRoutes(Wire, frozen=True, kw_only=True):

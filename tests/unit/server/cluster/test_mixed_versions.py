@@ -8,11 +8,13 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.model.condition import Condition, Phase
+from daemon.model.enums import ClientStatus
 from daemon.model.errors import Unavailable
 from daemon.model.job import Job, Task
 from tests.support.clusterkit import Network, until
 from tests.support.newer import newer
-from tests.support.serverkit import make_job
+from tests.support.serverkit import make_job, make_node
 
 NAMES = ("a", "b", "c")
 
@@ -58,3 +60,24 @@ async def test_it_is_taken_once_the_last_server_is_upgraded(network: Network) ->
     await network.hosts["a"].call(api.JOB_REGISTER, request)
     stored = await until("the job", lambda: leader.server.context.state.job("default", "web"))
     assert stored is not None and replace(stored.task_groups[0].tasks[0]).kill_signal == "SIGINT"
+
+
+async def test_a_follower_passes_on_the_report_of_a_node_that_is_newer_than_the_cluster(network: Network) -> None:
+    hosts = [await network.host(name, level=5, retry_join=NAMES, bootstrap_expect=3) for name in NAMES]
+    leader = await network.leader()
+    follower = next(host for host in hosts if host is not leader)
+    state = follower.server.context.state
+    await until("the level", lambda: state.feature_level == 5)
+    node = make_node()
+    await follower.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=node))
+    await follower.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("web")))
+    placed = await until("an allocation", lambda: next(state.allocs_by_node(node.id), None))
+
+    ready = Condition(phase=Phase.READY, since_ns=placed.create_time_ns)
+    update = replace(placed, client_status=ClientStatus.RUNNING, condition=ready)
+    report = api.NodeUpdateAllocRequest(node_id=node.id, secret_id=node.secret_id, updates=(update,))
+    await follower.call(api.NODE_UPDATE_ALLOC, report)
+
+    stored = (await follower.call(api.ALLOC_GET, api.IdQuery(id=placed.id))).allocation
+    assert stored.client_status is ClientStatus.RUNNING
+    assert stored.condition is None
