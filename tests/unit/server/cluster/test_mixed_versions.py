@@ -62,7 +62,9 @@ async def test_it_is_taken_once_the_last_server_is_upgraded(network: Network) ->
     assert stored is not None and replace(stored.task_groups[0].tasks[0]).kill_signal == "SIGINT"
 
 
-async def test_a_follower_passes_on_the_report_of_a_node_that_is_newer_than_the_cluster(network: Network) -> None:
+async def test_a_follower_passes_on_the_report_of_a_node_that_is_newer_than_the_cluster(
+    network: Network,
+) -> None:
     hosts = [await network.host(name, level=5, retry_join=NAMES, bootstrap_expect=3) for name in NAMES]
     leader = await network.leader()
     follower = next(host for host in hosts if host is not leader)
