@@ -33,10 +33,14 @@ class AutonomyChecker:
             return False
         if observer.has_fault(task.machine.name):
             return False
+        job_id = task.config.job_id
+        # it may have died before the signal of a pause, which only a leader can end
+        is_moving = observer.timeline.since(observer.now_s, job_id) & {"move", "restore"}
+        if is_moving and observer.records.is_stopping_by_grant(task):
+            return False
         if "power-loss" not in observer.timeline.since(task.ended_s, task.machine.name):
             return True
         # after a boot, prestart tasks run again, and variables must come from a server
-        job_id = task.config.job_id
         if observer.timeline.since(task.ended_s, job_id) & {"hang-prestart", "purge-variable"}:
             return False
         gets_variables = has_server and (observer.is_calm or observer.records.is_known_to_have_run(task))
