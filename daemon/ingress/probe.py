@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import aclosing
+from collections.abc import AsyncIterator
+from contextlib import aclosing, suppress
 
 import h11
 
@@ -12,8 +13,9 @@ from daemon.aio.http_client import read_response
 from daemon.model.ingress import IngressConfig, ProbeRequest, ProbeResult, Transport, Upstream
 from plugins.tls import client_context, load_key_pair
 
-_CONNECT_S, _RESPONSE_S = 5.0, 10.0
-_HEADERS_MAX = 1 << 20
+_CONNECT_S, _RESPONSE_S, _BODY_S = 5.0, 10.0, 0.25
+_RESPONSE_MAX = 1 << 20
+_ERRORS = (OSError, ValueError, OverflowError, h11.ProtocolError)
 #: with an empty SETTINGS frame (RFC 9113, 3.4).
 _HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes.fromhex("000000 04 00 00000000")
 
@@ -41,7 +43,7 @@ async def send_probe(
         return ProbeResult.RESPONDED if has_responded else ProbeResult.CLOSED
     except TimeoutError:
         return ProbeResult.TIMED_OUT
-    except (OSError, ValueError, h11.ProtocolError):
+    except _ERRORS:
         return ProbeResult.CLOSED
     finally:
         writer.transport.abort()
@@ -66,8 +68,15 @@ async def _exchange(
     message = h11.Request(method=request.method, target=request.target, headers=list(headers.items()))
     connection = h11.Connection(h11.CLIENT)
     writer.write(connection.send(message) + connection.send(h11.EndOfMessage()))
-    async with aclosing(read_response(connection, reader, bytes_max=_HEADERS_MAX)) as parts:
-        async for part in parts:
-            if not isinstance(part, bytes):
-                return True
-    return False
+    async with aclosing(read_response(connection, reader, bytes_max=_RESPONSE_MAX)) as parts:
+        head = await anext(parts, None)
+        await _skip_body(parts)
+    return head is not None
+
+
+async def _skip_body(parts: AsyncIterator[object]) -> None:
+    """A connection that is closed with unread data is reset, which many programs log as an error."""
+    with suppress(*_ERRORS):
+        async with asyncio.timeout(_BODY_S):
+            async for _ in parts:
+                pass
