@@ -65,6 +65,17 @@ class Records:
             )
         return alloc.desired_status != "run"
 
+    def is_lost_for_good(self, task):
+        """Whether it was lost with its node, and a lower count or a drain of that node, which is back, ends it."""
+        alloc = self._alloc(task)
+        group = self.group(task.config.job_id)
+        if alloc is None or group is None or alloc.client_status != "lost":
+            return False
+        node = self._state.node(alloc.node_id)
+        drain = node.last_drain if node is not None and not node.is_absent else None
+        was_drained = drain is not None and drain.updated_at_ns >= alloc.away_since_ns
+        return alloc.index >= group.count or was_drained
+
     def is_stopping_by_grant(self, task):
         """Whether the servers have allowed a restart or a pause, and the node has begun it."""
         alloc = self._alloc(task)

@@ -152,7 +152,8 @@ class TrafficChecker:
         known = []
         for task in observer.serving(job_id):
             is_established = task.responds_from_s < observer.last_calm_s - NOTICE_S
-            is_leaving = observer.records.is_dismissed(task) or self._has_lost_its_quota(task)
+            has_no_future = observer.records.is_lost_for_good(task) or self._has_lost_its_quota(task)
+            is_leaving = observer.records.is_dismissed(task) or has_no_future
             if is_established and not is_leaving and not self._is_half_stopped(task):
                 known.append(task)
         return known
