@@ -72,6 +72,20 @@ def password(task):
 # ---- traffic ----
 
 
+@thorough
+@story(dataclasses.replace(SHOP, count=1, order="start-first"))
+async def test_a_replacement_that_was_given_up_does_not_end_the_traffic_of_a_silent_node(user):
+    [original] = user.tasks
+    await user.deploy(user.app, is_broken=True)
+    await user.until_deployed("failed")
+    await user.until(lambda: user.tasks == [original])
+    for node in user.cluster.nodes:
+        request = api.NodeEligibilityRequest(node_id=node.identity.node_id, eligibility="ineligible")
+        await user.call(api.NODE_ELIGIBILITY, request)
+    await silence(user)
+    assert user.reached() == [original]
+
+
 @story(DATABASE)
 async def test_the_only_instance_keeps_its_traffic_while_its_agent_is_away(user):
     tasks, seen = user.tasks, set()

@@ -12,7 +12,7 @@ from collections import defaultdict
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job
-from daemon.model.stops import StopReason
+from daemon.model.stops import RECORDS_SINCE, StopReason
 from daemon.state.apply import volumes
 from daemon.state.apply.draft import Draft
 from daemon.state.job_index import JobKey
@@ -26,8 +26,7 @@ def withdraw_dismissed(draft: Draft) -> None:
         job = tables.jobs.get(key)
         newest: defaultdict[tuple[str, str], int] = defaultdict(int)
         for other in tables.allocs.by_job(key, brief=True):
-            # a canary has the name of an instance, but does not replace it before its promotion
-            if not other.is_canary:
+            if _fills_its_slot(draft, other):
                 slot = _slot(job, other)
                 newest[slot] = max(newest[slot], other.create_index)
         for alloc_id in sorted(silent[key]):
@@ -53,6 +52,13 @@ def withdraw_lost(draft: Draft, node_id: str) -> None:
         alloc = draft.tables.allocs.bare(row[0].alloc_id)
         if alloc is not None and alloc.client_terminal:
             draft.put_services(alloc.id, ())
+
+
+def _fills_its_slot(draft: Draft, alloc: Allocation) -> bool:
+    """A canary has the name of an instance, but does not replace it before its promotion."""
+    # older entries must be applied as they were written
+    has_ended = alloc.terminal and draft.tables.feature_level >= RECORDS_SINCE
+    return not (alloc.is_canary or has_ended)
 
 
 def _slot(job: Job | None, alloc: Allocation) -> tuple[str, str]:
