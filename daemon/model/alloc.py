@@ -11,7 +11,7 @@ from operator import itemgetter
 from typing import Any, ClassVar
 
 from daemon.model.base import Wire
-from daemon.model.condition import Condition
+from daemon.model.condition import Cause, Condition
 from daemon.model.enums import CLIENT_TERMINAL, SERVER_TERMINAL, ClientStatus, DesiredStatus
 from daemon.model.metrics import AllocMetric
 from daemon.model.older.stops import stop_reason_of
@@ -192,6 +192,13 @@ class Allocation(Wire, frozen=True, kw_only=True):
     def stop_reason(self) -> StopReason | None:
         """Why the servers have stopped it."""
         return self.stop.reason if self.stop is not None else stop_reason_of(self.desired_description)
+
+    @property
+    def imposed_ending(self) -> str:
+        """Why its node has ended tasks that were working, so that their exit codes mean nothing; "": it has not."""
+        condition = self.condition
+        is_imposed = condition is not None and condition.cause in (Cause.TIME_LIMIT, Cause.SHUTDOWN)
+        return self.client_description if is_imposed else ""
 
     @property
     def awaits_volume(self) -> bool:

@@ -194,6 +194,8 @@ def last_words(alloc: Allocation, known: str = "") -> list[str]:
 
     `known`: a text that the user has just read; causes that it contains are not repeated.
     """
+    if ending := alloc.imposed_ending:
+        return [] if ending in known else [clean(ending)]
     causes = [(name, state, _cause(state)) for name, state in sorted(alloc.task_states.items())]
     lines: list[str] = []
     for name, state, event in causes:

@@ -19,7 +19,6 @@ from daemon.health.batch import overdue_launch
 from daemon.health.deadlines import Deadlines
 from daemon.health.job_health import Assessment, assess, failures_of, revert_notice, stuck_launch
 from daemon.model.alloc import Allocation
-from daemon.model.condition import Cause
 from daemon.model.enums import (
     ClientStatus,
     DesiredStatus,
@@ -470,10 +469,9 @@ def _next(job: Job, group: TaskGroup, alloc: Allocation, due: dict[str, str]) ->
 
 
 def _failure_lines(alloc: Allocation) -> list[str]:
-    """Why an allocation has failed. If the node has ended it, the exit codes of its tasks only follow from that."""
-    condition = alloc.condition
-    if condition is not None and condition.cause in (Cause.TIME_LIMIT, Cause.SHUTDOWN):
-        return [condition.message]
+    """Why an allocation has failed."""
+    if ending := alloc.imposed_ending:
+        return [ending]
     return _main_event_lines(alloc) or [alloc.client_description]
 
 
