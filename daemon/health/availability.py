@@ -12,7 +12,7 @@ from enum import Enum, auto
 from daemon.health.conditions import condition_of
 from daemon.health.vacancies import vacant_nodes
 from daemon.model.alloc import Allocation
-from daemon.model.condition import CHECK_CAUSES, Cause, Condition, Crash, Phase
+from daemon.model.condition import CHECK_CAUSES, CRASH_SETTLE_NS, Cause, Condition, Phase
 from daemon.model.disruption import Availability, Grant, GroupAvailability
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.health import slowest_rules
@@ -20,6 +20,7 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import MigrateStrategy, UpdateStrategy
 from daemon.model.route_changes import successor_groups
 from daemon.model.service import Health
+from daemon.model.stops import StopReason
 from daemon.state.state import State
 
 
@@ -173,7 +174,7 @@ class Assessor:
         since_ns = self._serving_since_ns(alloc, condition)
         if since_ns is None:
             return Availability.STARTING if self._is_starting(alloc, condition) else Availability.FAILING
-        if condition.crash is not None and self._may_crash_again(alloc, condition.crash):
+        if self._may_crash_again(alloc, condition, since_ns):
             return Availability.SETTLING
         if self._now_ns - since_ns >= self._rules.min_healthy_time_ns or _was_healthy_after(alloc, since_ns):
             return Availability.AVAILABLE
@@ -200,10 +201,15 @@ class Assessor:
     def _may_restart(self, alloc: Allocation) -> bool:
         return is_outstanding(self._grants[alloc.id], self._state.alloc(alloc.id) or alloc, self._now_ns)
 
-    def _may_crash_again(self, alloc: Allocation, crash: Crash) -> bool:
+    def _may_crash_again(self, alloc: Allocation, condition: Condition, serving_since_ns: int) -> bool:
         """Whether an updated instance has just crashed. Each run of a crash loop may outlast `min_healthy_time`."""
-        is_updated = self._purpose is Purpose.UPDATE and alloc.job_version == self._job.version
-        return is_updated and self._now_ns < crash.settled_at_ns
+        if self._purpose is not Purpose.UPDATE or alloc.job_version != self._job.version:
+            return False
+        if condition.crash is not None:
+            return self._now_ns < condition.crash.settled_at_ns
+        stop = alloc.predecessor_stop
+        replaces_failed = stop is not None and stop.reason is StopReason.RESCHEDULE
+        return replaces_failed and self._now_ns < serving_since_ns + CRASH_SETTLE_NS
 
     def _serving_since_ns(self, alloc: Allocation, condition: Condition) -> int | None:
         """None: it does not serve."""

@@ -11,6 +11,7 @@ from daemon.model.policies import SECOND
 from daemon.model.route import NO_TLS, Route
 from daemon.model.service import Check
 from plugins.driver import ExitResult
+from tests.sim.mixed import operations
 from tests.sim.mixed.applications import Application, service_job
 from tests.sim.mixed.on_call import OnCall
 from tests.sim.mixed.story import story
@@ -125,6 +126,39 @@ async def test_an_instance_that_has_crashed_releases_the_next_step_after_30_s(us
     [restarted] = set(user.tasks) - set(old)
     await user.until_deployed()
     assert 30 <= max(task.signalled_s for task in old) - restarted.started_s < 40
+
+
+@thorough
+@story(CHECKED)
+async def test_so_does_the_replacement_of_one_that_has_failed(user):
+    old = user.tasks
+    job = service_job(dataclasses.replace(user.app, release=2))
+    [group] = job.task_groups
+    no_restart = replace(group.restart_policy, attempts=0, mode="fail")
+    tasks = tuple(replace(task, restart_policy=no_restart) for task in group.tasks)
+    await user.run_job(replace(job, task_groups=(replace(group, restart_policy=no_restart, tasks=tasks),)))
+    await user.until(lambda: set(user.tasks) - set(old))
+    [failed] = set(user.tasks) - set(old)
+    failed.end(ExitResult(exit_code=1))
+    await user.until(lambda: set(user.tasks) - set(old))
+    [replacement] = set(user.tasks) - set(old)
+    await user.until_deployed()
+    assert replacement.config.alloc_id != failed.config.alloc_id
+    assert 30 <= max(task.signalled_s for task in old) - replacement.started_s < 45
+
+
+@story(UNCHECKED)
+async def test_a_restart_awaits_the_first_response_too(user):
+    await user.deploy(user.app, start_s=40)
+    await user.until_deployed()
+    on_call = await OnCall.begin(user)
+    outages = watch_responses(user)
+    before = user.tasks
+    await user.perform(operations.restart)
+    await user.until_gone(before)
+    await on_call.hears_nothing(90)
+    assert not outages
+    assert all(task.responds for task in user.tasks)
 
 
 @pytest.mark.parametrize("broken", [0, pytest.param(1, marks=thorough)])

@@ -18,6 +18,7 @@ from daemon.model.errors import NotFound
 from daemon.model.service import SUSPECTS_SINCE, Health, ServiceInstance
 from daemon.model.stops import StopReason
 from daemon.state.apply.draft import Draft, applies
+from daemon.state.apply.stops import group_of
 from daemon.state.commands import AllocClientUpdate, AllocTransition, ClientUpdate, EvalsUpsert, JobsPurge
 from daemon.state.commands.allocs import AllocsProbed, ServiceDelete
 
@@ -45,6 +46,8 @@ def apply_client_update(draft: Draft, command: AllocClientUpdate) -> None:
             continue
         taken = True
         after = _updated(draft, before, update)
+        if _restarts_without_http_check(draft, before, after):
+            after = replace(after, awaits_probe=True, alloc_modify_index=draft.index)
         if before.client_status == ClientStatus.UNKNOWN and before.followup_eval_id:
             _cancel_wait(draft, before)
             after = replace(after, followup_eval_id="")
@@ -54,6 +57,16 @@ def apply_client_update(draft: Draft, command: AllocClientUpdate) -> None:
     if taken:
         for evaluation in command.evaluations:
             draft.put_eval(evaluation)
+
+
+def _restarts_without_http_check(draft: Draft, before: Allocation, after: Allocation) -> bool:
+    """Whether its node has just begun to restart it in place, and only a probe can show when it serves again."""
+    if after.condition is None or after.condition.stop is None or after.terminal:
+        return False
+    if before.condition is not None and before.condition.stop == after.condition.stop:
+        return False
+    group = group_of(draft, after)
+    return group is not None and group.needs_first_response
 
 
 def _was_withdrawn(draft: Draft, alloc: Allocation) -> bool:

@@ -19,7 +19,7 @@ def stop_record(draft: Draft, alloc: Allocation, reason: StopReason | None) -> S
     """The record for an allocation that this entry stops."""
     if reason is None or draft.tables.feature_level < RECORDS_SINCE:
         return None
-    group = _group_of(draft, alloc) if reason.is_planned_work and not alloc.client_terminal else None
+    group = group_of(draft, alloc) if reason.is_planned_work and not alloc.client_terminal else None
     if group is None:
         return _WITHOUT_DEADLINE[reason]
     condition = alloc.condition or rough_condition(alloc, draft.tables.services.of_alloc(alloc.id))
@@ -39,17 +39,21 @@ def stop_record(draft: Draft, alloc: Allocation, reason: StopReason | None) -> S
 def inherited_stop(predecessor: Allocation, successor: Allocation) -> StopRecord | None:
     """The successor's `predecessor_stop`."""
     stop = predecessor.stop
-    if stop is None or not stop.until_ns:
+    if stop is None or not _concerns_successor(stop):
         return None
     if successor.job_version == predecessor.job_version:
         return stop
-    # another version may need more time to start
-    return StopRecord(reason=stop.reason, until_ns=stop.until_ns)
+    # another version may need more time to start, and has not crashed
+    return StopRecord(reason=stop.reason, until_ns=stop.until_ns) if stop.until_ns else None
+
+
+def _concerns_successor(stop: StopRecord) -> bool:
+    return bool(stop.until_ns) or stop.reason is StopReason.RESCHEDULE
 
 
 def pass_on_stop(draft: Draft, stopped: Allocation) -> None:
     """Give the record of an allocation that has just been stopped to its successor, if that is placed already."""
-    if stopped.stop is None or not stopped.stop.until_ns or not stopped.next_allocation:
+    if stopped.stop is None or not _concerns_successor(stopped.stop) or not stopped.next_allocation:
         return
     successor = draft.tables.allocs.bare(stopped.next_allocation)
     if successor is not None:
@@ -57,6 +61,7 @@ def pass_on_stop(draft: Draft, stopped: Allocation) -> None:
         draft.put_alloc(successor, replace(successor, predecessor_stop=inherited, modify_index=draft.index))
 
 
-def _group_of(draft: Draft, alloc: Allocation) -> TaskGroup | None:
+def group_of(draft: Draft, alloc: Allocation) -> TaskGroup | None:
+    """The allocation's group in the current version of its job."""
     job = draft.tables.jobs.get((alloc.namespace, alloc.job_id))
     return job.group(alloc.task_group) if job is not None else None

@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from daemon.model.alloc import Allocation
+from daemon.model.condition import Phase
 from daemon.model.enums import ClientStatus
 from daemon.model.ingress import FirstProbe, IngressReport, ProbeResult, probe_request
 from daemon.model.job import Job
@@ -66,5 +67,8 @@ def _new_instance(state: State, job: Job, alloc: Allocation) -> NewInstance:
     # before that, a static port may still be its predecessor's
     offered = {service.service_name for service in state.services.offered(alloc.id) if service.is_usable}
     is_running = alloc.client_status is ClientStatus.RUNNING
-    is_due = is_running and all(service.name in offered for _, service, _ in group.probed)
+    # the response must come from the tasks that a restart starts
+    is_stopping = alloc.condition is not None and alloc.condition.phase is Phase.STOPPING
+    is_offered = all(service.name in offered for _, service, _ in group.probed)
+    is_due = is_running and is_offered and not is_stopping
     return NewInstance(alloc.id, probes, is_due, group.needs_first_response)
