@@ -10,13 +10,11 @@ from collections.abc import Container, Iterable
 from itertools import dropwhile
 from typing import NamedTuple
 
-from daemon.model.ingress import ErrorRate
+from msgspec.structs import replace
+
+from daemon.model.ingress import ERRORS_MIN, ErrorRate, keep_failing
 
 _WINDOW_S, _WINDOW_MAX_S = 30.0, 300.0
-#: older requests say nothing about the present. Errors that are further apart cannot fill a window either.
-FRESH_S = _WINDOW_MAX_S / 2
-#: a route fails only with so many errors, and not if they came in one burst.
-_ERRORS_MIN, _BURST_S = 3, 10.0
 
 
 class Sample(NamedTuple):
@@ -39,7 +37,7 @@ class ErrorWindow:
     def update(self, samples: Iterable[Sample], instances: Container[str], error_percent: int) -> None:
         """Add new requests. Those of an instance that has left the route are forgotten: its condition explains them."""
         listed = [sample for sample in (*self._samples, *samples) if sample.instance in instances]
-        requests_min = _ERRORS_MIN * 100 / error_percent
+        requests_min = ERRORS_MIN * 100 / error_percent
         newest_first: list[Sample] = []
         requests = 0
         for sample in reversed(listed):
@@ -51,31 +49,25 @@ class ErrorWindow:
         self._samples = newest_first[::-1]
 
     def rate(self, now_s: float, error_percent: int) -> ErrorRate | None:
-        """None without fresh requests."""
+        """None without recent requests."""
         samples = self._samples
-        if not samples or now_s - samples[-1].time_s > FRESH_S:
+        if not samples or now_s - samples[-1].time_s > _WINDOW_MAX_S:
             return None
         requests = sum(sample.requests for sample in samples)
         failed = [sample for sample in samples if sample.errors]
         errors = sum(sample.errors for sample in failed)
-        is_high = errors >= _ERRORS_MIN and errors * 100 >= error_percent * requests
-        return ErrorRate(
-            requests=requests,
-            errors=errors,
-            is_failing=is_high and self._is_lasting(failed, now_s),
-            has_success=errors < requests,
-            cause=failed[-1].cause if failed else "",
-        )
+        rate = ErrorRate(requests=requests, errors=errors, has_success=errors < requests)
+        if not failed or _have_ended(samples, failed):
+            return rate
+        ages_s = (now_s - failed[0].time_s, now_s - failed[-1].time_s)
+        rate = replace(rate, error_ages_s=ages_s, cause=failed[-1].cause)
+        return replace(rate, is_failing=keep_failing([rate], error_percent))
 
-    def _is_lasting(self, failed: list[Sample], now_s: float) -> bool:
-        """Whether the errors are more than a burst, and have not ended."""
-        first_s = failed[0].time_s
-        last_s = failed[-1].time_s
-        if last_s - first_s < _BURST_S or now_s - last_s > FRESH_S:
-            return False
-        since_first = list(dropwhile(lambda sample: sample.time_s < first_s, self._samples))
-        during = sum(sample.requests for sample in since_first if sample.time_s <= last_s)
-        afterwards = sum(sample.requests for sample in since_first) - during
-        # they have ended when, at their rate, several more would have come by now
-        expected_errors = afterwards * sum(sample.errors for sample in failed) / during
-        return expected_errors < _ERRORS_MIN
+
+def _have_ended(samples: list[Sample], failed: list[Sample]) -> bool:
+    """Whether, at the rate of these errors, several more would have come by now."""
+    since_first = list(dropwhile(lambda sample: sample.time_s < failed[0].time_s, samples))
+    during = sum(sample.requests for sample in since_first if sample.time_s <= failed[-1].time_s)
+    afterwards = sum(sample.requests for sample in since_first) - during
+    expected_errors = afterwards * sum(sample.errors for sample in failed) / during
+    return expected_errors >= ERRORS_MIN

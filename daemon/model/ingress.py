@@ -1,6 +1,7 @@
 """What the servers store about ingress, and what they give to the ingress nodes. Pure."""
 
 import re
+from collections.abc import Sequence
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -200,12 +201,18 @@ class Requests(NamedTuple):
     slowest_us: int = 0
 
 
+#: a route fails only with so many errors, not if they came in one burst, and only while the last one is fresh.
+ERRORS_MIN, _BURST_S, _FRESH_S = 3, 10.0, 150.0
+
+
 class ErrorRate(Wire, frozen=True, kw_only=True):
     """The recent requests of a route on one ingress node. `is_failing`: the share of errors is high, and lasts."""
 
     requests: int = 0
     errors: int = 0
     is_failing: bool = False
+    #: the seconds since the first and the last error; empty if there are none, or they have ended.
+    error_ages_s: tuple[float, ...] = ()
     #: how the latest of the errors has failed, for people.
     cause: str = ""
     #: a leader of version 0.5 ends a failure only with this.
@@ -213,6 +220,15 @@ class ErrorRate(Wire, frozen=True, kw_only=True):
     #: only from nodes of version 0.5: the counts are those of open requests, or are long past.
     hangs: bool = False
     is_stale: bool = False
+
+
+def keep_failing(rates: Sequence[ErrorRate], error_percent: int) -> bool:
+    """Whether these requests, of one ingress node or of several, have a high share of errors that lasts."""
+    ages_s = [age_s for rate in rates for age_s in rate.error_ages_s]
+    if not ages_s or min(ages_s) > _FRESH_S or max(ages_s) - min(ages_s) < _BURST_S:
+        return False
+    errors = sum(rate.errors for rate in rates if rate.error_ages_s)
+    return errors >= ERRORS_MIN and errors * 100 >= error_percent * sum(rate.requests for rate in rates)
 
 
 class RouteFailure(Wire, frozen=True, kw_only=True):

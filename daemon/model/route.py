@@ -17,6 +17,8 @@ INGRESS_IDENTITY = "default/_ingress"
 ROUTE_DELAY_NS = 3 * NS_PER_S
 #: with that default, the signal then waits for open requests, until this much time has passed in all.
 REQUEST_DRAIN_NS = 30 * NS_PER_S
+#: with these, a server refuses a method or a version of HTTP, as scanners send them.
+_UNSUPPORTED_REQUEST = (501, 505)
 
 
 class Route(Wire, frozen=True, kw_only=True):
@@ -63,8 +65,10 @@ class Route(Wire, frozen=True, kw_only=True):
 
     def is_error(self, status: int) -> bool:
         """Whether a response with this status counts as failed."""
-        if status >= 500 or not self.error_statuses:
-            return status >= 500
+        if status >= 500 and status not in _UNSUPPORTED_REQUEST:
+            return True
+        if not self.error_statuses:
+            return False
         return str(status) in self.error_statuses or f"{status // 100}xx" in self.error_statuses
 
     @property

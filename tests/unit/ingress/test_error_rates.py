@@ -3,6 +3,7 @@
 import pytest
 
 from daemon.ingress.error_rates import ErrorWindow, Sample
+from daemon.model.ingress import keep_failing
 
 
 def verdicts(traffic, seconds=600, error_percent=20, instances=lambda second: {"a"}):
@@ -82,3 +83,14 @@ def test_the_errors_of_an_instance_leave_the_route_with_it():
     assert failing[59]
     assert not failing[60]
     assert not failing[61]
+
+
+@pytest.mark.parametrize(("period_s", "is_reported"), [(55, True), (1, False)], ids=["a monitor", "a burst"])
+def test_errors_that_are_spread_over_ingress_nodes_add_up(period_s, is_reported):
+    windows = [ErrorWindow() for _ in range(3)]
+    for number, window in enumerate(windows):
+        window.update([Sample(number * period_s, "a", 1, 1)], {"a"}, 20)
+    rates = [window.rate(2 * period_s, 20) for window in windows]
+    assert not any(rate.is_failing for rate in rates)
+    assert keep_failing(rates, 20) == is_reported
+    assert not keep_failing([window.rate(2 * period_s + 151, 20) for window in windows], 20)

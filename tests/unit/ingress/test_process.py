@@ -170,6 +170,8 @@ PATIENT = {"max_latency_ns": 5 * 10**9}
         ({}, LEFT, (0, 0)),
         ({}, LEFT | {"user_id": "a.com|i / ", "status": 0}, (0, 0)),
         ({}, {"user_id": "a.com|down.route.encamp.:1 / ", "status": 503}, (0, 0)),
+        ({}, {"status": 501}, (1, 0)),
+        ({"error_statuses": ("501",)}, {"status": 501}, (1, 1)),
         ({"error_statuses": ("403",)}, {"status": 403}, (1, 1)),
         ({"error_statuses": ("403",)}, {"status": 404}, (1, 0)),
         ({"error_statuses": ("4xx",)}, {"status": 404}, (1, 1)),

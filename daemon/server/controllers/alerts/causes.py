@@ -145,7 +145,7 @@ class _Facts:
         if health is None or job is None:
             return False
         route_id, _, problem = alert.id.removeprefix("route/").rpartition("/")
-        if problem in ("errors", "unreachable"):
+        if problem in ("errors", "hanging", "unreachable"):
             return True
         if not _missing(health):
             # the job's health then repeats what is wrong with its routes

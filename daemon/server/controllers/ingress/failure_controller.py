@@ -10,6 +10,7 @@ from daemon.model.ingress import FailingRoutes, RouteFailure
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.ingress.backends import allocs_at, hanging_addresses
+from daemon.server.controllers.ingress.failures import hanging_instances
 from daemon.server.controllers.ingress.routes import RouteController
 from daemon.server.controllers.ingress.status import Status
 from daemon.server.controllers.subscriptions import Subscription, on_topic
@@ -83,7 +84,7 @@ class RouteFailureController(Controller):
         is_unserved = status.is_broken and bool(state.routes.settings.approved)
         suspects = set(stored_ids)
         for report in reports:
-            suspects.update(id_ for id_, rate in report.error_rates.items() if rate.is_failing)
+            suspects.update(id_ for id_, rate in report.error_rates.items() if rate.errors)
             suspects.update(report.failed_probes)
         failures: defaultdict[JobKey, dict[str, RouteFailure]] = defaultdict(dict)
         for id_, backend in routes.backends.items():
@@ -94,6 +95,9 @@ class RouteFailureController(Controller):
                 failure = RouteFailure(text=f"route {id_} has no working ingress node", is_total=True)
             elif failure is None and (fault := status.certificate_fault(backend.claim.route)):
                 failure = RouteFailure(text=f"route {id_} {fault}")
+            elif failure is None and id_ in suspects and (hanging := hanging_instances(backend, reports)):
+                share = f"{len(hanging)} of {len(backend.upstreams)} instances of {id_}"
+                failure = RouteFailure(text=f"{share} pass their checks but respond to no request")
             if failure is not None:
                 failures[backend.claim.namespace, backend.claim.job_id][id_] = failure
         return dict(failures)

@@ -11,7 +11,8 @@ from collections.abc import Sequence
 
 from daemon.model.addresses import host_port
 from daemon.model.base import NS_PER_S
-from daemon.model.ingress import ErrorRate, IngressReport, ProbeResult, RouteFailure
+from daemon.model.ingress import ErrorRate, IngressReport, ProbeResult, RouteFailure, keep_failing
+from daemon.model.route import Route
 from daemon.server.controllers.ingress.backends import Backend
 
 #: a route with this share of errors is unavailable.
@@ -42,9 +43,12 @@ def current_failure(
     if not backend.upstreams:
         return None  # its job is missing all instances, which says more
     route_id = backend.claim.route.id
-    failure = _errors(route_id, reports, now_ns)
+    failure = _errors(backend.claim.route, reports, now_ns)
     if hangs(backend, reports):
-        text = f"the instances of {route_id} accept connections, but none responds to a probe"
+        text = (
+            f"the instances of {route_id} accept connections, but none responds to a probe, "
+            "as in a deadlock or when long requests occupy all workers"
+        )
         failure = RouteFailure(text=text, is_total=True, time_ns=now_ns)
     if failure is None or stored is None:
         return failure
@@ -58,13 +62,25 @@ def hangs(backend: Backend, reports: Sequence[IngressReport]) -> bool:
     return any(of_node.count(ProbeResult.TIMED_OUT) == len(backend.upstreams) for of_node in results)
 
 
-def _errors(route_id: str, reports: Sequence[IngressReport], now_ns: int) -> RouteFailure | None:
-    failing = [rate for rate in _rates(route_id, reports) if rate.is_failing]
-    if not failing:
+def hanging_instances(backend: Backend, reports: Sequence[IngressReport]) -> list[str]:
+    """The addresses of the instances that hang while others respond."""
+    addresses = {
+        address
+        for report in reports
+        for address, result in failed_probes(backend, report).items()
+        if result is ProbeResult.TIMED_OUT
+    }
+    return sorted(addresses) if addresses and not hangs(backend, reports) else []
+
+
+def _errors(route: Route, reports: Sequence[IngressReport], now_ns: int) -> RouteFailure | None:
+    rates = _rates(route.id, reports)
+    # DNS may spread the few requests of a quiet route over all ingress nodes
+    if not any(rate.is_failing for rate in rates) and not keep_failing(rates, route.max_error_percent):
         return None
-    share = error_share(route_id, reports)
-    text = f"{share:.0%} of the requests for {route_id} fail"
-    if cause := failing[0].cause:
+    share = error_share(route.id, reports)
+    text = f"{share:.0%} of the requests for {route.id} fail"
+    if cause := next((rate.cause for rate in rates if rate.cause), ""):
         text += f" ({cause[:200]})"
     return RouteFailure(text=text, is_total=share >= _TOTAL_SHARE, time_ns=now_ns)
 

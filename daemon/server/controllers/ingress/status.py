@@ -18,7 +18,7 @@ from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.route import ACME, NO_TLS, TLS_MODES, Claim, Route
 from daemon.server.controllers.ingress.backends import Backend, address_of
-from daemon.server.controllers.ingress.failures import error_share, failed_probes, hangs
+from daemon.server.controllers.ingress.failures import error_share, failed_probes, hanging_instances
 from daemon.server.controllers.ingress.routes import RouteController
 from daemon.state.job_index import JobKey
 from daemon.state.state import State
@@ -281,18 +281,13 @@ class Status:
 
     def _hanging(self, backend: Backend) -> list[str]:
         claim = backend.claim
-        reported = {
-            address
-            for _, report in self._reports
-            for address, result in failed_probes(backend, report).items()
-            if result is ProbeResult.TIMED_OUT
-        }
-        if not reported or hangs(backend, [report for _, report in self._reports]):
+        reported = hanging_instances(backend, [report for _, report in self._reports])
+        if not reported:
             return []
         return [
             f"{len(reported)} of {len(backend.upstreams)} instances pass their checks but respond to no request "
-            f"({', '.join(sorted(reported)[:3])}); run `encamp job restart {shlex.quote(claim.job_id)}`, and add an "
-            "HTTP check with check_restart"
+            f"({', '.join(reported[:3])}); if long requests occupy their workers, add workers; otherwise run "
+            f"`encamp job restart {shlex.quote(claim.job_id)}`, and add an HTTP check with check_restart"
         ]
 
     def of_job(self, job: Job) -> Iterator[tuple[str, RouteStatus]]:

@@ -342,8 +342,12 @@ async def test_a_restart_right_after_the_alert_begins_with_the_hanging_instance(
         await report_hanging(allocs[1 - index])
         await asyncio.sleep(2)
     await report_hanging(allocs[index])
-    assert [alert.id for alert in (await kit.do(api.ALERT_LIST)).alerts] == [f"route/{HOST}/hanging"]
+    assert f"route/{HOST}/hanging" in [alert.id for alert in (await kit.do(api.ALERT_LIST)).alerts]
     assert (await kit.do(api.JOB_RESTART, job_id="shop")).begun == (allocs[index].id,)
+    await asyncio.sleep(2)
+    assert (await kit.do(api.JOB_LIST)).jobs[0].health == "degraded"
+    causes = {alert.id: alert.cause for alert in (await kit.do(api.ALERT_LIST)).alerts}
+    assert causes == {"job/default/shop": "", f"route/{HOST}/hanging": "job/default/shop"}
 
 
 async def test_keys_without_effect_are_problems_of_the_route(kit):
@@ -425,6 +429,16 @@ async def test_all_views_show_a_route_whose_requests_fail(kit, errors, route, he
     await kit.watch(report=report)
     assert (await kit.route(2)).status == "ready"
     assert (await kit.do(api.JOB_LIST)).jobs[0].health == "healthy"
+
+
+async def test_the_leader_judges_errors_that_no_single_node_calls_a_failure(kit):
+    await kit.run_and_settle(job(tls="none"))
+    await kit.serve(*kit.live("shop"))
+    await kit.route(30)
+    rate = ErrorRate(requests=3, errors=3, error_ages_s=(110, 0))
+    await kit.watch(report=IngressReport(version=(await kit.news()).config_version, error_rates={HOST: rate}))
+    assert (await kit.route(2)).status == "unavailable"
+    assert (await kit.do(api.JOB_LIST)).jobs[0].health == "unhealthy"
 
 
 async def test_a_route_that_no_node_loads_is_unavailable(kit):
