@@ -285,7 +285,7 @@ class JobWhyResponse(Answer, frozen=True, kw_only=True):
     #: without output.
     failures: tuple[Failure, ...] = ()
     next_launch_ns: int = 0
-    #: the operations that wait for the disruption budget, and advice. Only the leader knows them.
+    #: what waits for the disruption budget or a first response, and advice. Only the leader knows them.
     waits: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
 

@@ -96,6 +96,7 @@ async def test_the_wait_ends_with_the_last_ingress_node(user):
     await user.deploy(user.app, start_s=0)
     await asyncio.sleep(30)
     assert "cannot connect to" in str(await user.call(api.ROUTE_LIST, api.RouteListRequest()))
+    assert "cannot connect to" in str((await user.why()).waits)
     assert (await user.latest_deployment(user.app)).status == "running"
     for node in user.cluster.nodes:
         await user.call(api.INGRESS_APPROVE, api.IngressApproveRequest(id=node.identity.node_id, revoke=True))

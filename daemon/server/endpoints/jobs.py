@@ -299,6 +299,7 @@ class JobEndpoints:
         if call.target.claims and self._context.is_leader():
             routes = Status(self._context.state, self._leader().routes, self._context.clock.wall_ns())
             answer = with_routes(answer, routes.of_job(call.target))
+            answer = replace(answer, waits=tuple(routes.awaited_responses(call.target)))
         with suppress(NotLeader):
             answer = self._with_waits_and_notes(answer, call.target)
         return await with_proxies(answer, self._context.state, call.target, self._to_node)
@@ -311,4 +312,4 @@ class JobEndpoints:
             f'The spread of group "{group}" is not met. {REPAIR_ADVICE}'
             for group in leader.rebalance.unmet_spreads(job, leader.evaluation.tracker.fleet)
         )
-        return replace(answer, waits=tuple(waits), notes=tuple(notes))
+        return replace(answer, waits=(*waits, *answer.waits), notes=tuple(notes))

@@ -296,6 +296,13 @@ class Status:
             if (backend.claim.namespace, backend.claim.job_id) == job.key:
                 yield backend.claim.group, self.route(backend)
 
+    def awaited_responses(self, job: Job) -> Iterator[str]:
+        """Why instances of the job have not given their first response, by route."""
+        for backend in self._routes.backends.values():
+            if (backend.claim.namespace, backend.claim.job_id) == job.key:
+                for problem in _described(self._failed_first_probes(backend, needs_response=True)):
+                    yield f"An instance of {backend.claim.route.id} is not ready before it responds: {problem}."
+
     def _unreachable(self, backend: Backend) -> list[str]:
         """Why some ingress nodes cannot reach the route's instances; at most one problem."""
         loopback_nodes = {
