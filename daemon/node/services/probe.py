@@ -27,6 +27,10 @@ from plugins.tls import client_context
 #: bytes of an answer that are kept.
 OUTPUT_MAX = 3072
 REDIRECTS_MAX = 10
+_REDIRECTED_TO_TLS = (
+    "it redirects to HTTPS, where TLS fails; exempt this path from the redirect, "
+    "or give the check the header X-Forwarded-Proto: https"
+)
 _RECEIVED_MAX = 1 << 20
 _PORTS = {"http": 80, "https": 443}
 #: status of a redirect -> whether the next request keeps the method and the body.
@@ -88,8 +92,14 @@ def _tls(verifies: bool, *protocols: str) -> ssl.SSLContext:
 async def _http(probe: Probe) -> Result:
     if probe.protocol not in _PORTS:
         return Result(good=False, output=f'the protocol is "{probe.protocol}", not "http" or "https"')
+    declared_protocol = probe.protocol
     for _ in range(REDIRECTS_MAX + 1):
-        result, location = await _request(probe)
+        try:
+            result, location = await _request(probe)
+        except (ssl.SSLError, ConnectionResetError):
+            if (declared_protocol, probe.protocol) != ("http", "https"):
+                raise
+            return Result(good=False, output=_REDIRECTED_TO_TLS)
         following = _redirected(probe, result.code, location) if location else None
         if following is None:
             return result

@@ -393,6 +393,21 @@ async def test_redirects_are_followed_on_the_same_host(web, status, location, ex
     assert await probed(web, method="POST", header=(("Host", "shop.example"),)) == expected
 
 
+async def test_a_redirect_to_https_on_a_plain_port_is_explained():
+    async def respond(reader, writer):
+        with closing(writer):
+            await reader.read(4096)
+            writer.write(f"HTTP/1.1 301 X\r\nLocation: https://127.0.0.1:{port}/\r\n\r\n".encode())
+
+    async with await asyncio.start_server(respond, "127.0.0.1", 0) as server:
+        port = server.sockets[0].getsockname()[1]
+        result = await probe.run(
+            Probe(type="http", host="127.0.0.1", port=port, interval_s=1, timeout_s=30, path="/")
+        )
+    assert not result.good
+    assert "redirects to HTTPS" in result.output
+
+
 async def test_what_cannot_be_sent_in_a_path_is_encoded_once(web):
     found = await probed(web, "/a b/größe/%2F?q=a&b=[1]", header=(("X-Name", "Jürgen"),))
     assert found == (True, 200, ["GET /a%20b/gr%C3%B6%C3%9Fe/%2F?q=a&b=[1]"])
