@@ -140,6 +140,7 @@ class Ingress:
         """Add the finished requests to the window of each route, and judge the routes that have fresh ones."""
         table = self._table
         samples = self._log.take_samples(now_s)
+        unproven = table.unproven
         windows = {}
         rates = {}
         for frontend in table.config.frontends:
@@ -148,7 +149,7 @@ class Ingress:
             if (window is None and route.id not in samples) or frontend.pool in table.suspected:
                 continue
             window = windows[route.id] = window or ErrorWindow()
-            instances = set(map(instance_name, table.pools.get(frontend.pool, ())))
+            instances = set(map(instance_name, set(table.pools.get(frontend.pool, ())) - unproven))
             window.update(samples.get(route.id, ()), instances, route.max_error_percent)
             if (rate := window.rate(now_s, route.max_error_percent)) is not None:
                 rates[route.id] = rate

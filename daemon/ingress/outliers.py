@@ -142,8 +142,11 @@ class Outliers:
 
     def _lasting_silences(self) -> dict[Upstream, _Silence]:
         latest_s = _now_s() - _REPORTED_S
+        unproven = self._table().unproven
         return {
-            instance: silence for instance, silence in self._silences.items() if silence.since_s < latest_s
+            instance: silence
+            for instance, silence in self._silences.items()
+            if silence.since_s < latest_s and instance not in unproven
         }
 
     def _by_route(self, instances: set[Upstream]) -> dict[str, dict[str, Upstream]]:

@@ -32,6 +32,11 @@ class Table(Wire, frozen=True, kw_only=True):
     def is_needed(self) -> bool:
         return bool(self.config.frontends)
 
+    @property
+    def unproven(self) -> set[Upstream]:
+        """The instances before their first response. Their deadlines judge them, and not their requests."""
+        return {probe.instance for probe in self.first_probes}
+
 
 class Report(Wire, frozen=True, kw_only=True):
     """The response of the process. Fields without a comment are as in `IngressReport`."""

@@ -54,6 +54,15 @@ async def test_a_release_that_never_responds_leaves_a_good_instance(user, run_fo
     assert cause in str(await user.why())
 
 
+@thorough
+@story(UNCHECKED)
+async def test_the_message_about_a_release_that_never_responds_names_the_way_back(user):
+    on_call = await OnCall.begin(user)
+    await user.deploy(user.app, is_broken=True)
+    await asyncio.sleep(user.app.deadline_s)
+    await on_call.is_told("job/default/shop", "encamp job revert .*shop 0")
+
+
 @story(UNCHECKED)
 async def test_a_slow_start_without_a_check_is_awaited(user):
     outages = watch_responses(user)

@@ -41,7 +41,7 @@ from daemon.node.runner.task_core import TaskCore
 
 _SHUTDOWN = "The machine shuts down, or `encamp node leave` was run on it"
 _PAUSE = "It is paused for a backup, move or restore of its volume"
-_NO_RESPONSE = "it has not responded to a request from an ingress node; `encamp job why` says why"
+_NO_RESPONSE = "it has not responded to a request from an ingress node; `encamp route status` says why"
 
 
 class AllocCore:

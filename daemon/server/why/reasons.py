@@ -103,8 +103,12 @@ def with_deployment(
     ]
     if is_complete and not unhealthy and deployment.status != DeploymentStatus.PAUSED:
         return found
-    line = _progress(state, deployment, group, now_ns)
-    return replace(found, lines=(*found.lines, *unhealthy[:UNHEALTHY_MAX], line))
+    lines = [*found.lines, *unhealthy[:UNHEALTHY_MAX], _progress(state, deployment, group, now_ns)]
+    stable = [old.version for old in state.job_versions(*job.key) if old.stable and old.version < job.version]
+    if unhealthy and stable:
+        revert = shlex.join(["encamp", "job", "revert", job.id, str(max(stable))])
+        lines.append(f"`{revert}` returns to the last stable version now.")
+    return replace(found, lines=tuple(lines))
 
 
 def _progress(state: State, deployment: Deployment, group: GroupDeployment, now_ns: int) -> str:

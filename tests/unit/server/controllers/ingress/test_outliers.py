@@ -3,11 +3,20 @@
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
 from daemon.aio.scope import Scope
 from daemon.ingress.outliers import Outliers
 from daemon.ingress.table import Table
-from daemon.model.ingress import Frontend, IngressConfig, ProbeResult, Upstream
+from daemon.model.ingress import (
+    FirstProbe,
+    Frontend,
+    IngressConfig,
+    ProbeRequest,
+    ProbeResult,
+    Transport,
+    Upstream,
+)
 from daemon.model.route import Route
 
 A, B = Upstream("10.0.0.1", 1), Upstream("10.0.0.2", 2)
@@ -47,6 +56,16 @@ class World:
 async def world():
     async with Scope("test") as scope:
         yield World(scope)
+
+
+async def test_an_instance_that_is_still_starting_is_not_reported(world):
+    world.serve(A)
+    request = ProbeRequest(method="OPTIONS", target="/", host="a.com", scheme="http")
+    first_probe = FirstProbe(id="a", instance=A, request=request, transport=Transport())
+    world.table = replace(world.table, first_probes=(first_probe,))
+    world.silent = {A}
+    await world.ejected_after(100, abandoned=[A])
+    assert not world.outliers.failed_probes()
 
 
 @pytest.mark.parametrize("symptom", ["busy", "abandoned"])
