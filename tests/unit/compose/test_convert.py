@@ -288,6 +288,14 @@ def test_backslashes_in_a_command_are_read_as_compose_does(job):
     ]
 
 
+def test_a_route_takes_its_limits(job):
+    limits = "response_timeout: 30s, max_latency: 0.5s, max_error_percent: 5, error_statuses: [403, 4xx]"
+    [claim] = job(one(f"x-encamp: {{route: {{host: a.com, port: 80, probe: false, {limits}}}}}")).claims
+    route = claim.route
+    assert (route.response_timeout_ns, route.max_latency_ns) == (30 * 10**9, 5 * 10**8)
+    assert (route.max_error_percent, route.error_statuses, route.probe) == (5, ("403", "4xx"), False)
+
+
 def test_a_route_publishes_only_the_port_for_the_ingress_nodes(job, tmp_path):
     made = job(
         one("expose: [80]\nx-encamp: {route: [a.com, {host: a.com, path: /api, port: 90, allow: 10.0.0.1}]}")

@@ -162,6 +162,8 @@ async def test_bad_routes_are_refused(kit):
         for value in values:
             with pytest.raises(InvalidInput, match="route"):
                 await kit.run(job(**{key: value}))
+    with pytest.raises(InvalidInput, match="cannot apply a response timeout"):
+        await kit.run(job(protocol="h2c", response_timeout_ns=10**9))
 
 
 async def test_a_host_name_belongs_to_a_namespace_and_a_path_to_a_running_job(kit):
