@@ -95,7 +95,7 @@ def test_certificates_of_a_clock_that_was_ahead_are_renewed(machines):
     machine.restart_agent(lambda: None)
     machine.env = usual
     wait_for("the agent", lambda: "ready" in machine.as_root("node", "status", code=None), 60)
-    machine.as_root("job", "run", "-", stdin=routed(route=PLAIN, bridge=True), code=None)
+    machine.as_root("job", "run", "-detach", "-", stdin=routed(route=PLAIN, bridge=True))
     # the proxies have the right time
     Browser(desk, machine).wait(502)
     machine.restart_agent(lambda: None)

@@ -1,6 +1,7 @@
 """A node's container engine stops: what has ended with it runs again, and what still runs is left alone."""
 
 import json
+import os
 import signal
 import tempfile
 import time
@@ -40,6 +41,10 @@ job "%(name)s" {
     }
   }
 }"""
+#: by how long its container sleeps, which tells its processes from all others, also of tests that run beside it.
+SECONDS = {
+    name: f"71{number}{os.getpid()}" for number, name in enumerate(("worker", "bound", "drained", "project"))
+}
 PROJECT = f"""
 name: project
 x-encamp: {{edition: 2}}
@@ -49,11 +54,9 @@ services:
     network_mode: none
     init: true
     restart: always
-    command: [sleep, "71004"]
+    command: [sleep, "{SECONDS["project"]}"]
   second: *service
 """
-#: by how long its container sleeps, which tells its processes from all others.
-SECONDS = {"worker": "71001", "bound": "71002", "drained": "71003", "project": "71004"}
 BOUND = "ephemeral_disk { sticky = true }"
 
 
