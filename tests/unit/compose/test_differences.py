@@ -47,6 +47,8 @@ RARE_KEYS = [
     one("secrets: [{source: s, gid: 1}]", f"secrets: {{s: {{{_COMMON}, template_driver: x}}}}"),
     one("x-encamp: {route: {host: a.b, port: 1, path: /a, strip_path: true, tls: none, protocol: h2c}}"),
     one("x-encamp: {route: {host: a.b, port: 1, sticky: cookie, redirect_http: false}}"),
+    one("x-encamp: {route: {host: a.b, port: 1, response_timeout: 9s, max_latency: 1s, probe: false}}"),
+    one("x-encamp: {route: {host: a.b, port: 1, max_error_percent: 5, error_statuses: [403]}}"),
     one("x-encamp: {route: {host: a.b, port: 1, basic_auth: a, allow: 10.0.0.1, redirect_from: c.d}}"),
     one("", "x-encamp: {namespace: a, node_pool: b, datacenters: [c], node: d, edition: 1}"),
     one("volumes: [./a:/a]\nx-encamp: {stateless: true, actions: {a: b}}", "x-encamp: {directory: /d}"),

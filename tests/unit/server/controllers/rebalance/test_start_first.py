@@ -46,7 +46,8 @@ async def test_one_instance_is_always_healthy(site, cause, event):
         await site.call(api.ALLOC_STOP, api.AllocStopRequest(id=new.id))
     elif event == "newer version":
         await site.run(web(102))
-    assert await site.passes(36 if event == "new fails" else 5) == {"web": 1}
+    # the reschedule delay, and the 30 s that the replacement of a failed allocation must run
+    assert await site.passes(66 if event == "new fails" else 5) == {"web": 1}
     assert ids(site) == [site.state.alloc(old.id).next_allocation]
     assert site.state.latest_deployment("default", "web").status == "successful"
 
