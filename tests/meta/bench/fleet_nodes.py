@@ -52,7 +52,7 @@ from daemon.rpc.keys import Keys, read_keys
 from daemon.rpc.transport.curve import Credentials, public_key
 from daemon.rpc.transport.link import Link
 from tests.meta.bench.cluster import make_node
-from tests.meta.bench.list import task_state
+from tests.meta.bench.list import ready_condition, task_state
 
 #: nodes of one process that come at the same time. If all came at once, calls would time out on a small machine, and
 #: what is measured would be their repetitions.
@@ -181,6 +181,7 @@ class FleetNode:
             alloc,
             client_status=status,
             task_states={"task": task_state(time.time_ns())},
+            condition=None if alloc.server_terminal else ready_condition(time.time_ns()),
             deployment_status=AllocHealth(healthy=True, timestamp_ns=time.time_ns())
             if alloc.deployment_id
             else None,

@@ -14,6 +14,7 @@ from pathlib import Path
 from daemon.api import catalog as api
 from daemon.consensus.log import Log
 from daemon.model.alloc import Allocation
+from daemon.model.condition import Condition, Phase
 from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.node import Node
@@ -175,6 +176,7 @@ async def report_running(client: Client, nodes: list[Node]) -> None:
         held = api.NodeAllocsRequest(node_id=node.id, secret_id=node.secret_id)
         ids = (await client.call(api.NODE_ALLOCS, held, timeout_s=120)).allocs
         state = task_state(time.time_ns())
+        condition = ready_condition(state.started_at_ns)
         updates = tuple(
             Allocation(
                 id=id_,
@@ -184,6 +186,7 @@ async def report_running(client: Client, nodes: list[Node]) -> None:
                 node_id=node.id,
                 client_status=ClientStatus.RUNNING,
                 task_states={"task": state},
+                condition=condition,
             )
             for id_ in ids
         )
@@ -192,6 +195,11 @@ async def report_running(client: Client, nodes: list[Node]) -> None:
             await client.call(api.NODE_UPDATE_ALLOC, request, timeout_s=300)
 
     await windowed(nodes, report)
+
+
+def ready_condition(now_ns: int) -> Condition:
+    """What a node reports of an allocation without checks whose task has just started."""
+    return Condition(phase=Phase.READY, since_ns=now_ns, has_been_ready=True, usual_start_ns=5_000_000)
 
 
 def task_state(now_ns: int) -> TaskState:
