@@ -174,6 +174,11 @@ async def test_a_failed_allocation_of_a_rollout_is_replaced(kit):
     again = await kit.until("the replacement", lambda: [a for a in kit.live("web") if a.id != first.id])
     assert again[0].previous_allocation == first.id
     await kit.report(node, again[0], ClientStatus.RUNNING, healthy=True)
+    # it may fail as its predecessor did, so it must run for 30 s
+    for _ in range(14):
+        await kit.beat(node)
+        await asyncio.sleep(2)
+    assert latest(kit).status is DeploymentStatus.RUNNING
     await reached(kit, DeploymentStatus.SUCCESSFUL, 0)
 
 
