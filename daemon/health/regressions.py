@@ -29,6 +29,8 @@ class Regression(NamedTuple):
     group: str
     alloc_id: str
     healthy_deadline_ns: int
+    #: it serves again, and only has to keep running for a while.
+    is_settling: bool = False
 
 
 def regressions(state: State, deployment: Deployment, now_ns: int) -> list[Regression]:
@@ -50,7 +52,11 @@ def regressions(state: State, deployment: Deployment, now_ns: int) -> list[Regre
             continue
         is_significant = len(failing) * 100 >= len(allocs) * _SIGNIFICANT_PERCENT
         if is_significant or any(alloc.is_canary for alloc in failing):
-            found.append(Regression(group.name, failing[0].id, group.update.healthy_deadline_ns))
+            assessor = Assessor(state, job, group, Purpose.UPDATE, now_ns)
+            down = [alloc for alloc in failing if assessor.of(alloc) is not Availability.SETTLING]
+            worst = (down or failing)[0]
+            deadline_ns = group.update.healthy_deadline_ns
+            found.append(Regression(group.name, worst.id, deadline_ns, is_settling=not down))
     return found
 
 

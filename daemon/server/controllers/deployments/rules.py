@@ -22,6 +22,7 @@ from msgspec.structs import replace
 from daemon.health.regressions import Regression
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
+from daemon.model.condition import CRASH_SETTLE_NS
 from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import ClientStatus, DeploymentStatus, JobType
 from daemon.model.job import Job
@@ -266,7 +267,9 @@ def lasting_regression(row: Deployment, found: Iterable[Regression], waited_s: f
     """The failure for an instance that has held back the deployment for too long."""
     for each in found:
         limit_s = each.healthy_deadline_ns / NS_PER_S
-        if waited_s >= limit_s:
+        # the time for which it must run after a crash may be longer than its deadline
+        settle_s = CRASH_SETTLE_NS / NS_PER_S if each.is_settling else 0
+        if waited_s >= limit_s + settle_s:
             words = (
                 f"group {each.group!r}: allocation {each.alloc_id[:8]} is unavailable, and has not recovered "
                 f"within its healthy_deadline of {limit_s:g} s"
