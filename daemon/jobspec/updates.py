@@ -72,7 +72,23 @@ def relies_on_surge(job: Job, group: TaskGroup) -> bool:
 
 def replaces_task(old_job: Job, new_job: Job, group_name: str, task_name: str) -> bool:
     """True when the changes to one task alone are destructive."""
-    return _task_facts(old_job, group_name, task_name) != _task_facts(new_job, group_name, task_name)
+    if _task_facts(old_job, group_name, task_name) != _task_facts(new_job, group_name, task_name):
+        return True
+    return changes_pin(_task(old_job, group_name, task_name), _task(new_job, group_name, task_name))
+
+
+def changes_pin(old: Task | None, new: Task | None) -> bool:
+    """Whether a container of `old` may have another image than the pin of `new` asks for."""
+    if old is None or new is None or new.image_pin is None:
+        return False
+    if old.image_pin is None:
+        return not new.image_pin.was_running
+    return not old.image_pin.is_same_image(new.image_pin)
+
+
+def _task(job: Job, group_name: str, task_name: str) -> Task | None:
+    group = job.group(group_name)
+    return group.task(task_name) if group is not None else None
 
 
 def deferred_changes(old_job: Job, new_job: Job) -> Iterator[str]:

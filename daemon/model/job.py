@@ -12,6 +12,7 @@ from daemon.model.credentials import Identity, Secret
 from daemon.model.dependency import Dependency
 from daemon.model.enums import JobStatus, JobType
 from daemon.model.multiregion import Multiregion
+from daemon.model.pins import PINS_SINCE, ImagePin
 from daemon.model.policies import (
     Affinity,
     Constraint,
@@ -156,6 +157,7 @@ class Task(Wire, frozen=True, kw_only=True):
         "full_kill_timeout": 4,
         "pre_stop": 4,
         "fail_on_oom": 6,
+        "image_pin": PINS_SINCE,
     }
 
     name: str
@@ -194,6 +196,8 @@ class Task(Wire, frozen=True, kw_only=True):
     pre_stop: PreStop | None = None
     #: not in Nomad: it fails when any of its processes is killed for lack of memory.
     fail_on_oom: bool = False
+    #: not in Nomad, and in no job file: it is set at submission.
+    image_pin: ImagePin | None = None
 
     @property
     def pre_stop_ns(self) -> int:

@@ -119,6 +119,18 @@ class BlockDef(Struct, frozen=True, dict=True, eq=False):
     def child(self, name: str) -> Child | None:
         return self._children_by_name.get(name)
 
+    def readable_children(self, *, is_json: bool) -> dict[str, Child]:
+        """The inner blocks that a file may have, by name."""
+        return self._children_in_json if is_json else self._children_in_hcl
+
+    @cached_property
+    def _children_in_hcl(self) -> dict[str, Child]:
+        return {child.name: child for child in self.children if not child.hidden}
+
+    @cached_property
+    def _children_in_json(self) -> dict[str, Child]:
+        return self._children_by_name | self._children_in_hcl
+
     @property
     def members(self) -> tuple[Key | Child, ...]:
         """The keys, then the inner blocks."""

@@ -92,13 +92,14 @@ class Reader:
             self.broken |= {(*path, name) for name in body.broken}
         for attribute in body.attributes:
             self.attribute(definition, attribute, body, result)
+        children = definition.readable_children(is_json=self.api)
         for inner in body.blocks:
-            if definition.child(inner.type) is None:
+            if inner.type not in children:
                 self.stray_block(definition, inner)
         # most blocks have only a few of their possible inner blocks
         present = {name for name, _ in body.names()} if definition.children else ()
-        for child in definition.children:
-            if child.name in present and not child.hidden:
+        for name, child in children.items():
+            if name in present:
                 self.children(definition, child, body, result)
         return result
 

@@ -42,6 +42,7 @@ from daemon.model.job import (
     VolumeRequest,
 )
 from daemon.model.multiregion import Multiregion, MultiregionRegion, MultiregionStrategy
+from daemon.model.pins import ImagePin
 from daemon.model.policies import (
     Affinity,
     Constraint,
@@ -632,6 +633,9 @@ RESOURCES = job_block("resources", Resources, DESTRUCTIVE, "What the scheduler r
         LIMITED, default="`memory`"),
     Child("network", TASK_NETWORK, field="", api="Networks", many=True), Child("device", DEVICE, NO_DEVICES),
 )
+IMAGE_PIN = job_block("image_pin", ImagePin, CONDITIONAL, "",
+    *(Key(field, "", ALLOWED, hidden=True) for field in ImagePin.__struct_fields__),
+)
 TASK = job_block("task", Task, DESTRUCTIVE, "One program. Directly inside a job, it gets a group of its own name.",
     Key("driver", "The driver that runs it: `docker`, `podman`, `exec`, `raw_exec`, `java`, or a plugin.", LIMITED),
     Key("user", "The user that runs it.", LIMITED, default="depends on the driver"),
@@ -659,7 +663,7 @@ TASK = job_block("task", Task, DESTRUCTIVE, "One program. Directly inside a job,
     Child("service", SERVICE, update=CONDITIONAL),
     Child("csi_plugin", CSI_PLUGIN, NO_CSI_PLUGINS, field="csi_plugin_config"), Child("artifact", ARTIFACT),
     Child("template", TEMPLATE), Child("secret", SECRET), Child("action", ACTION),
-    Child("pre_stop", PRE_STOP, own=True),
+    Child("pre_stop", PRE_STOP, own=True), Child("image_pin", IMAGE_PIN, own=True, hidden=True, update=CONDITIONAL),
     Child("consul", CONSUL, field="", api="Consul"), Child("vault", VAULT),
     Child("identity", IDENTITY, field="identities", aliases=("Identity",)),
     Child("scaling", TASK_SCALING, field="scaling_policies"),

@@ -41,6 +41,7 @@ def test_every_conditional_key_has_its_rule():
         if each.update is tables.CONDITIONAL
     }
     ruled = "job.colocate job.group job.meta group.task group.service group.meta task.service task.meta"
+    ruled += " task.image_pin"
     assert found == {*ruled.split()}, "add the rule to daemon/jobspec/updates.py"
 
 

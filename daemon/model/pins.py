@@ -1,0 +1,34 @@
+"""Pins: what the name of a task's image stands for in one version of a job. Pure.
+
+Theory: a name may move, so a pin records the image's content, and where a node that lacks it can get it: a registry's
+digest, or an upload. The content is a hash of the layers and the settings (plugins/docker_driver/content.py). Unlike an
+image id, it is the same in all engines, and for two builds that have changed nothing.
+"""
+
+from daemon.model.base import Wire
+
+PINS_SINCE = 6
+
+
+class ImagePin(Wire, frozen=True, kw_only=True):
+    """With neither `digest` nor `upload`, only the nodes that have the image can run it."""
+
+    #: the name in the task's `config`. The pin does not apply to any other.
+    image: str = ""
+    #: by architecture, as in `attr.cpu.arch`. A registry may have further ones.
+    contents: dict[str, str] = {}
+    #: in the registry of the name. That of a multi-platform image covers all architectures.
+    digest: str = ""
+    #: the id of an upload in the job's namespace.
+    upload: str = ""
+    #: the paths that the image declares with VOLUME.
+    volumes: tuple[str, ...] = ()
+    #: the task ran this image already when it had no pin.
+    was_running: bool = False
+
+    def is_same_image(self, other: "ImagePin") -> bool:
+        """Whether a container of one may stand for a container of the other."""
+        if self.digest and self.digest == other.digest:
+            return True
+        shared = self.contents.keys() & other.contents.keys()
+        return bool(shared) and all(self.contents[arch] == other.contents[arch] for arch in shared)
