@@ -173,6 +173,7 @@ def parse(
     json_input: bool,
     hcl1: bool,
     look_up: LookUp | None = None,
+    default_edition: int = 2,
     **compose: Any,
 ) -> ParseResult:
     """Read and parse a job file or a Compose file; prints nothing.
@@ -188,7 +189,7 @@ def parse(
     if is_compose and not (json_input or hcl1 or _JOB.search(data)):
         if var_files:
             raise InvalidInput("-var-file is for job files; a Compose file takes -env-file")
-        return parse_compose(name, data, variables, look_up, **compose)
+        return parse_compose(name, data, variables, look_up, default_edition=default_edition, **compose)
     if any(compose.values()):
         raise InvalidInput(
             f"-f, -name, -env-file, -profile, -discard and -adopt are for Compose files, and {name} is a job file"

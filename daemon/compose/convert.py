@@ -94,7 +94,7 @@ def convert(
         if edition.number > 1:
             out.mapping("meta", {META: str(edition.number)})
             out.comment("Older nodes do not know all keys of the driver.")
-            deploy.constraint(out, None, f"attr.{ATTRIBUTE}", str(SINCE), ">=")
+            deploy.constraint(out, None, f"attr.{ATTRIBUTE}", str(SINCE[edition.number]), ">=")
         with out.block("update"):
             out.set(min_healthy_time="2s")
         for service, network in zip(owners, networks, strict=True):

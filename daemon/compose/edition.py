@@ -2,6 +2,7 @@
 
 Theory: edition 2 does what Compose does, but could cut off a project that relies on edition 1, for example on its open
 ports. So a job records its edition and keeps it, until its file names another. Edition 1 needs only feature level 3.
+Edition 3 changes how updates are released, and encrypts values; it mounts and names all data as edition 2 does.
 """
 
 from __future__ import annotations
@@ -13,12 +14,15 @@ from typing import Any, NamedTuple
 from daemon.compose import forms
 from daemon.compose.project import Project
 from daemon.jobspec.diagnostics import Diagnostic, warning
+from daemon.model.editions import RELEASES_EDITION, RELEASES_SINCE, edition_of
 from daemon.model.job import COMPOSE_META, Job
 from daemon.model.seeds import SEEDS_SINCE
 
-NEWEST = 2
-#: the feature level that the newest edition needs.
-SINCE = 4
+NEWEST = RELEASES_EDITION
+#: the edition that does what Compose does, and that a project of edition 1 is advised to take.
+USUAL = 2
+#: edition -> the feature level that it needs.
+SINCE = {USUAL: 4, RELEASES_EDITION: RELEASES_SINCE}
 #: the key in the job's `meta`; a job without it has edition 1.
 META = COMPOSE_META
 #: the key in a task's `meta` that changes when its image does, but not the image's name.
@@ -74,9 +78,9 @@ LookUp = Callable[[str, str], Deployed]
 
 
 class Edition(NamedTuple):
-    """`is_first`: the cluster does not run the project in this edition yet."""
+    """`is_first`: the cluster does not run the project yet, or only across the border between editions 1 and 2."""
 
-    number: int = NEWEST
+    number: int = USUAL
     is_first: bool = False
     #: as in `Deployed`.
     volumes: frozenset[str] = frozenset()
@@ -113,44 +117,75 @@ def _has_own_volume(job: Job | None, volume: str) -> bool:
     )
 
 
-def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic]) -> Edition:
-    """Without a cluster, the project counts as new. Raises: DiagnosticError."""
+def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic], default: int) -> Edition:
+    """`default`: for a new project. Without a cluster, the project counts as new. Raises: DiagnosticError."""
     settings = project.section("x-encamp")
     plain = project.whole.plain().get("x-encamp", {})
     named = plain.get("edition")
-    if named not in (None, 1, NEWEST):
-        forms.refuse(settings["edition"], f"there is no edition {named}", f"use 1 or {NEWEST}")
+    if named not in (None, 1, *SINCE):
+        forms.refuse(settings["edition"], f"there is no edition {named}", f"use 1, {USUAL} or {NEWEST}")
     chosen, advice = (
-        Edition(named or NEWEST),
-        f"to opt in, set `x-encamp: {{edition: {NEWEST}}}` at the top level",
+        Edition(named or default),
+        f"to opt in, set `x-encamp: {{edition: {USUAL}}}` at the top level",
     )
     if look_up is not None:
         deployed = look_up(plain.get("namespace", ""), project.name)
         job, level, is_hidden = deployed.job, deployed.feature_level, deployed.is_hidden
-        if is_hidden and not named and level >= SINCE:
+        if is_hidden and not named and level >= SINCE[USUAL]:
             forms.refuse(
                 project.whole,
                 "the project's edition is unknown, because this token may not read jobs",
-                "grant read-job, or set `x-encamp: {edition: N}`: 1 if encamp 0.3 has deployed it, else 2",
+                "grant read-job, or set `x-encamp: {edition: N}`: 1 if encamp 0.3 has deployed it, "
+                "3 if `encamp deploy` has, else 2",
             )
-        running = 0 if job is None else NEWEST if job.meta.get(META) == str(NEWEST) else 1
-        number = named or running or (NEWEST if level >= SINCE else 1)
+        running = 0 if job is None else edition_of(job)
+        number = named or running or _for_new_project(project, deployed, default, found)
+        _require_support(project, deployed, number, running)
+        is_first = not running or (number == 1) != (running == 1)
         chosen = Edition(
             number,
-            is_first=number != running and not is_hidden,
+            is_first=is_first and not is_hidden,
             volumes=deployed.volumes,
             job=job,
             feature_level=level,
             has_private_ports=deployed.has_private_ports,
-            is_current=deployed.common_level >= SEEDS_SINCE,
+            # a constraint keeps the newest edition off older nodes
+            is_current=deployed.common_level >= SEEDS_SINCE or number >= RELEASES_EDITION,
             registered=deployed.registered,
             mounted_at=deployed.mounted_at,
             find_node=deployed.find_node,
             find_job=lambda name: look_up(plain.get("namespace", ""), name).job,
         )
-        advice = advice if level >= SINCE else f"upgrade all agents; then, {advice}"
+        advice = advice if level >= SINCE[USUAL] else f"upgrade all agents; then, {advice}"
     if chosen.number == 1:
         message = f'the project "{project.name}" has edition 1, which differs from Compose: {_DIFFERENCES}'
         place = project.whole.keys.get("services", project.whole.range)
         found.append(warning(message, place, suggestion=f"{advice}; that replaces all its containers"))
     return chosen
+
+
+def _for_new_project(project: Project, deployed: Deployed, default: int, found: list[Diagnostic]) -> int:
+    """The default, or the newest edition below it that the cluster supports."""
+    if deployed.feature_level < SINCE[USUAL]:
+        return 1
+    if default < RELEASES_EDITION or deployed.common_level >= RELEASES_SINCE:
+        return default
+    message = (
+        f'the project "{project.name}" gets edition {USUAL}, because not all agents support edition {default}'
+    )
+    advice = f"upgrade all agents; then set `x-encamp: {{edition: {default}}}` at the top level"
+    found.append(warning(message, None, suggestion=advice))
+    return USUAL
+
+
+def _require_support(project: Project, deployed: Deployed, number: int, running: int) -> None:
+    """Raises: DiagnosticError, if this command or the cluster is too old for the edition."""
+    if number > NEWEST:
+        message = f'the project "{project.name}" has edition {number}, which this command does not know'
+        forms.refuse(project.whole, message, "upgrade the command `encamp`")
+    if running < RELEASES_EDITION <= number and deployed.common_level < RELEASES_SINCE:
+        forms.refuse(
+            project.section("x-encamp")["edition"],
+            f"edition {number} needs the feature level {RELEASES_SINCE}, which not all servers and nodes have",
+            f"finish the upgrade (`encamp cluster status` shows the versions), or use edition {USUAL}",
+        )

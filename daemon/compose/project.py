@@ -125,6 +125,8 @@ class Options:
     adopts: bool = False
     #: a change may leave data behind.
     discards: bool = False
+    #: for a new project whose file names none, if the cluster supports it.
+    default_edition: int = 2
 
 
 @dataclass(frozen=True)

@@ -25,6 +25,8 @@ from daemon.jobspec.read import decode_text
 from daemon.jobspec.source import Source
 from daemon.jobspec.updates import is_destructive
 from daemon.model.defaults import canonicalize
+from daemon.model.editions import RELEASES_EDITION, edition_of
+from daemon.model.enclosure import Enclosure
 from daemon.model.job import Job, JobSource
 from daemon.model.wording import many
 
@@ -98,6 +100,7 @@ def _update(
         before
         and not before.stop
         and edition.is_current
+        and edition.number < RELEASES_EDITION
         and (result.job is None or _replaces(before, result.job))
     ):
         # an earlier version may have deployed this very file
@@ -189,9 +192,17 @@ def _converted(
 
     # warnings would be about keys that a Compose file cannot set
     diagnostics = ordered([*found, *map(moved, result.errors)])
+    job = result.job and _with_enclosure(result.job, edition)
     return ComposeResult(
-        result.job, diagnostics, result.source, result.fields, needs, frozenset(project.files.included)
+        job, diagnostics, result.source, result.fields, needs, frozenset(project.files.included)
     )
+
+
+def _with_enclosure(job: Job, edition: Edition) -> Job:
+    running = edition_of(edition.job) if edition.job is not None else 0
+    if edition.number < running and running >= RELEASES_EDITION:
+        return replace(job, enclosure=Enclosure(lowers_edition=True))
+    return job
 
 
 def _load(
@@ -199,7 +210,7 @@ def _load(
 ) -> tuple[Project, Edition]:
     before = len(found)
     project = load(source, options, found)
-    edition = choose(project, look_up, found)
+    edition = choose(project, look_up, found, options.default_edition)
     if project.unread and options.finds_overrides and edition.number > 1:
         del found[before:]
         whole = dataclasses.replace(

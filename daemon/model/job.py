@@ -10,6 +10,7 @@ from daemon.model.base import NS_PER_S, Wire
 from daemon.model.connect import Connect
 from daemon.model.credentials import Identity, Secret
 from daemon.model.dependency import Dependency
+from daemon.model.enclosure import Enclosure
 from daemon.model.enums import JobStatus, JobType
 from daemon.model.multiregion import Multiregion
 from daemon.model.pins import PINS_SINCE, ImagePin
@@ -464,6 +465,8 @@ class Job(Wire, frozen=True, kw_only=True):
     #: set by the servers: whether its namespace was restricted when this version was accepted; None: it was accepted
     #: before RESTRICTED_SINCE, and keeps the limits of that time. Not in `newer`: older nodes must still run the job.
     restricted: bool | None = None
+    #: not in Nomad, and only in a request. Not in `newer`: older servers have no use for what they drop of it.
+    enclosure: Enclosure | None = None
     create_index: int = 0
     modify_index: int = 0
     job_modify_index: int = 0

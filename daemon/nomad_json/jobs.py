@@ -113,7 +113,7 @@ def _texts(keys: str) -> dict[str, str]:
 
 
 # fmt: off
-shape(Job, finish=_job,
+shape(Job, finish=_job, hidden=("enclosure",),
       constants=_texts("ConsulNamespace VaultNamespace NomadTokenID"))
 shape(TaskGroup, null_if_unset=("shutdown_delay_ns", "max_run_duration_ns"), finish=_group,
       constants=_nulls("Consul MaxClientDisconnect StopAfterClientDisconnect") | {"PreventRescheduleOnLost": False})

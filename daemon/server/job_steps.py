@@ -26,6 +26,11 @@ _NOMAD_ONLY_SINCE = 3
 # ---- changes ----
 
 
+def drop_enclosure(submission: Submission) -> Job:
+    """Later steps find it in `Submission.enclosure`."""
+    return replace(submission.job, enclosure=None)
+
+
 def use_namespace_of_request(submission: Submission) -> Job:
     namespace = submission.request.namespace
     if namespace in ("", submission.job.namespace):

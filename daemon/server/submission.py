@@ -10,6 +10,7 @@ from daemon.api.jobs import JobRequest
 from daemon.api.rights import Rights
 from daemon.jobspec.validate import SoundJobs
 from daemon.model.acl import Workload
+from daemon.model.enclosure import Enclosure
 from daemon.model.job import Job
 from daemon.model.vault import VaultSettings
 from daemon.rpc.dispatch import Call
@@ -59,6 +60,11 @@ class Submission:
     @property
     def state(self) -> State:
         return self.context.state
+
+    @property
+    def enclosure(self) -> Enclosure:
+        """What the command has sent inside the job."""
+        return self.request.job.enclosure or Enclosure()
 
     @property
     def current(self) -> Job | None:

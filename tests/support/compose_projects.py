@@ -1,6 +1,8 @@
 """Compose projects that together use every key. Each is a text in which `--- PATH` begins a further file."""
 # ruff: noqa: E501
 
+import dataclasses
+
 from daemon.compose.project import Options
 from daemon.compose.read import read_compose
 
@@ -118,8 +120,8 @@ def write(folder, project):
     return Options([str(each) for each in folder.glob("override.yaml")], environment=ENVIRONMENT)
 
 
-def read(folder, project, look_up=None):
-    options = write(folder, project)
+def read(folder, project, look_up=None, **wishes):
+    options = dataclasses.replace(write(folder, project), **wishes)
     return read_compose(
         (folder / "compose.yaml").read_bytes(), str(folder / "compose.yaml"), options, look_up
     )

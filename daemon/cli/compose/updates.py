@@ -22,6 +22,7 @@ from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
 from daemon.model.base import decode
 from daemon.model.defaults import canonicalize
+from daemon.model.enclosure import Enclosure
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import (
     InvalidInput,
@@ -109,6 +110,7 @@ def _outline(session: Session, namespace: str, name: str) -> Job | None:
     task = Task(name="a", driver="docker", config={"image": "a"})
     group = TaskGroup(name="a", count=0, tasks=(task,), networks=(Network(mode="bridge"),))
     probe = Job(id=name, name=name, namespace=namespace or "default", node_pool="", task_groups=(group,))
+    probe = replace(probe, enclosure=Enclosure(lowers_edition=True))
     found = session.call(JOB_PLAN, job=probe, only_diff=True, namespace=namespace)
     fields = found.diff.fields if found.diff is not None else ()
     meta = {META: next((each.old for each in fields if each.name == f"Meta[{META}]"), "1")}

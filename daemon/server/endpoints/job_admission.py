@@ -15,7 +15,7 @@ from typing import NamedTuple
 from daemon.api.jobs import JobRequest
 from daemon.model.job import Job
 from daemon.rpc.dispatch import Call
-from daemon.server import address_advice, consul_advice, job_steps, place_steps
+from daemon.server import address_advice, consul_advice, edition_steps, job_steps, place_steps
 from daemon.server.context import ServerContext
 from daemon.server.controllers import dependencies
 from daemon.server.controllers.csi import jobs as csi
@@ -52,6 +52,7 @@ class Warn(NamedTuple):
 
 
 ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
+    Change(job_steps.drop_enclosure),
     Change(multiregion.drop_values_of_other_region),
     Change(job_steps.use_namespace_of_request),
     Change(multiregion.use_values_of_this_region),
@@ -74,6 +75,7 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Check(dependencies.check_cycles),
     Check(vault.check_secrets),
     Check(job_steps.check_kind),
+    Guard(edition_steps.require_edition),
     Guard(job_steps.refuse_problems),
     Guard(place_steps.require_evaluation_priority, (Purpose.REGISTER,)),
     Guard(volumes.require_data_after_revert, (Purpose.REVERT,)),

@@ -1,6 +1,7 @@
 """An existing project keeps its rules until it opts in."""
 
 import pytest
+from msgspec.structs import replace
 
 from daemon.compose.edition import META, Deployed
 from daemon.jobspec.diagnostics import render
@@ -10,6 +11,7 @@ from daemon.model.levels import newest_level
 from tests.support.compose_projects import PROJECTS, one, read
 
 OLD, NEW = Job(id="a"), Job(id="a", meta={META: "2"})
+THIRD = Job(id="a", meta={META: "3"})
 
 
 @pytest.mark.parametrize(
@@ -23,13 +25,57 @@ OLD, NEW = Job(id="a"), Job(id="a", meta={META: "2"})
         (Deployed(None, 3), "", "1", "upgrade all agents"),
         (Deployed(None, 4, is_hidden=True), "", None, "grant read-job"),
         (Deployed(None, 4, is_hidden=True), "edition: 2", "2", ""),
-        (Deployed(None, 4), "edition: 3", None, "no edition 3"),
+        (Deployed(None, 4), "edition: 4", None, "no edition 4"),
+        (Deployed(None, 6, common_level=6), "", "2", "even after the exit code 0"),
+        (Deployed(NEW, 6, common_level=6), "edition: 3", "3", ""),
+        (Deployed(NEW, 6, common_level=5), "edition: 3", None, "finish the upgrade"),
+        (Deployed(THIRD, 6, common_level=5), "", "3", ""),
+        (Deployed(THIRD, 6, common_level=6), "edition: 2", "2", ""),
+        (Deployed(Job(id="a", meta={META: "4"}), 7), "", None, "upgrade the command"),
     ],
 )
 def test_the_file_decides_and_else_the_cluster(tmp_path, deployed, named, edition, words):
     result = read(tmp_path, one("", f"x-encamp: {{{named}}}"), lambda *_: deployed)
     assert (result.job and result.job.meta.get(META, "1")) == edition
     assert words in render(result.diagnostics) and bool(words) == bool(result.diagnostics)
+
+
+@pytest.mark.parametrize(
+    ("deployed", "edition", "is_warned"),
+    [
+        (Deployed(None, 6, common_level=6), "3", False),
+        (Deployed(None, 6, common_level=5), "2", True),
+        (Deployed(NEW, 6, common_level=6), "2", False),
+    ],
+)
+def test_a_default_edition_is_for_new_projects_of_a_cluster_that_supports_it(
+    tmp_path, deployed, edition, is_warned
+):
+    result = read(tmp_path, one("restart: always"), lambda *_: deployed, default_edition=3)
+    assert result.job.meta[META] == edition
+    assert ("not all agents support edition 3" in render(result.warnings)) is is_warned
+
+
+def test_edition_3_finds_all_data_where_edition_2_has_left_it(tmp_path):
+    def storage(job):
+        groups = [
+            (group.volumes, group.keep_anonymous_volumes, group.sticky_node) for group in job.task_groups
+        ]
+        tasks = [task for group in job.task_groups for task in group.tasks]
+        return groups, [
+            (task.volume_mounts, task.config.get("mount"), task.config.get("volumes")) for task in tasks
+        ]
+
+    for name, text in PROJECTS.items():
+        new_cluster = Deployed(None, 6, common_level=6)
+        second = read(tmp_path / name, text, lambda *_, known=new_cluster: known)
+        job = canonicalize(second.job)
+        running = new_cluster._replace(
+            job=replace(job, meta={META: "3"}), volumes=frozenset(second.needs.volumes)
+        )
+        third = read(tmp_path / name, text, lambda *_, known=running: known)
+        assert third.job.meta[META] == "3", name
+        assert storage(third.job) == storage(second.job), name
 
 
 def test_edition_1_needs_nothing_that_the_last_release_lacks(tmp_path):

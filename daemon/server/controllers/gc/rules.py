@@ -17,6 +17,7 @@ from daemon.config.settings import ServerSettings
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.deployment import Deployment
+from daemon.model.editions import RELEASES_EDITION, edition_of
 from daemon.model.enums import (
     ClientStatus,
     DeploymentStatus,
@@ -278,6 +279,8 @@ def _may_delete_job(state: State, job: Job, now_ns: int, ages: Ages) -> bool:
         return False
     if not job.stop and job.type not in (JobType.BATCH, JobType.SYSBATCH):
         return False
+    if _stays_until_purged(job):
+        return False
     if (children := state.children(*job.key)) and children.active:
         return False
     if any(version.version_tag is not None for version in state.job_versions(*job.key)):
@@ -289,6 +292,14 @@ def _may_delete_job(state: State, job: Job, now_ns: int, ages: Ages) -> bool:
     if not all(evaluation.terminal for evaluation in evals):
         return False
     return all(alloc.terminal and alloc.client_status != ClientStatus.RUNNING for alloc in allocs)
+
+
+def _stays_until_purged(job: Job) -> bool:
+    """Without its record, the next run would give the job other rules and other images, but the same data."""
+    if job.type not in (JobType.SERVICE, JobType.SYSTEM):
+        return False
+    has_pins = any(task.image_pin is not None for group in job.task_groups for task in group.tasks)
+    return has_pins or edition_of(job) >= RELEASES_EDITION
 
 
 def _may_delete_deployment(state: State, row: Deployment, now_ns: int, ages: Ages) -> bool:

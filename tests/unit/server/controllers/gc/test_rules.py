@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from daemon.config.settings import ServerSettings
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, DesiredStatus, EvalStatus, JobStatus, JobType
+from daemon.model.job import COMPOSE_META
+from daemon.model.pins import ImagePin
 from daemon.model.policies import PeriodicConfig
 from daemon.server.controllers.gc.rules import Ages, collectable
 from daemon.state import commands as c
@@ -151,3 +154,20 @@ def test_others_have_their_turn_while_much_is_looked_at() -> None:
     steps = list(collectable(world.state, START + 2 * HOUR, Ages.of(ServerSettings())))
     assert steps.count(None) == 2
     assert sum(len(step.evals) for step in steps if step is not None) == 1200
+
+
+@pytest.mark.parametrize(
+    ("edition", "pin", "is_kept"), [("2", None, False), ("3", None, True), ("2", ImagePin(image="a"), True)]
+)
+def test_a_stopped_job_keeps_its_edition_3_and_its_pins(
+    edition: str, pin: ImagePin | None, is_kept: bool
+) -> None:
+    world = World()
+    [alloc_id] = ended(world, ClientStatus.COMPLETE, meta={COMPOSE_META: edition})
+    job = world.state.job("default", "web")
+    [group] = job.task_groups
+    pinned = replace(group, tasks=tuple(replace(task, image_pin=pin) for task in group.tasks))
+    world.apply(c.JobRegister(time_ns=START, job=replace(job, task_groups=(pinned,), stop=True)))
+    collect(world, 100)
+    assert world.state.alloc(alloc_id) is None
+    assert (world.state.job("default", "web") is not None) is is_kept
