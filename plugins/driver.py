@@ -383,11 +383,14 @@ class Driver(ABC):
                 found[task_id] = await self.stats(task_id)
         return found
 
-    async def pull_image(self, task_id: str, image: str, policy: str, namespace: str) -> tuple[bool, bool]:
+    async def pull_image(
+        self, task_id: str, image: str, policy: str, namespace: str, auth: dict[str, str] | None = None
+    ) -> tuple[bool, bool]:
         """Get an image before an update needs it. Raises: DriverError.
 
         Returns whether the pull has replaced an image of that name, and whether this task runs another one.
-        `policy`: `always`, `missing` or `never`. `namespace`: the job's if it is restricted, else "".
+        `policy`: `always`, `missing` or `never`. `namespace`: the job's if it is restricted, else "". `auth`: a
+        `username` and a `password`; only built-in drivers get it.
         """
         raise DriverError(f"the driver {self.name!r} has no images")
 

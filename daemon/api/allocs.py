@@ -10,6 +10,7 @@ from daemon.model.alloc import Allocation
 from daemon.model.base import Wire
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
+from daemon.model.registry_login import LOGINS_SINCE, RegistryCredentials
 
 
 class EvalListRequest(Query, frozen=True, kw_only=True):
@@ -84,12 +85,16 @@ PULL_SINCE = 4
 class AllocPullRequest(Write, frozen=True, kw_only=True):
     """Get an image onto an allocation's node, for the next version of its job. The stream has one frame: `Pulled`."""
 
+    newer: ClassVar[dict[str, int]] = {"credentials": LOGINS_SINCE}
+
     id: str
     #: the task that will run it, which may be in another group.
     task: str = ""
     image: str = ""
     #: the docker driver's `pull_policy`.
     policy: str = ""
+    #: set by the server that passes the request on.
+    credentials: RegistryCredentials | None = None
 
 
 class Pulled(Wire, frozen=True, kw_only=True):

@@ -208,6 +208,8 @@ class NodeAllocsResponse(Answer, frozen=True, kw_only=True):
     #: its CSI volumes, and the controller calls that it shall make.
     csi_attachments: tuple[CSIAttachment, ...] = ()
     csi_calls: tuple[ControllerCall, ...] = ()
+    #: some namespace has credentials for a registry, so a container asks for them before it starts.
+    has_registry_logins: bool = False
 
 
 class FetchAllocsRequest(Query, frozen=True, kw_only=True):

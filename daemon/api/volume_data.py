@@ -147,6 +147,10 @@ class ArrivingTask(Wire, frozen=True, kw_only=True):
     user: str = ""
     namespace: str = ""
 
+    def __repr__(self) -> str:
+        """Without `config`, which may have a registry's password."""
+        return f"ArrivingTask({self.job_id})"
+
 
 class StepGrant(Answer, frozen=True, kw_only=True):
     """The leader confirms that a step is current."""

@@ -100,6 +100,10 @@ TABLE: tuple[Entry, ...] = (
     Entry("vault revoke", "vault:revoke", "Remove grants of a policy."),
     Entry("vault grants", "vault:grants", "List the grants."),
     Entry("vault ca", "vault:ca", "Print the root certificate of a mount."),
+    Entry("registry", "", "Store the credentials with which nodes pull images."),
+    Entry("registry login", "registry_logins:login", "Store a namespace's credentials for a registry."),
+    Entry("registry logout", "registry_logins:logout", "Delete the credentials for a registry."),
+    Entry("registry list", "registry_logins:list_", "List the registries that have credentials."),
     Entry("setup", "", "Prepare other programs for encamp."),
     Entry(
         "setup vault", "setup_vault:setup", "Print the commands that prepare a real Vault. Needs no agent."
@@ -403,7 +407,7 @@ SECTIONS = {
     "Run a cluster": "cluster node server region agent config operator system monitor agent-info uninstall",
     "Expose services": "route ingress service intention connect",
     "Keep data, and be notified": "volume backup-target notifier",
-    "Give access": "context login acl namespace quota vault tls",
+    "Give access": "context login acl namespace quota registry vault tls",
     "Tools and help": "help explain example fmt simulate migrate setup plugin completion version",
 }
 

@@ -56,6 +56,7 @@ from daemon.node.migration import Migration
 from daemon.node.network import plan
 from daemon.node.ports import ServerPort
 from daemon.node.preflight import PreflightEndpoints
+from daemon.node.registry_logins import RegistryLogins
 from daemon.node.report import Reporter
 from daemon.node.restart import announce_stop
 from daemon.node.runner.alloc_runner import AllocRunner
@@ -240,6 +241,7 @@ class NodeAgent:
         await self._vaults.load()
         self._make_parts()
         self._has_parts = True
+        await self._registry_logins.load()
         self._vaults.start()
         self._loops.spawn(self._probes.start(), "first probes")
         self._loops.spawn(self._devices.start(), "first devices")
@@ -340,6 +342,9 @@ class NodeAgent:
             machine=self._machine,
             supervisor=self._supervisor,
         )
+        self._registry_logins = RegistryLogins(
+            identity, self._server, self._store, lambda: self._watch.state_index
+        )
         self._watch = Watch(
             identity,
             self._server,
@@ -349,6 +354,7 @@ class NodeAgent:
             held=self._allocations.handover.update,
             volumes=self._volumes.heard,
             csi=self._csi.heard,
+            registry_logins=self._registry_logins.heard,
         )
         self._watcher = Watcher(identity, self._server, lambda: self._watch.state_index)
         self._allocations.deps = self._runner_deps()
@@ -378,6 +384,7 @@ class NodeAgent:
             prober=self._machine.prober,
             usage=self.usage,
             watcher=self._watcher,
+            registry_logins=self._registry_logins,
             vaults=self._vaults,
             fetcher=Fetcher(config, lambda: self.names.local if config.consul.serve else None),
             rebooted=self._machine.rebooted,

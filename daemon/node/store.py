@@ -216,6 +216,14 @@ class NodeStore:
         """Raises sqlite3.Error; Unavailable when too many writes wait."""
         await self._set("servers", "source indexes", indexes)
 
+    async def load_has_registry_logins(self) -> bool:
+        """Whether the cluster had credentials for a registry when this node last heard of it."""
+        return bool(await asyncio.to_thread(self._known, "has registry logins", bool))
+
+    async def put_has_registry_logins(self, exist: bool) -> None:
+        """Raises sqlite3.Error; Unavailable when too many writes wait."""
+        await self._set("servers", "has registry logins", exist or None)
+
     async def load_addresses(self) -> dict[str, list[str]]:
         """The addresses of ports, each with its uses."""
         return await asyncio.to_thread(self._known, "addresses", dict[str, list[str]]) or {}

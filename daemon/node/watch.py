@@ -47,6 +47,7 @@ class Watch:
         held: Callable[[Collection[str]], None],
         volumes: Callable[[Collection[DynamicVolume], int], None] = lambda *_: None,
         csi: Callable[[Collection[CSIAttachment], Collection[ControllerCall]], None] = lambda *_: None,
+        registry_logins: Callable[[bool], Awaitable[None]] = lambda _: asyncio.sleep(0),
     ) -> None:
         self._identity = identity
         self._server = server
@@ -57,6 +58,7 @@ class Watch:
         self._on_held = held
         self._on_volumes = volumes
         self._on_csi = csi
+        self._on_registry_logins = registry_logins
         #: id -> index of allocations that were fetched already, including those that the node does not run.
         self._seen: dict[str, int] = {}
         self._min_query_index = 0
@@ -106,6 +108,7 @@ class Watch:
         self._on_held(answer.held)
         self._on_volumes(answer.volumes, answer.state_index)
         self._on_csi(answer.csi_attachments, answer.csi_calls)
+        await self._on_registry_logins(answer.has_registry_logins)
         if not answer.is_partial:
             await self._keep_only(answer.allocs)
         if not await self._fetch_changed(answer.allocs):

@@ -66,6 +66,7 @@ from daemon.server.routing.to_leader import LeaderRouter
 from daemon.server.routing.to_node import NodeRouter
 from daemon.server.routing.to_region import RegionRouter
 from daemon.server.variables.encrypter import Encrypter
+from daemon.server.variables.registry_logins import RegistryLogins
 from daemon.server.variables.sealing import WrappingKeys
 from daemon.server.views.watching import Views
 from daemon.state.changes import Changes
@@ -191,7 +192,8 @@ class Server:
 
     def _register_endpoints(self, dispatcher: Dispatcher, log_: Log) -> None:
         context, leader = self.context, self.get_leader
-        self.to_node = NodeRouter(context.state, self.connections, self.directory.leader)
+        logins = RegistryLogins(context.state, self.encrypter)
+        self.to_node = NodeRouter(context.state, self.connections, self.directory.leader, logins)
         for each in (dispatcher, self.back):
             each.find_and_authorize = partial(find_and_authorize, context.state)
             self.to_node.serve_on(each)

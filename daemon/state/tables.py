@@ -40,6 +40,7 @@ from daemon.model.login import BindingRule, SealedAuthMethod
 from daemon.model.node import Node, RemovedNode
 from daemon.model.quota import QuotaUsed, StoredQuota
 from daemon.model.rebalance import AutoRebalance, Rebalance
+from daemon.model.registry_login import SealedRegistryLogin
 from daemon.model.rollout import Rollout
 from daemon.model.scaling import JobScaling
 from daemon.model.scheduler_config import SchedulerConfig
@@ -219,10 +220,12 @@ class Tables:
         self.uptime = table("uptime", Uptime, lambda row: "", "uptime", _FEW)
         self.ingress = table("ingress", IngressSettings, lambda row: "", "ingress", _FEW)
         self.certificates = table("certificates", HostCertificate, lambda row: row.id, "ingress")
+        self.registry_logins = table(
+            "registry_logins", SealedRegistryLogin, lambda row: row.key, "registry_logins", _FEW)
         #: tables whose rows have a `secret` that a root key has encrypted.
         self.with_secrets: list[Table[str, Any]] = [
             self.tokens, self.auth_methods, self.authorities, self.csi_volumes, self.backup_repositories,
-            self.notifiers, self.ingress, self.certificates]
+            self.notifiers, self.ingress, self.certificates, self.registry_logins]
         self.root_keys = table("root_keys", RootKey, lambda row: row.id, "variables", _FEW)
         self.variables = table("variables", SealedVariable, lambda row: row.key, "variables")
         self.intentions = table("intentions", Intention, lambda row: row.key, "intentions")

@@ -531,9 +531,12 @@ class DockerDriver(Driver):
                     found[task_id] = msgspec.structs.replace(stats, memory_max_usage_bytes=0, oom_kills=kills)
         return found
 
-    async def pull_image(self, task_id: str, image: str, policy: str, namespace: str) -> tuple[bool, bool]:
+    async def pull_image(
+        self, task_id: str, image: str, policy: str, namespace: str, auth: dict[str, str] | None = None
+    ) -> tuple[bool, bool]:
         """The task's events show the progress."""
-        config, user = decode(DockerConfig, {"image": image, "pull_policy": policy}), f"update of {task_id}"
+        wanted = {"image": image, "pull_policy": policy} | ({"auth": auth} if auth else {})
+        config, user = decode(DockerConfig, wanted), f"update of {task_id}"
         before = await self.images.local_id(image)
         image_id = await self.launcher.pull(task_id, config, namespace, force=policy == "always", user=user)
         self.images.release(image_id, user, _PULLED_AHEAD_S)

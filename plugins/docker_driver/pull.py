@@ -113,7 +113,7 @@ def pull_error(image: str, text: str, *, has_auth: bool) -> DriverError:
         return DriverError(f"pull of image {name} failed for now: {text}", recoverable=True)
     if any(word in low for word in _DENIED):
         advice = "check the auth block" if has_auth else "the registry may require an auth block"
-        return DriverError(f"pull of image {name} was refused ({advice}): {text}")
+        return DriverError(f"pull of image {name} was refused ({advice}, or `encamp registry login`): {text}")
     if any(word in low for word in _MISSING):
         return DriverError(f"image {name} is not in its registry: {text}")
     return DriverError(f"pull of image {name} failed: {text}", recoverable=True)

@@ -17,6 +17,7 @@ from collections.abc import Callable
 from daemon.aio.scope import Scope
 from daemon.model.alloc import Allocation
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
+from daemon.model.registry_login import CONTAINER_DRIVERS, RegistryCredentials
 from daemon.model.service import ServiceInstance
 from daemon.model.task_paths import CHROOT_DRIVERS
 from daemon.model.tasks import EventType
@@ -473,7 +474,9 @@ class AllocRunner:
         runner, id_ = self.running(task)
         return runner.driver(), id_
 
-    async def pull_image(self, task: str, image: str, policy: str) -> bool:
+    async def pull_image(
+        self, task: str, image: str, policy: str, credentials: RegistryCredentials | None = None
+    ) -> bool:
         """Get an image with the job's rights. Returns whether it is new for `task`. Raises NotFound, DriverError."""
         job = self.placed.job
         containers = [each.name for each in self.placed.group.tasks if "image" in each.config]
@@ -486,8 +489,10 @@ class AllocRunner:
         if problem := self._deps.drivers.problem(runner.context.task.driver):
             raise DriverError(problem)
         id_ = runner.id_of(self.core.tasks[puller].record.attempt)
+        takes_credentials = runner.context.task.driver in CONTAINER_DRIVERS
+        auth = credentials.auth_block() if credentials is not None and takes_credentials else None
         has_replaced_image, runs_other_image = await runner.driver().pull_image(
-            id_, image, policy, job.namespace if job.restricted else ""
+            id_, image, policy, job.namespace if job.restricted else "", auth
         )
         return runs_other_image if puller == task else has_replaced_image
 

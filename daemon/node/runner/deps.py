@@ -23,6 +23,7 @@ from daemon.node.disk.flush import Flusher
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.drivers.manager import DriverManager
 from daemon.node.network.kinds import AllNetworks
+from daemon.node.registry_logins import RegistryLogins
 from daemon.node.runner.taskconfig import NodeView, Placed
 from daemon.node.services.prober import Prober
 from daemon.node.store import NodeStore
@@ -64,6 +65,7 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     usage: UsageRecorder
     #: watches the variables and services that templates read.
     watcher: Watcher
+    registry_logins: RegistryLogins
     vaults: Vaults
     #: downloads artifacts.
     fetcher: Fetcher

@@ -275,7 +275,11 @@ class TaskRunner:
             await asyncio.to_thread(last_lines.end, self._layout.root, self._name) if attempt > 1 else None
         )
         config = replace(config, is_first_start=attempt > self._inherited_attempt)
-        return await self._start_in_driver(driver, config, attempt)
+        answer = await self._start_in_driver(driver, config, attempt)
+        if isinstance(answer, i.LaunchFailed) and start.lacks_credentials:
+            # the registry may refuse the pull only until the servers are back
+            return replace(answer, recoverable=True)
+        return answer
 
     async def _check_volumes_mounted(self, placed: Placed, start: Start) -> None:
         """Raises OSError if the disk of one of the group's host volumes is no longer mounted."""

@@ -19,6 +19,7 @@ from daemon.model.enums import JobType
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.node import HostVolume, Node
+from daemon.model.registry_login import RegistryCredentials, preferring_local_image, with_credentials
 from daemon.model.resources import AllocatedTask, DNSConfig, Network
 from daemon.node.devices.cuda import cuda_variables
 from daemon.node.disk.command import make_executable
@@ -129,6 +130,9 @@ class Start:
     #: what a CSI plugin needs besides.
     mounts: list[Mount] = field(default_factory=list)
     env: dict[str, str] = field(default_factory=dict)
+    #: for the registry of its image. `lacks_credentials`: the servers have not said whether there are any.
+    credentials: RegistryCredentials | None = None
+    lacks_credentials: bool = False
     #: a hook has written files, one of which may be the task's command.
     wrote_files: bool = False
     #: as in `TaskConfig`.
@@ -166,7 +170,7 @@ def build(
     interpolator = interpolator.with_env(added_env)
     requested = _mounts(placed, task, start, node, interpolator)
     mounts = show(requested, layout.task(name), capabilities, task.driver)
-    config = interpolator.value(task.config)
+    config = _with_login(task, interpolator.value(task.config), start)
     if start.wrote_files:
         make_executable(layout, name, config.get("command"), capabilities)
     mode = _network_mode(placed.group, task, capabilities)
@@ -211,6 +215,13 @@ def build(
         devices=devices,
         logs=_logs(task, layout),
     )
+
+
+def _with_login(task: Task, config: dict[str, Any], start: Start) -> dict[str, Any]:
+    """`config` is interpolated already, so the password stays as it is."""
+    if start.lacks_credentials:
+        return preferring_local_image(task.driver, config)
+    return with_credentials(config, start.credentials)
 
 
 def _dns_to_mount(

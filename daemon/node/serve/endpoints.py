@@ -96,7 +96,8 @@ class NodeEndpoints:
         """Allocations.PullImage. It is a stream, because a pull may take longer than any call."""
         runner = self._runner(request.id)
         try:
-            found = api.Pulled(is_new=await runner.pull_image(request.task, request.image, request.policy))
+            is_new = await runner.pull_image(request.task, request.image, request.policy, request.credentials)
+            found = api.Pulled(is_new=is_new)
         except (DriverError, ConfigError) as error:
             found = api.Pulled(problem=str(error))
         await call.stream.send(encode(found))

@@ -47,6 +47,8 @@ NAMED = {
     "Intention.Upsert": """intention.destination_name | intention.source_namespace intention.source_name
         intention.action""",
     "Intention.Delete": "destination | source",
+    "Registry.Login": "registry | username",
+    "Registry.Logout": "registry",
     "Connect.Rotate": "| revoke",
     "Namespace.UpsertNamespace": "spec.name | spec.restricted keeps_restricted spec.max_priority spec.quota",
     "Namespace.DeleteNamespace": "name",

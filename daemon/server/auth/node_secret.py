@@ -7,6 +7,7 @@ import hmac
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.errors import NotFound, PermissionDenied
+from daemon.model.job import Task
 from daemon.model.node import Node
 from daemon.rpc.dispatch import require
 from daemon.state.state import State
@@ -52,3 +53,13 @@ def own_alloc(state: State, node_id: str, secret_id: str, alloc_id: str) -> Allo
     if alloc is None or not runs_on(alloc, node_id):
         raise PermissionDenied(f"node {node_id} does not run allocation {alloc_id!r}")
     return alloc
+
+
+def task_of(state: State, alloc: Allocation, name: str) -> Task:
+    """A task as the allocation's version of its job defines it. Raises: NotFound."""
+    job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
+    group = job.group(alloc.task_group) if job is not None else None
+    task = group.task(name) if group is not None else None
+    if task is None:
+        raise NotFound(f"allocation {alloc.id} has no task {name!r}")
+    return task

@@ -230,6 +230,7 @@ class NodeEndpoints:
             volumes=self._volumes.of(request.node_id),
             csi_attachments=self._context.state.volumes.csi.attachments_on(request.node_id),
             csi_calls=self._context.state.volumes.csi.calls_of(request.node_id),
+            has_registry_logins=len(self._context.state.table("registry_logins")) > 0,
         )
 
     def _check_present(self, node_id: str) -> None:

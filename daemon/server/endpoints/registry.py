@@ -44,6 +44,7 @@ from daemon.server.endpoints.nodes import NodeEndpoints
 from daemon.server.endpoints.operator import OperatorEndpoints
 from daemon.server.endpoints.quotas import QuotaEndpoints
 from daemon.server.endpoints.rebalance import RebalanceEndpoints
+from daemon.server.endpoints.registry_logins import RegistryLoginEndpoints
 from daemon.server.endpoints.removal_preflight import RemovalPreflightEndpoints
 from daemon.server.endpoints.resource import PlainEndpoints, ResourceEndpoints
 from daemon.server.endpoints.restarts import RestartEndpoints
@@ -67,6 +68,7 @@ from daemon.server.routing.to_node import NodeRouter
 from daemon.server.routing.to_region import RegionRouter
 from daemon.server.submission import AdmissionParts
 from daemon.server.variables.encrypter import Encrypter
+from daemon.server.variables.registry_logins import RegistryLogins
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +88,10 @@ class Parts:
     handover: Handover
     changes: ChangeBuffer
     regions: Callable[[], RegionRouter]
+
+    @property
+    def registry_logins(self) -> RegistryLogins:
+        return RegistryLogins(self.context.state, self.encrypter)
 
     @property
     def authorities(self) -> Authorities:
@@ -134,6 +140,7 @@ def endpoints(parts: Parts) -> list[object]:
         PolicyEndpoints(context),
         QuotaEndpoints(context),
         RebalanceEndpoints(context, leader),
+        RegistryLoginEndpoints(context, parts.tokens, parts.registry_logins),
         RestartEndpoints(context, leader, parts.to_node),
         RoleEndpoints(context),
         ScalingEndpoints(context, leader, admission),
@@ -148,10 +155,10 @@ def endpoints(parts: Parts) -> list[object]:
         VaultEndpoints(context, parts.authorities),
         VersionEndpoints(context, leader, admission),
         LogArchiveEndpoints(context, parts.to_node),
-        RemovalPreflightEndpoints(context, leader, parts.to_node),
+        RemovalPreflightEndpoints(context, leader, parts.to_node, parts.registry_logins),
         VolumeEndpoints(context, leader),
         VolumeDataEndpoints(context, leader, Repositories(context, parts.tokens), parts.to_node),
-        VolumeStepEndpoints(context, leader, Repositories(context, parts.tokens)),
+        VolumeStepEndpoints(context, leader, Repositories(context, parts.tokens), parts.registry_logins),
         BackupTargetEndpoints(context, Repositories(context, parts.tokens)),
     ]
     served = {each.resource for each in own if isinstance(each, ResourceEndpoints)}

@@ -13,6 +13,7 @@ from daemon.server.context import ServerContext
 from daemon.server.controllers.volumes.replacements import tasks_to_check
 from daemon.server.leader import Leader
 from daemon.server.routing.to_node import NodeRouter
+from daemon.server.variables.registry_logins import RegistryLogins
 
 if TYPE_CHECKING:
     from daemon.server.cluster.other_places import LastInstances
@@ -25,7 +26,14 @@ _AT_ONCE = 8
 class RemovalPreflightEndpoints:
     """Only a refusal counts: a node that is slow, or too old to be asked, may well start the tasks."""
 
-    def __init__(self, context: ServerContext, leader: Callable[[], Leader], to_node: NodeRouter) -> None:
+    def __init__(
+        self,
+        context: ServerContext,
+        leader: Callable[[], Leader],
+        to_node: NodeRouter,
+        logins: RegistryLogins,
+    ) -> None:
+        self._logins = logins
         self._context = context
         self._leader = leader
         self._to_node = to_node
@@ -51,7 +59,7 @@ class RemovalPreflightEndpoints:
 
     async def _problem(self, instances: LastInstances, call: Call) -> str:
         """Why none of the candidates could start the group, or ""."""
-        tasks = tasks_to_check(instances.job, instances.group)
+        tasks = tasks_to_check(instances.job, instances.group, self._logins)
         if not tasks:
             return ""
         problem = ""

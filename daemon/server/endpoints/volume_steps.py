@@ -18,6 +18,7 @@ from daemon.server.controllers.volumes.orders import Members
 from daemon.server.controllers.volumes.replacements import arriving_tasks
 from daemon.server.controllers.volumes.repositories import Repositories
 from daemon.server.leader import Leader
+from daemon.server.variables.registry_logins import RegistryLogins
 from daemon.state.commands import BackupRepositoryUpdate
 
 
@@ -25,8 +26,13 @@ class VolumeStepEndpoints:
     """The handlers."""
 
     def __init__(
-        self, context: ServerContext, leader: Callable[[], Leader], repositories: Repositories
+        self,
+        context: ServerContext,
+        leader: Callable[[], Leader],
+        repositories: Repositories,
+        logins: RegistryLogins,
     ) -> None:
+        self._logins = logins
         self._context = context
         self._leader = leader
         self._repositories = repositories
@@ -58,7 +64,7 @@ class VolumeStepEndpoints:
         access = self._repositories.access
         tasks: tuple[api.ArrivingTask, ...] = ()
         if request.step in (Step.COPY, Step.RESTORE):
-            tasks = arriving_tasks(state, state.volumes.in_operation(request.operation_id))
+            tasks = arriving_tasks(state, state.volumes.in_operation(request.operation_id), self._logins)
         if not request.step.uses_restic:
             return api.StepGrant(index=state.index, tasks=tasks)
         members = Members(state, record)

@@ -24,10 +24,12 @@ from daemon.api.operation import Operation
 from daemon.model.errors import InvalidInput, NotFound, Unavailable
 from daemon.model.levels import ATTRIBUTE
 from daemon.model.node import Node
+from daemon.model.registry_login import LOGINS_SINCE
 from daemon.rpc.dispatch import Call, Connection, Dispatcher, Handler, handlers_of
 from daemon.rpc.timeouts import TO_NODE_CALL_S
 from daemon.server.cluster.peers import ToLeader
 from daemon.server.nodes.connections import NodeConnections
+from daemon.server.variables.registry_logins import RegistryLogins
 from daemon.state.state import State
 
 Q = TypeVar("Q")
@@ -37,7 +39,10 @@ A = TypeVar("A")
 class NodeRouter:
     """On a server, the handler of every operation that nodes serve."""
 
-    def __init__(self, state: State, connections: NodeConnections, leader: ToLeader) -> None:
+    def __init__(
+        self, state: State, connections: NodeConnections, leader: ToLeader, logins: RegistryLogins
+    ) -> None:
+        self._logins = logins
         self._state = state
         self._connections = connections
         self._leader = leader
@@ -71,6 +76,10 @@ class NodeRouter:
             )
         if call.operation is ALLOC_PULL and is_below_level(node, PULL_SINCE):
             raise Unavailable(f"node {node_id} runs an older version of encamp; upgrade it")
+        if call.operation is ALLOC_PULL and not is_below_level(node, LOGINS_SINCE):
+            request = replace(
+                request, credentials=self._logins.credentials_for(target.namespace, request.image)
+            )
         request = replace(request, id=target.id, token="")
         if call.bearer is not None or call.caller.role is Role.HTTP:
             # only this server has judged the request, so the next agent is asked in the server's name

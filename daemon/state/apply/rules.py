@@ -20,6 +20,7 @@ from daemon.state.apply import (  # noqa: F401
     plan,
     quotas,
     rebalance,
+    registry_logins,
     resources,
     restore,
     rollouts,

@@ -19,6 +19,7 @@ from daemon.state.apply.ingress import forget_certificates
 from daemon.state.apply.intentions import forget_intentions
 from daemon.state.apply.nodes import lock_out
 from daemon.state.apply.quotas import put_namespace
+from daemon.state.apply.registry_logins import forget_registry_logins
 from daemon.state.apply.vault import forget_namespace
 from daemon.state.commands import (
     NamespaceDelete,
@@ -101,6 +102,7 @@ def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
             purge_with_evaluations(draft, job)
         forget_namespace(draft, name)
         forget_intentions(draft, name)
+        forget_registry_logins(draft, name)
         for job_id in sorted(each.job_id for each in tables.failures.values() if each.namespace == name):
             draft.remove(tables.failures, (name, job_id))
         for key in sorted(each.key for each in tables.job_logs.values() if each.namespace == name):

@@ -230,6 +230,7 @@ Node.ReportCSI                      -                            node
 Node.ReportUnlistedVolume           -                            node
 Node.ReportVolume                   -                            node
 Node.ReportVolumeStep               -                            node
+Node.RegistryCredentials            -                            node
 Node.SignIdentities                 -                            node
 Node.SignMesh                       -                            node
 Node.TakeTurn                       -                            node
@@ -278,6 +279,9 @@ Region.Ask                          -
 Region.List                         status:read                  operator reader http
 Region.ReadShared                   -
 Region.Stream                       -
+Registry.List                       register-job                 operator
+Registry.Login                      register-job                 operator
+Registry.Logout                     register-job                 operator
 Rollout.Get                         read-job                     operator reader
 Rollout.Phases                      -
 Rollout.Stage                       register-job                 operator

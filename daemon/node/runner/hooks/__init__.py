@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
+from daemon.model.registry_login import takes_login
 from daemon.model.seeds import lasting_copies
 from daemon.node.runner.hooks.base import TaskContext
 
@@ -42,4 +43,5 @@ TASK_HOOKS = [
     HookEntry(".seeds:CopiesHook", lambda c: lasting_copies(c.placed().job, c.placed().group, c.task)),
     HookEntry(".seeds:SeedsHook", lambda c: any(mount.seed for mount in c.task.volume_mounts)),
     HookEntry(".service_rules:ServiceRulesHook", lambda c: c.task.services),
+    HookEntry(".registry_login:RegistryLoginHook", lambda c: takes_login(c.task.driver, c.task.config)),
 ]

@@ -9,6 +9,7 @@ from daemon.dependencies.gates import Gates
 from daemon.model.enums import JobType
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.volume import DynamicVolume
+from daemon.server.variables.registry_logins import RegistryLogins
 from daemon.state.state import State
 
 
@@ -35,19 +36,21 @@ def unmet_dependency(state: State, records: Sequence[DynamicVolume], now_ns: int
     return ""
 
 
-def arriving_tasks(state: State, records: Sequence[DynamicVolume]) -> tuple[ArrivingTask, ...]:
+def arriving_tasks(
+    state: State, records: Sequence[DynamicVolume], logins: RegistryLogins
+) -> tuple[ArrivingTask, ...]:
     """The tasks that the destination checks before anything is stopped."""
     groups = {(job.id, group.name): (job, group) for job, group in _leaving(state, records)}
-    return tuple(task for job, group in groups.values() for task in tasks_to_check(job, group))
+    return tuple(task for job, group in groups.values() for task in tasks_to_check(job, group, logins))
 
 
-def tasks_to_check(job: Job, group: TaskGroup) -> tuple[ArrivingTask, ...]:
+def tasks_to_check(job: Job, group: TaskGroup, logins: RegistryLogins) -> tuple[ArrivingTask, ...]:
     """The group's tasks that need an image or an account, which another node may lack."""
     return tuple(
         ArrivingTask(
             job_id=job.id,
             driver=task.driver,
-            config=task.config,
+            config=logins.config_of(job.namespace, task),
             user=_host_user(task),
             namespace=job.namespace if job.restricted else "",
         )

@@ -46,6 +46,7 @@ LEAST = {
         Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
         Node.ReportUnlistedVolume
         Agent.SuspendTasks
+        Node.RegistryCredentials
         Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
         Node.UpdateStatus Node.UpdateStatuses Node.SignMesh Node.WatchMesh Node.WatchIngress Node.ReportLoad
         Rollout.Phases Raft.Snapshot Region.Ask Region.ReadShared Region.Stream Server.Pledge
@@ -67,7 +68,8 @@ LEAST = {
     "read-logs": "FileSystem.Logs LogArchive.List LogArchive.Read",
     "read-fs": "FileSystem.List FileSystem.Stat FileSystem.Stream",
     "plan-job": "Job.Plan",
-    "register-job": "Allocations.PullImage HostVolume.Release Job.Register Rollout.Stage Route.Retry",
+    "register-job": """Allocations.PullImage HostVolume.Release Job.Register Rollout.Stage Route.Retry
+        Registry.List Registry.Login Registry.Logout""",
     "unblock-deployment": "Deployment.Unblock Rollout.Unblock",
     "deregister-job": "Job.Deregister",
     "revert-job": "Job.Revert",
@@ -124,6 +126,7 @@ NEEDS = {name: least for least, names in LEAST.items() for name in names.split()
 #: what only a node's own role calls: the agent of a node does not forward it.
 OF_NODES = """HTTPS.Sign HTTPS.Watch Node.IssueCertificate Node.ReadCatalog
     Node.LogOwners
+    Node.RegistryCredentials
     Alloc.GetAllocs Node.FetchDisk Node.GetClientAllocs Node.ReadSources Node.Register Node.ReportVolume
     Node.SignIdentities Node.TakeTurn Node.UpdateAlloc Node.UpdateStatus
     Node.SignMesh Node.WatchMesh Node.WatchIngress Node.ReportLoad Node.CSIVolume Node.ReportCSI

@@ -1,0 +1,61 @@
+"""Messages about the credentials for image registries. Pure."""
+
+from daemon.api.access import Filtered, InNamespace, OwnNode
+from daemon.api.base import Answer, Empty, Query, Write
+from daemon.api.operation import Kind, Operation
+from daemon.model.registry_login import RegistryCredentials, RegistryLogin
+
+
+class RegistryLoginRequest(Write, frozen=True, kw_only=True):
+    """Store or replace the credentials of the request's namespace for a registry."""
+
+    registry: str
+    username: str
+    password: str
+
+    def __repr__(self) -> str:
+        """Without the password."""
+        return f"RegistryLoginRequest({self.registry})"
+
+
+class RegistryLogoutRequest(Write, frozen=True, kw_only=True):
+    """Delete them."""
+
+    registry: str
+
+
+class RegistryLoginListResponse(Answer, frozen=True, kw_only=True):
+    """By namespace and registry, without passwords."""
+
+    logins: tuple[RegistryLogin, ...] = ()
+
+
+class TaskQuery(Query, frozen=True, kw_only=True):
+    """A node asks for something that a task of one of its allocations needs to start."""
+
+    node_id: str
+    secret_id: str
+    #: the newest index that the node knows. A server waits until it knows as much.
+    state_index: int = 0
+    alloc_id: str
+    task: str
+
+
+class RegistryCredentialsResponse(Answer, frozen=True, kw_only=True):
+    """None: the namespace has none for the registry of the task's image."""
+
+    credentials: RegistryCredentials | None = None
+
+
+# fmt: off
+REGISTRY_LOGIN = Operation(
+    "Registry.Login", RegistryLoginRequest, Empty, Kind.WRITE,
+    needs=InNamespace("register-job"), http="PUT /v1/registry/login")
+REGISTRY_LOGOUT = Operation(
+    "Registry.Logout", RegistryLogoutRequest, Empty, Kind.WRITE,
+    needs=InNamespace("register-job"), http="DELETE /v1/registry/login")
+REGISTRY_LIST = Operation(
+    "Registry.List", Query, RegistryLoginListResponse, Kind.READ,
+    needs=Filtered("register-job"), http="GET /v1/registry/logins")
+NODE_REGISTRY_CREDENTIALS = Operation(
+    "Node.RegistryCredentials", TaskQuery, RegistryCredentialsResponse, Kind.LOCAL_READ, needs=OwnNode(), http=None)

@@ -1,0 +1,15 @@
+"""The credentials for image registries. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from daemon.cli.text import Report, age, table
+from daemon.model.registry_login import RegistryLogin
+
+
+def logins(rows: Sequence[RegistryLogin], now_ns: int) -> Report:
+    if not rows:
+        return ["No logins; `encamp registry login HOST` stores one."]
+    cells = [(row.registry, row.namespace, row.username, age(row.modify_time_ns, now_ns)) for row in rows]
+    return table(("Registry", "Namespace", "Username", "Stored"), cells)
