@@ -51,6 +51,7 @@ from daemon.api.search import *
 from daemon.api.services import *
 from daemon.api.snapshots import *
 from daemon.api.templates import *
+from daemon.api.uploads import *
 from daemon.api.usage import *
 from daemon.api.variables import *
 from daemon.api.vault import *

@@ -189,6 +189,7 @@ def _check_server(server: ServerSettings, layers: Layers, need: Need) -> None:
         "server.job_max_priority",
         "job_max_priority must be between 50 and 100",
     )
+    need(server.upload_limit_mb >= 0, "server.upload_limit_mb", "upload_limit_mb cannot be negative")
     need(
         server.node_restart_grace_s >= 0, "server.node_restart_grace", "node_restart_grace cannot be negative"
     )

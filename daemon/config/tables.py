@@ -98,6 +98,7 @@ SERVER = block("server", "The server role, which stores the cluster's state and 
     Key("oidc_issuer",
         "The URL at which other programs reach `/.well-known/` of an agent's HTTP port. It becomes the claim `iss` in "
         "the identities of tasks. Set it on all servers of the region."),
+    Key("upload_limit_mb", "How much the uploaded images and folders of each namespace may take, uncompressed."),
     Key("job_max_priority",
         "The highest priority that a job may ask for, from 50 to 100. Stored jobs keep theirs. Set it on all servers."),
     Key("jobs_read_all_variables",

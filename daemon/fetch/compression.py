@@ -18,9 +18,9 @@ from functools import partial
 from typing import BinaryIO, Protocol
 
 if sys.version_info >= (3, 14):
-    from compression import zstd
+    from compression import zstd as zstd
 else:
-    from backports import zstd
+    from backports import zstd as zstd
 
 #: what the decompressors raise; that of bz2 raises OSError.
 CORRUPT = (zlib.error, lzma.LZMAError, zstd.ZstdError)

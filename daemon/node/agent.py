@@ -67,6 +67,7 @@ from daemon.node.serve.volumes import VolumeEndpoints
 from daemon.node.servers import KnownServers
 from daemon.node.shutdown import Shutdown
 from daemon.node.templates.watcher import Watcher
+from daemon.node.uploads.reader import UploadReader
 from daemon.node.usage.load import LoadReporter
 from daemon.node.usage.recorder import UsageRecorder
 from daemon.node.vault.vaults import Vaults
@@ -306,6 +307,7 @@ class NodeAgent:
             identity, self._server, self.runners.values, lambda: self._probes.resources(config).core_mhz
         )
         self._migration = Migration(identity, self._server, self.runners, self._machine)
+        self.uploads = UploadReader(identity, self._server)
         self._lookup = Lookup(identity, self._server, lambda: self._allocations.instances())
         self._standby = Standby(config, self._lookup, self.runners.values)
         self.names = self._standby.names
@@ -373,6 +375,7 @@ class NodeAgent:
             check_mounted=self._machine.volume_probe.check_mounted,
             csi=self._csi,
             fetch_disk=self._migration.fetch,
+            uploads=self.uploads,
             holds=self.runners.__contains__,
             alloc_dir=config.alloc_path,
             view=self._view,

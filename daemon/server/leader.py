@@ -53,6 +53,7 @@ from daemon.server.controllers.rebalance.controller import RebalanceController
 from daemon.server.controllers.replication import Replication
 from daemon.server.controllers.revocations import Revocations
 from daemon.server.controllers.subscriptions import ChangeRouter
+from daemon.server.controllers.unused_uploads import UnusedUploads
 from daemon.server.controllers.volumes.controller import VolumeController
 from daemon.server.controllers.volumes.repositories import Repositories
 from daemon.server.controllers.volumes.state_backups import StateBackups
@@ -154,6 +155,7 @@ class Leader:
         add = self._add
         add(QuotaRegion(context))
         add(Purges(context))
+        add(UnusedUploads(context))
         add(Revocations(context, regions))
         add(RolloutController(context, regions))
         if config.acl.enabled:

@@ -65,6 +65,7 @@ from daemon.server.routing.relay import Relay
 from daemon.server.routing.to_leader import LeaderRouter
 from daemon.server.routing.to_node import NodeRouter
 from daemon.server.routing.to_region import RegionRouter
+from daemon.server.uploads.on_demand import Blobs
 from daemon.server.variables.encrypter import Encrypter
 from daemon.server.variables.registry_logins import RegistryLogins
 from daemon.server.variables.sealing import WrappingKeys
@@ -97,6 +98,7 @@ class Server:
         self.removal_check: RemovalCheck
         self.bootstrap: Bootstrap | None = None
         self.backups: Backups | None = None
+        self.blobs: Blobs | None = None
         #: where its agent serves the web UI; "": nowhere.
         self.page_url: Callable[[], str] = str
         #: None: this server does not gossip.
@@ -197,10 +199,13 @@ class Server:
         for each in (dispatcher, self.back):
             each.find_and_authorize = partial(find_and_authorize, context.state)
             self.to_node.serve_on(each)
+        self.blobs = Blobs(context, self.config, log_, self.directory, self.peers)
+        self.blobs.start()
         parts = Parts(
             *(context, self.config, leader, self.acl, self.tokens, self.keyring, self.encrypter),
             *(self.connections, self.to_node, self.watch, self._handover, self.change_buffer),
             lambda: self.regions,
+            self.blobs,
         )
         dispatcher.acl = self.acl if self.config.acl.enabled else None
         dispatcher.task_acl, dispatcher.is_http_open = self.acl, context.is_http_open
@@ -370,6 +375,8 @@ class Server:
                 self.watch.forget(before.id)
         if self._transport is not None and (changes.reset or "cluster" in changes.tables):
             self._transport.refresh()
+        if self.blobs is not None:
+            self.blobs.observe(changes)
         if self._leader is not None:
             self._leader.observe(changes)
 
@@ -420,6 +427,8 @@ class Server:
         await self.departures.close()
         await self._stop_leading()
         await self._lend(None)
+        if self.blobs is not None:
+            await self.blobs.close()
         await self.workers.close()
         if self._log is not None:
             await self._log.close()

@@ -26,6 +26,7 @@ from daemon.model.server import ServerHealth
 from daemon.model.service import ServiceInstance
 from daemon.model.stops import StopRecord
 from daemon.model.tasks import TaskEvent, TaskState
+from daemon.model.upload import Upload
 from daemon.model.variable import RootKey
 from daemon.model.volume import VolumeOperation
 from daemon.state.calendar import Calendar
@@ -56,6 +57,7 @@ MOMENTS: dict[type[msgspec.Struct], tuple[str, ...]] = {
     StopRecord: ("until_ns", "started_at_ns"),
     TaskEvent: ("time_ns",),
     TaskState: ("last_restart_ns", "started_at_ns", "finished_at_ns"),
+    Upload: ("unused_since_ns", "create_time_ns", "modify_time_ns"),
     VersionTag: ("tagged_time_ns",),
     VolumeOperation: ("modify_time_ns",),
 }

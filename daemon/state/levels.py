@@ -9,7 +9,7 @@ from daemon.state.commands.base import Command
 from daemon.state.state import State
 
 
-def check_level(state: State, what: Wire) -> None:
+def check_level(state: State, what: Wire, name: str = "") -> None:
     """Raises Unavailable, naming the servers that must be upgraded first, when a command or request is too new."""
     if state.feature_level >= LEVEL:
         return
@@ -23,7 +23,7 @@ def check_level(state: State, what: Wire) -> None:
     advice = f"finish the upgrade of server {named} first" if old else "all can read it soon; try again"
     used = f" with {needed.place}" if needed.place else ""
     raise Unavailable(
-        f"{type(what).__name__}{used} was not written: not every server can read it yet; {advice}",
+        f"{name or type(what).__name__}{used} was not written: not every server can read it yet; {advice}",
         retry_after_s=None if old else 1,
         feature_level=state.feature_level,
         needed=needed.level,

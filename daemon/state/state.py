@@ -53,6 +53,7 @@ from daemon.state.snapshots.snapshot import StateSnapshot
 from daemon.state.snapshots.strict import decode_strict
 from daemon.state.table import Table, name_shard
 from daemon.state.tables import TOPICS, Membership, Tables
+from daemon.state.uploads import Uploads
 from daemon.state.volumes import Volumes
 from daemon.state.write_table import WriteTable
 
@@ -220,6 +221,10 @@ class State:
     def volumes(self) -> Volumes:
         """Dynamic host volumes, and claims on them."""
         return Volumes(self._tables)
+
+    @property
+    def uploads(self) -> Uploads:
+        return Uploads(self._tables)
 
     @property
     def keys(self) -> KeyTable:

@@ -49,6 +49,7 @@ from daemon.model.server import AuthorityRecord, ServerRecord
 from daemon.model.service import ServiceInstance
 from daemon.model.snapshots import BackupWriter
 from daemon.model.summary import JobSummary
+from daemon.model.upload import Upload
 from daemon.model.usage import FormerNodes
 from daemon.model.variable import RootKey, SealedVariable
 from daemon.model.vault import VaultGrant
@@ -229,6 +230,7 @@ class Tables:
         self.root_keys = table("root_keys", RootKey, lambda row: row.id, "variables", _FEW)
         self.variables = table("variables", SealedVariable, lambda row: row.key, "variables")
         self.intentions = table("intentions", Intention, lambda row: row.key, "intentions")
+        self.uploads = table("uploads", Upload, lambda row: row.key, "uploads")
         for resource in PLAIN_RESOURCES:
             of(resource, resource.row)
         # fmt: on

@@ -28,6 +28,7 @@ from daemon.node.runner.taskconfig import NodeView, Placed
 from daemon.node.services.prober import Prober
 from daemon.node.store import NodeStore
 from daemon.node.templates.watcher import Watcher
+from daemon.node.uploads.reader import UploadReader
 from daemon.node.usage.recorder import UsageRecorder
 from daemon.node.vault.vaults import Vaults
 from daemon.node.volumes.manager import VolumeManager
@@ -69,6 +70,7 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     vaults: Vaults
     #: downloads artifacts.
     fetcher: Fetcher
+    uploads: UploadReader
     #: events that must be set before the allocation may start.
     predecessors: Callable[[Placed], list[asyncio.Event]]
     #: None: the operator has set none.

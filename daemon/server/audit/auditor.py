@@ -15,6 +15,7 @@ from typing import Any
 from daemon.api.access import Capable, Role, Servers
 from daemon.api.gossip import GOSSIP_KEYRING
 from daemon.api.joining import JOIN_REDEEM
+from daemon.api.uploads import UPLOAD_WRITE
 from daemon.config.settings import AuditSettings
 from daemon.model.errors import Conflict, InvalidInput, NotFound, NotLeader, PermissionDenied, Unavailable
 from daemon.model.server import ServerRecord
@@ -197,6 +198,9 @@ def _is_change(request: Any, call: Call) -> bool:
     operation = call.operation
     if operation is JOIN_REDEEM:
         return True
+    if operation is UPLOAD_WRITE:
+        # an upload has thousands of pieces, and takes effect only with its manifest
+        return False
     if not operation.is_write or not isinstance(operation.needs, Capable) or _is_passed_on(call):
         return False
     return operation is not GOSSIP_KEYRING or request is None or request.step != "list"

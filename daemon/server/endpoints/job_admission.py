@@ -24,6 +24,7 @@ from daemon.server.controllers.ingress import admission as ingress
 from daemon.server.controllers.multiregion import admission as multiregion
 from daemon.server.controllers.volumes import admission as volumes
 from daemon.server.submission import AdmissionParts, Purpose, Submission
+from daemon.server.uploads import admission as uploads
 from daemon.server.variables import access as variables
 from daemon.server.vault import admission as vault
 
@@ -74,11 +75,13 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Check(ingress.check_conflicts),
     Check(dependencies.check_cycles),
     Check(vault.check_secrets),
+    Check(uploads.check_uploads),
     Check(job_steps.check_kind),
     Guard(edition_steps.require_edition),
     Guard(job_steps.refuse_problems),
     Guard(place_steps.require_evaluation_priority, (Purpose.REGISTER,)),
     Guard(volumes.require_data_after_revert, (Purpose.REVERT,)),
+    Guard(uploads.require_uploads, (Purpose.REVERT, Purpose.SCALE)),
     Guard(volumes.require_mount_rights, (Purpose.REGISTER, Purpose.DIFF, Purpose.REVERT)),
     Guard(volumes.require_data_after_update, (Purpose.REGISTER,)),
     Guard(place_steps.require_limits_for_revert, (Purpose.REVERT,)),

@@ -19,6 +19,7 @@ from daemon.server.endpoints.alerts import AlertEndpoints
 from daemon.server.endpoints.allocs import AllocEndpoints
 from daemon.server.endpoints.auth_methods import AuthMethodEndpoints, BindingRuleEndpoints
 from daemon.server.endpoints.backup_targets import BackupTargetEndpoints
+from daemon.server.endpoints.blobs import BlobEndpoints
 from daemon.server.endpoints.connect import ConnectEndpoints
 from daemon.server.endpoints.consul import ConsulEndpoints
 from daemon.server.endpoints.csi import CSIEndpoints
@@ -52,6 +53,7 @@ from daemon.server.endpoints.scaling import ScalingEndpoints, ScalingPolicyEndpo
 from daemon.server.endpoints.search import SearchEndpoints
 from daemon.server.endpoints.services import ServiceEndpoints
 from daemon.server.endpoints.templates import TemplateEndpoints
+from daemon.server.endpoints.uploads import UploadEndpoints
 from daemon.server.endpoints.usage import UsageEndpoints
 from daemon.server.endpoints.variables import VariableEndpoints
 from daemon.server.endpoints.vault import VaultEndpoints
@@ -67,6 +69,7 @@ from daemon.server.nodes.watch import NodeWatch
 from daemon.server.routing.to_node import NodeRouter
 from daemon.server.routing.to_region import RegionRouter
 from daemon.server.submission import AdmissionParts
+from daemon.server.uploads.on_demand import Blobs
 from daemon.server.variables.encrypter import Encrypter
 from daemon.server.variables.registry_logins import RegistryLogins
 
@@ -88,6 +91,7 @@ class Parts:
     handover: Handover
     changes: ChangeBuffer
     regions: Callable[[], RegionRouter]
+    blobs: Blobs
 
     @property
     def registry_logins(self) -> RegistryLogins:
@@ -116,6 +120,7 @@ def endpoints(parts: Parts) -> list[object]:
         AllocEndpoints(context, leader),
         AuthMethodEndpoints(context, parts.config.acl, parts.tokens),
         BindingRuleEndpoints(context, parts.tokens),
+        BlobEndpoints(context, parts.blobs),
         ConsulEndpoints(context, parts.encrypter, parts.config.public_kv_prefixes),
         CSIEndpoints(context, leader, parts.tokens),
         ConnectEndpoints(context, parts.authorities),
@@ -150,6 +155,7 @@ def endpoints(parts: Parts) -> list[object]:
         TemplateEndpoints(context, parts.encrypter, leader, parts.acl, parts.config.vaults),
         TokenEndpoints(context, parts.config, parts.tokens),
         OneTimeEndpoints(context, parts.tokens),
+        UploadEndpoints(context, parts.blobs),
         UsageEndpoints(context, parts.to_node, leader),
         VariableEndpoints(context, parts.encrypter, leader),
         VaultEndpoints(context, parts.authorities),

@@ -15,6 +15,7 @@ from daemon.state.allocs.table import JobKey
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.job_logs import purge_logs, remember_nodes
 from daemon.state.apply.launches import plan_launches
+from daemon.state.apply.uploads import removed_upload
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobDeregister, JobRegister, JobsPurge, NamespaceDelete
 from daemon.state.job_versions import as_launched, same_spec, with_current_counts, without_unplaced
@@ -29,6 +30,7 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
     refused = (
         _refusal(stored, command)
         or _deleted_place(draft, command.job)
+        or removed_upload(draft, command.job)
         or _taken_routes(draft, command.job, command.replaces)
     )
     if refused is not None:

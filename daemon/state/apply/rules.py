@@ -27,6 +27,7 @@ from daemon.state.apply import (  # noqa: F401
     scaling,
     settings,
     tags,
+    uploads,
     variables,
     vault,
     volume_operations,

@@ -20,6 +20,7 @@ from daemon.state.apply.intentions import forget_intentions
 from daemon.state.apply.nodes import lock_out
 from daemon.state.apply.quotas import put_namespace
 from daemon.state.apply.registry_logins import forget_registry_logins
+from daemon.state.apply.uploads import forget_uploads
 from daemon.state.apply.vault import forget_namespace
 from daemon.state.commands import (
     NamespaceDelete,
@@ -103,6 +104,7 @@ def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
         forget_namespace(draft, name)
         forget_intentions(draft, name)
         forget_registry_logins(draft, name)
+        forget_uploads(draft, name)
         for job_id in sorted(each.job_id for each in tables.failures.values() if each.namespace == name):
             draft.remove(tables.failures, (name, job_id))
         for key in sorted(each.key for each in tables.job_logs.values() if each.namespace == name):

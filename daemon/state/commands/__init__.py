@@ -30,6 +30,7 @@ from daemon.state.commands.rebalance import *
 from daemon.state.commands.registry_logins import *
 from daemon.state.commands.resources import PLAIN_COMMANDS as PLAIN_COMMANDS
 from daemon.state.commands.scopes import *
+from daemon.state.commands.uploads import *
 from daemon.state.commands.variables import *
 from daemon.state.commands.vault import *
 from daemon.state.commands.volumes import *

@@ -82,6 +82,17 @@ Ingress.Root                        read-job                     operator reader
 Ingress.SetAcme                     cluster:manage               operator
 Ingress.SetUI                       cluster:manage               operator
 Ingress.Status                      operator:read                operator reader
+Node.GetUpload                      -                            node
+Node.ReadBlob                       -                            node
+Server.HoldBlobs                    -
+Server.ReadBlob                     -
+Server.WriteBlobs                   -
+Upload.Delete                       register-job                 operator
+Upload.Get                          read-job                     operator reader
+Upload.List                         read-job                     operator reader
+Upload.Put                          register-job                 operator
+Upload.Survey                       register-job                 operator
+Upload.Write                        register-job                 operator
 Node.WatchIngress                   -                            node
 Node.ReportLoad                     -                            node
 Notifier.Compare                    cluster:manage               operator

@@ -47,6 +47,7 @@ LEAST = {
         Node.ReportUnlistedVolume
         Agent.SuspendTasks
         Node.RegistryCredentials
+        Node.GetUpload Node.ReadBlob Server.HoldBlobs Server.ReadBlob Server.WriteBlobs
         Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
         Node.UpdateStatus Node.UpdateStatuses Node.SignMesh Node.WatchMesh Node.WatchIngress Node.ReportLoad
         Rollout.Phases Raft.Snapshot Region.Ask Region.ReadShared Region.Stream Server.Pledge
@@ -60,6 +61,7 @@ LEAST = {
         Alloc.GetAlloc Alloc.List Allocations.Checks Allocations.Stats Deployment.Allocations
         Deployment.GetDeployment Deployment.List Eval.GetEval Eval.List Event.Stream Job.Deployments Job.GetJob
         Job.Failures Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
+        Upload.Get Upload.List
         Job.LatestDeployment Job.Validate Job.Why Service.Get Service.List
         Rollout.Get Allocations.Traffic Connect.Status Vault.GetAuthority Vault.ListGrants""",
     "read-job-scaling": "Job.ScaleStatus",
@@ -69,7 +71,8 @@ LEAST = {
     "read-fs": "FileSystem.List FileSystem.Stat FileSystem.Stream",
     "plan-job": "Job.Plan",
     "register-job": """Allocations.PullImage HostVolume.Release Job.Register Rollout.Stage Route.Retry
-        Registry.List Registry.Login Registry.Logout""",
+        Registry.List Registry.Login Registry.Logout
+        Upload.Delete Upload.Put Upload.Survey Upload.Write""",
     "unblock-deployment": "Deployment.Unblock Rollout.Unblock",
     "deregister-job": "Job.Deregister",
     "revert-job": "Job.Revert",
@@ -127,6 +130,7 @@ NEEDS = {name: least for least, names in LEAST.items() for name in names.split()
 OF_NODES = """HTTPS.Sign HTTPS.Watch Node.IssueCertificate Node.ReadCatalog
     Node.LogOwners
     Node.RegistryCredentials
+    Node.GetUpload Node.ReadBlob
     Alloc.GetAllocs Node.FetchDisk Node.GetClientAllocs Node.ReadSources Node.Register Node.ReportVolume
     Node.SignIdentities Node.TakeTurn Node.UpdateAlloc Node.UpdateStatus
     Node.SignMesh Node.WatchMesh Node.WatchIngress Node.ReportLoad Node.CSIVolume Node.ReportCSI

@@ -1,0 +1,1 @@
+"""Uploads images and folders to the servers."""

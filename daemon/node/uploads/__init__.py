@@ -1,0 +1,1 @@
+"""Fetches uploaded images and folders from the servers."""

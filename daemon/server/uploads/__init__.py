@@ -1,0 +1,1 @@
+"""The blobs of uploads: their files on this server, and their copies on the others."""

@@ -1,0 +1,124 @@
+"""BlobService: what clients, nodes and other servers ask of this server's blobs."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from pathlib import Path
+
+from daemon.aio.scope import Scope
+from daemon.api import uploads as api
+from daemon.consensus.log import Log
+from daemon.model.errors import InvalidInput
+from daemon.model.upload import BLOBS_MAX, Blob, Upload, check_blob, check_config
+from daemon.server.cluster.directory import Directory
+from daemon.server.cluster.peers import Peers
+from daemon.server.context import ServerContext
+from daemon.server.uploads.copies import FETCH_WAIT_S, Copies, copying
+from daemon.server.uploads.files import BlobFiles, BlobKey
+from daemon.server.uploads.keeper import Keeper
+from daemon.server.uploads.limits import Usage
+from daemon.server.uploads.store import BlobStore, check_pieces
+
+
+class BlobService:
+    """Its tasks belong to `scope`."""
+
+    def __init__(
+        self,
+        context: ServerContext,
+        log_: Log,
+        servers: tuple[Directory, Peers],
+        scope: Scope,
+        *,
+        directory: Path,
+        limit_bytes: int,
+    ) -> None:
+        self._context = context
+        self._limit_bytes = limit_bytes
+        me = servers[0].record(log_)
+        self.store = BlobStore(context, BlobFiles(directory), scope, me.name or me.id[:8])
+        self.copies = Copies(self.store, log_, *servers, scope)
+        self.keeper = Keeper(context, log_, self.store, self.copies)
+        scope.keep("uploads", self.keeper.run)
+
+    def usage(self, namespace: str) -> Usage:
+        """Raises: NotFound."""
+        space = self._context.state.uploads.space(namespace)
+        listed = {key.digest: blob.size for key, blob in self.keeper.listed().items() if key.space == space}
+        leased = self.store.leases.unfinished(space)
+        unfinished = {digest: size for digest, size in leased.items() if digest not in listed}
+        return Usage(namespace, self._limit_bytes, listed, unfinished)
+
+    # ---- clients, at the leader ----
+
+    async def survey(self, namespace: str, blobs: Sequence[Blob]) -> dict[str, int]:
+        """The sizes of those that are here. Raises: InvalidInput or Unavailable, if the others would not fit."""
+        if len(blobs) > BLOBS_MAX:
+            raise InvalidInput(f"an upload may have at most {BLOBS_MAX} layers or parts")
+        for blob in blobs:
+            check_blob(blob)
+        space = self._context.state.uploads.space(namespace)
+        sizes = {blob.digest: blob.size for blob in blobs}
+        held = await self.store.hold(space, sizes)
+        present = {digest: stored.size for digest, stored in held.items() if stored.is_complete}
+        missing = [blob for blob in dict.fromkeys(blobs) if blob.digest not in present]
+        self.usage(namespace).require_room(missing)
+        await self.store.require_room(sum(max(0, blob.size - held[blob.digest].size) for blob in missing))
+        return present
+
+    async def write(self, namespace: str, pieces: Sequence[api.Piece]) -> list[int]:
+        """Store pieces here and on the followers. Returns where each blob continues."""
+        check_pieces(pieces)
+        space = self._context.state.uploads.space(namespace)
+        self.usage(namespace).require_room([piece.blob for piece in pieces])
+        for piece in pieces:
+            await self._catch_up(space, piece)
+        passed_on = self.copies.pass_on(space, pieces)
+        results = await self.store.write(space, pieces)
+        await self.copies.keep_pace(passed_on)
+        return [stored.size for stored in results]
+
+    async def _catch_up(self, space: str, piece: api.Piece) -> None:
+        """A new leader may have less of a blob than the other servers. Raises: Unavailable."""
+        key = BlobKey(space, piece.blob.digest)
+        if not piece.offset or (await self.store.stored(key)).size >= piece.offset:
+            return
+        done, _ = await asyncio.wait([self.copies.fetch(space, piece.blob)], timeout=FETCH_WAIT_S)
+        if not done:
+            raise copying((await self.store.stored(key)).size)
+
+    async def secure(self, space: str, upload: Upload) -> None:
+        """Return when the upload is sound, and a majority holds its blobs. Raises: EncampError."""
+        here = await self.copies.hold(space, upload.blobs)
+        if not here.is_complete:
+            raise copying(here.stored_bytes)
+        for variant in upload.variants:
+            config = await self.store.content(space, variant.config)
+            await asyncio.to_thread(check_config, variant, config)
+        await self.copies.require_majority(space, upload.blobs)
+
+    # ---- nodes and other servers ----
+
+    async def read_here(self, request: api.ServerReadBlobRequest) -> bytes:
+        """A packed piece, or b""."""
+        if request.is_suspect:
+            await self.store.verify(BlobKey(request.space, request.blob.digest))
+        return await self.store.read(
+            request.space, request.blob, request.offset, accepts_partial=request.accepts_partial
+        )
+
+    async def read_anywhere(self, request: api.ServerReadBlobRequest) -> bytes:
+        """A packed piece. Raises: NotFound, Unavailable."""
+        data = await self.read_here(request)
+        if data:
+            return data
+        if BlobKey(request.space, request.blob.digest) not in self.keeper.lacking:
+            self.keeper.wake()
+        return await self.copies.read_elsewhere(request)
+
+    async def take(self, space: str, pieces: Sequence[api.Piece]) -> None:
+        """Store what the leader passes on. After a gap, fetch what is missing."""
+        for piece, stored in zip(pieces, await self.store.write(space, pieces), strict=True):
+            if stored.size < piece.offset:
+                self.copies.fetch(space, piece.blob)
