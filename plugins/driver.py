@@ -22,6 +22,7 @@ from plugins.common import ExitResult as ExitResult
 from plugins.common import LogConfig as LogConfig
 from plugins.common import Stranded as Stranded
 from plugins.common import TaskNotFound as TaskNotFound
+from plugins.images import ImageStore, PinnedImage
 
 if TYPE_CHECKING:
     from plugins.cache import Cache
@@ -157,6 +158,7 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     resumes: the handle of the attempt that a backup or restore has paused. This one should run the same image.
         With `docker` and `podman`, that attempt is destroyed only after this start.
     is_first_start: no earlier agent has called `start` with this id.
+    pinned_image: with `docker` and `podman`, what to run in place of whatever the name of the image stands for now.
     """
 
     id: str
@@ -187,6 +189,7 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     kill_signal: str = ""
     kill_timeout_s: int = 0
     is_first_start: bool = False
+    pinned_image: PinnedImage | None = None
 
     @property
     def network_namespace(self) -> str:
@@ -322,6 +325,9 @@ class Driver(ABC):
     capabilities: ClassVar[Capabilities] = Capabilities()
     task_config: ClassVar[type[msgspec.Struct]]
     plugin_config: ClassVar[type[msgspec.Struct] | None] = None
+
+    #: only built-in drivers can have one.
+    image_store: ImageStore | None = None
 
     def __init__(self, context: DriverContext) -> None:
         self.context = context

@@ -10,6 +10,7 @@ import msgspec
 
 from plugins.configblock import Problems, is_interpolated
 from plugins.docker_driver.units import duration_s, size_bytes
+from plugins.images import UPLOAD_SCHEME
 
 
 class _Block(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -173,7 +174,7 @@ class DockerConfig(_Block, frozen=True, kw_only=True):
         "tmpfs": 'use a block instead: mount { type = "tmpfs" }, with the path as its target',
     }
 
-    #: The image, such as `redis:7`.
+    #: The image, such as `redis:7`, or `upload://NAME` for one that was uploaded to the cluster.
     image: str
     #: The command, instead of the image's CMD.
     command: str = ""
@@ -297,7 +298,7 @@ class DockerConfig(_Block, frozen=True, kw_only=True):
         found: Problems = []
         if not self.image:
             found.append(("image", "must not be empty"))
-        if "://" in self.image and not is_interpolated(self.image):
+        if "://" in self.image.removeprefix(UPLOAD_SCHEME) and not is_interpolated(self.image):
             found.append(("image", f'expected a name such as "redis:7", not an address: {self.image!r}'))
         if self.pull_policy not in ("", "always", "missing", "never"):
             found.append(

@@ -15,6 +15,7 @@ import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, ClassVar, Final
 
@@ -44,12 +45,14 @@ from plugins.docker_driver.facts import (
 from plugins.docker_driver.grants import GRANTS_ATTRIBUTE, grants_of
 from plugins.docker_driver.host_paths import IDENTITIES_ATTRIBUTE, Identities
 from plugins.docker_driver.images import Images
+from plugins.docker_driver.kept import KeptImages
 from plugins.docker_driver.launch import Launcher
 from plugins.docker_driver.leftovers import Leftovers
 from plugins.docker_driver.logpump import LogPump
 from plugins.docker_driver.pins import Pins
 from plugins.docker_driver.process import process_of
 from plugins.docker_driver.settings import DockerSettings
+from plugins.docker_driver.store import AHEAD_S, DockerImageStore
 from plugins.docker_driver.stream import Address, EngineDown, EngineError, default_endpoint
 from plugins.docker_driver.tracked import VERDICT_S, HandleState, Tracked, encode_state
 from plugins.docker_driver.units import duration_s, split_image
@@ -70,6 +73,7 @@ from plugins.driver import (
     TaskNotFound,
     TaskStats,
 )
+from plugins.images import ImageOwner
 
 #: how long a container may take to end after it was killed.
 KILL_TIMEOUT_S: Final = 30.0
@@ -80,8 +84,6 @@ _ORPHAN_POLL_S: Final = 0.2
 #: an engine that has hung for so long gets the same time to process the exits that it has missed.
 _CATCH_UP_S: Final = 1.0
 WRITER_THREADS: Final = 4
-#: how long an image waits for its update, which other pulls and dependencies may delay.
-_PULLED_AHEAD_S: Final = 3600.0
 
 
 class DockerDriver(Driver):
@@ -104,9 +106,11 @@ class DockerDriver(Driver):
         self.engine = Engine(Address(url=url, ca=tls.ca, cert=tls.cert, key=tls.key))
         self.logger = context.logger
         gc = self.settings.gc
+        kept = KeptImages(self.engine, context.data_dir / "kept-images.json", context.node_id, self.logger)
         self.images = Images(
             self.engine,
             context.data_dir / "pulled-images.json",
+            kept,
             delay_s=duration_s(gc.image_delay) if gc.image else -1,
             logger=self.logger,
         )
@@ -122,6 +126,9 @@ class DockerDriver(Driver):
             node_name=context.node_name,
             report=self._report,
             logger=self.logger,
+        )
+        self.image_store: DockerImageStore = DockerImageStore(
+            self.launcher, kept, self.read_config, lambda task_id: self._tracked(task_id).state.image_id
         )
         self._tasks: dict[str, Tracked] = {}
         #: tasks whose containers are being created.
@@ -232,7 +239,7 @@ class DockerDriver(Driver):
             return self._handle(task.id, known.state)
         name = container_name(task.id)
         found = await self._begin_start(name, task)
-        image_id = str(found["Image"]) if found else await self.launcher.image(task, config)
+        image_id = str(found["Image"]) if found else await self._image(task, config)
         self.images.hold(image_id, task.id)
         self._starting.add(task.id)
         try:
@@ -262,6 +269,18 @@ class DockerDriver(Driver):
         self._track(task.id, state)
         self._tasks[task.id].cpu = CpuRate(started_ns=time.monotonic_ns())
         return self._handle(task.id, state)
+
+    async def _image(self, task: TaskConfig, config: DockerConfig) -> str:
+        if task.pinned_image is not None:
+            return await self.image_store.image_to_start(
+                config, task.pinned_image, partial(self._report, task.id)
+            )
+        image_id = await self.launcher.image(task, config)
+        if task.mounts or task.anonymous_volumes_dir:
+            # a backup pauses the task, which must then resume with this image
+            owner = ImageOwner(namespace=task.namespace, job_id=task.job_id)
+            await self.image_store.keep_while_running(config.image, owner, image_id)
+        return image_id
 
     async def _begin_start(self, name: str, task: TaskConfig) -> dict[str, Any] | None:
         """Remove what must not run beside the task. Returns the container that an interrupted start has started."""
@@ -538,8 +557,10 @@ class DockerDriver(Driver):
         wanted = {"image": image, "pull_policy": policy} | ({"auth": auth} if auth else {})
         config, user = decode(DockerConfig, wanted), f"update of {task_id}"
         before = await self.images.local_id(image)
-        image_id = await self.launcher.pull(task_id, config, namespace, force=policy == "always", user=user)
-        self.images.release(image_id, user, _PULLED_AHEAD_S)
+        image_id = await self.launcher.pull(
+            task_id, config, namespace, restricted=bool(namespace), force=policy == "always", user=user
+        )
+        self.images.release(image_id, user, AHEAD_S)
         return before not in ("", image_id), task_id in self._tasks and self._tasks[
             task_id
         ].state.image_id != image_id
@@ -563,14 +584,19 @@ class DockerDriver(Driver):
             await self._pull_by_digest(task.id, known, namespace, digests)
         try:
             image_id = await self.launcher.pull(
-                task.id, known, namespace, force=force, may_fall_back=not known.force_pull
+                task.id,
+                known,
+                namespace,
+                restricted=bool(namespace),
+                force=force,
+                may_fall_back=not known.force_pull,
             )
         except DriverError as error:
             # without its secret credentials, only a registry that does not respond is an obstacle
             if error.recoverable or config.get("auth") == task.config.get("auth"):
                 raise
         else:
-            self.images.release(image_id, task.id, _PULLED_AHEAD_S)
+            self.images.release(image_id, task.id, AHEAD_S)
             if not force:
                 preflight.check_same_image(known.image, digests, await self.images.digests(image_id))
 
@@ -585,8 +611,10 @@ class DockerDriver(Driver):
             exact = msgspec.structs.replace(config, image=f"{repository}@{digest}")
             # the registry may have deleted it
             with suppress(DriverError):
-                image_id = await self.launcher.pull(task_id, exact, namespace, force=False)
-                self.images.release(image_id, task_id, _PULLED_AHEAD_S)
+                image_id = await self.launcher.pull(
+                    task_id, exact, namespace, restricted=bool(namespace), force=False
+                )
+                self.images.release(image_id, task_id, AHEAD_S)
                 await self.images.tag(image_id, repository, tag)
                 return
 

@@ -23,6 +23,7 @@ from plugins.docker_driver.stream import (
     EngineDown,
     EngineError,
     EngineStream,
+    Upload,
     open_stream,
     request_path,
     unreachable,
@@ -162,7 +163,7 @@ class Engine:
         *,
         query: Mapping[str, str | int] | None = None,
         headers: Mapping[str, str] | None = None,
-        body: Mapping[str, Any] | None = None,
+        body: Mapping[str, Any] | Upload | None = None,
         upgrade: bool = False,
         answer_timeout_s: float | None = 60.0,
     ) -> AbstractAsyncContextManager[EngineStream]:

@@ -10,24 +10,25 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
 from plugins.docker_driver.engine import Engine
+from plugins.docker_driver.kept import KeptImages
 from plugins.docker_driver.pull import pull
 from plugins.docker_driver.stream import EngineDown, EngineError
 from plugins.docker_driver.units import DEFAULT_TAG, full_name, split_image
 from plugins.driver import DriverError
+from plugins.images import Report
 from plugins.private import replace_private_file
 
 #: shortest pause before a removal is tried again after the engine was down.
 RETRY_S: Final = 60.0
 #: how long a pull may make no progress if the local image would do.
 _FALL_BACK_S: Final = 15.0
-Report = Callable[[str], None]
 
 
 class _Pull:
@@ -46,8 +47,11 @@ class _Pull:
 class Images:
     """Owned by the driver, on its loop."""
 
-    def __init__(self, engine: Engine, record: Path, *, delay_s: float, logger: logging.Logger) -> None:
+    def __init__(
+        self, engine: Engine, record: Path, kept: KeptImages, *, delay_s: float, logger: logging.Logger
+    ) -> None:
         self.engine = engine
+        self._kept = kept
         self.delay_s = delay_s
         self.logger = logger
         self._record = record
@@ -62,15 +66,28 @@ class Images:
         self._removals: dict[str, asyncio.TimerHandle] = {}
         self._removing: dict[str, asyncio.Task[None]] = {}
 
-    async def local_id(self, name: str) -> str:
-        """The id of a local image; empty when it is not there."""
+    @property
+    def used_ids(self) -> Collection[str]:
+        return self._users.keys()
+
+    async def inspect(self, name: str) -> dict[str, Any] | None:
+        """The engine's description of a local image; None when it is not there."""
         try:
-            found = await self.engine.call(lambda client: client.inspect_image(name))
+            return dict(await self.engine.call(lambda client: client.inspect_image(name)))
         except EngineError as error:
             if error.status == 404:
-                return ""
+                return None
             raise
-        return str(found.get("Id", ""))
+
+    async def local_id(self, name: str) -> str:
+        """The id of a local image; empty when it is not there."""
+        return str((await self.inspect(name) or {}).get("Id", ""))
+
+    def is_foreign(self, inspected: Mapping[str, Any], namespace: str, *, restricted: bool) -> bool:
+        """Whether the namespace must pull this local image, to show that it may read it."""
+        if restricted:
+            return namespace not in self._readers.get(inspected.get("Id", ""), ())
+        return self._kept.is_upload_of_others(inspected, namespace)
 
     async def digests(self, image_id: str) -> tuple[str, ...]:
         """Unlike the id, those of a multi-platform image are the same on all processors."""
@@ -93,6 +110,7 @@ class Images:
         may_pull: bool = True,
         may_fall_back: bool = False,
         namespace: str = "",
+        restricted: bool = False,
         timeout_s: float,
         activity_timeout_s: float,
         report: Report,
@@ -101,15 +119,16 @@ class Images:
 
         A local image is used as it is, unless its tag is `latest` (or missing) or a pull is forced. An image that was
         just loaded from a file (`is_loaded`) is always used. `auth` finds the credentials; it is called only for a
-        pull. `namespace`: a restricted one, for which a local image counts only if that namespace has pulled it.
+        pull. For a `restricted` namespace, a local image counts only if that namespace has pulled it.
         `may_fall_back`: a local image is also used if the registry has a temporary error.
         """
-        found = await self.local_id(name)
-        is_foreign = bool(namespace) and namespace not in self._readers.get(found, ())
+        inspected = await self.inspect(name) or {}
+        found = str(inspected.get("Id", ""))
+        is_foreign = self.is_foreign(inspected, namespace, restricted=restricted)
         wants_newest = force or split_image(name)[1] == DEFAULT_TAG
         if not found or is_foreign or (wants_newest and not is_loaded):
             if not may_pull:
-                whose = " for this restricted namespace" if namespace else ""
+                whose = " for this restricted namespace" if restricted else ""
                 raise DriverError(
                     f"the node has no image {full_name(name)}{whose}, and pull_policy is never; load the image "
                     "there, or change the policy"
@@ -133,7 +152,7 @@ class Images:
                 )
             if found != before:
                 self._remember(found, full_name(name))
-            if namespace and namespace not in self._readers.setdefault(found, []):
+            if restricted and namespace not in self._readers.setdefault(found, []):
                 self._readers[found].append(namespace)
                 self._write(self._readers_record, self._readers)
         self.hold(found, user)

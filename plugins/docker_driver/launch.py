@@ -111,7 +111,8 @@ class Launcher:
         return await self.pull(
             task.id,
             config,
-            task.namespace if task.restricted else "",
+            task.namespace,
+            restricted=task.restricted,
             force=config.force_pull or is_due,
             may_fall_back=task.has_run and not config.force_pull,
         )
@@ -122,24 +123,28 @@ class Launcher:
         config: DockerConfig,
         namespace: str,
         *,
+        restricted: bool,
         force: bool,
         user: str = "",
         may_fall_back: bool = False,
+        report: Callable[[str], None] | None = None,
     ) -> str:
-        """The id of an image, which is held for `user`, or else for the task. `namespace`: see `Images.ensure`."""
+        """The id of an image, which is held for `user`, or else for the task. `report`: instead of its events."""
+        say = report or partial(self.report, task_id)
         pull_timeout = config.image_pull_timeout or self.settings.image_pull_timeout
         return await self.images.ensure(
             config.image,
             user=user or task_id,
             namespace=namespace,
+            restricted=restricted,
             force=force and not config.load,
             is_loaded=bool(config.load) or not (force or (self.renews_latest and not config.pull_policy)),
             may_fall_back=may_fall_back,
             may_pull=config.pull_policy != "never",
-            auth=lambda: self._credentials(task_id, config),
+            auth=lambda: self.credentials(config, say),
             timeout_s=duration_s(pull_timeout),
             activity_timeout_s=duration_s(self.settings.pull_activity_timeout),
-            report=lambda message: self.report(task_id, message),
+            report=say,
         )
 
     async def _with_image_port(self, task_id: str, config: DockerConfig, image_id: str) -> DockerConfig:
@@ -153,7 +158,7 @@ class Launcher:
             config, labels={key: each.replace(target, str(port)) for key, each in config.labels.items()}
         )
 
-    async def _credentials(self, task_id: str, config: DockerConfig) -> str:
+    async def credentials(self, config: DockerConfig, report: Callable[[str], None]) -> str:
         """The header for a pull; empty: without credentials."""
         try:
             return await self.engine.call(
@@ -162,7 +167,7 @@ class Launcher:
         except auth.AuthError as error:
             if not config.auth_soft_fail:
                 raise
-            self.report(task_id, f"Pulling without credentials (auth_soft_fail): {error.message}")
+            report(f"Pulling without credentials (auth_soft_fail): {error.message}")
             return ""
 
     async def _load(self, task: TaskConfig, file: str) -> None:

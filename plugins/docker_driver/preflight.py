@@ -40,7 +40,7 @@ def task_of(config: dict[str, Any]) -> TaskConfig:
 
 def knows_image(config: dict[str, Any]) -> bool:
     keys = ("image", "pull_policy")
-    return "load" not in config and _is_literal([config.get(key) for key in keys])
+    return "image" in config and "load" not in config and _is_literal([config.get(key) for key in keys])
 
 
 def check_permissions(task: TaskConfig, config: DockerConfig, settings: DockerSettings) -> None:

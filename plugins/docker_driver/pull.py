@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 from plugins.docker_driver.engine import Engine
 from plugins.docker_driver.stream import EngineError, line_error
@@ -105,15 +105,25 @@ async def pull(
     report(f"Pulled image {full_name(image)} in {loop.time() - started:.1f} s")
 
 
+def refusal_kind(text: str) -> Literal["temporary", "denied", "missing", "other"]:
+    """Engines pass on why a registry has refused only as a text."""
+    low = text.lower()
+    if _TEMPORARY.search(low):
+        return "temporary"
+    if any(word in low for word in _DENIED):
+        return "denied"
+    return "missing" if any(word in low for word in _MISSING) else "other"
+
+
 def pull_error(image: str, text: str, *, has_auth: bool) -> DriverError:
     """The engine's refusal as an error that says what to do; only temporary reasons are recoverable."""
-    low = text.lower()
+    kind = refusal_kind(text)
     name = full_name(image)
-    if _TEMPORARY.search(low):
+    if kind == "temporary":
         return DriverError(f"pull of image {name} failed for now: {text}", recoverable=True)
-    if any(word in low for word in _DENIED):
+    if kind == "denied":
         advice = "check the auth block" if has_auth else "the registry may require an auth block"
         return DriverError(f"pull of image {name} was refused ({advice}, or `encamp registry login`): {text}")
-    if any(word in low for word in _MISSING):
+    if kind == "missing":
         return DriverError(f"image {name} is not in its registry: {text}")
     return DriverError(f"pull of image {name} failed: {text}", recoverable=True)

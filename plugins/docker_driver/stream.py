@@ -16,7 +16,7 @@ import re
 import ssl
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from urllib.parse import quote, urlencode, urlsplit
 
 import msgspec
@@ -73,6 +73,14 @@ class Address(msgspec.Struct, frozen=True, kw_only=True):
 def default_endpoint(environ: Mapping[str, str] | None = None) -> str:
     """DOCKER_HOST where it is set, else the usual socket."""
     return (os.environ if environ is None else environ).get("DOCKER_HOST") or DEFAULT_ENDPOINT
+
+
+class Upload(NamedTuple):
+    """The body of a request that is too large for the memory."""
+
+    content_type: str
+    size: int
+    pieces: AsyncIterator[bytes]
 
 
 class EngineStream:
@@ -151,7 +159,7 @@ async def open_stream(
     path: str,
     *,
     headers: Mapping[str, str] | None = None,
-    body: Mapping[str, Any] | None = None,
+    body: Mapping[str, Any] | Upload | None = None,
     upgrade: bool = False,
     answer_timeout_s: float | None = 60.0,
 ) -> AsyncIterator[EngineStream]:
@@ -167,8 +175,7 @@ async def open_stream(
     except (OSError, TimeoutError) as error:
         raise EngineDown(unreachable(address)) from error
     try:
-        payload = json.dumps(body).encode() if body is not None else b""
-        writer.write(_head(method, path, headers or {}, payload, upgrade) + payload)
+        await _send(writer, method, path, headers or {}, body, upgrade)
         try:
             async with asyncio.timeout(answer_timeout_s):
                 await writer.drain()
@@ -203,12 +210,35 @@ async def _connect(address: Address) -> tuple[asyncio.StreamReader, asyncio.Stre
     return await asyncio.open_connection(host, port, ssl=context, limit=MAX_HEAD_BYTES)
 
 
-def _head(method: str, path: str, headers: Mapping[str, str], payload: bytes, upgrade: bool) -> bytes:
+async def _send(
+    writer: asyncio.StreamWriter,
+    method: str,
+    path: str,
+    headers: Mapping[str, str],
+    body: Mapping[str, Any] | Upload | None,
+    upgrade: bool,
+) -> None:
+    if not isinstance(body, Upload):
+        payload = json.dumps(body).encode() if body is not None else b""
+        writer.write(_head(method, path, headers, "application/json", len(payload), upgrade) + payload)
+        return
+    writer.write(_head(method, path, headers, body.content_type, body.size, upgrade))
+    async for piece in body.pieces:
+        try:
+            writer.write(piece)
+            await writer.drain()
+        except OSError:
+            return  # the engine has refused the request, and its answer says why
+
+
+def _head(
+    method: str, path: str, headers: Mapping[str, str], content_type: str, size: int, upgrade: bool
+) -> bytes:
     lines = [f"{method} {path} HTTP/{'1.1' if upgrade else '1.0'}", "Host: docker"]
     if upgrade:
         lines += ["Connection: Upgrade", "Upgrade: tcp"]
-    if payload or method == "POST":
-        lines += ["Content-Type: application/json", f"Content-Length: {len(payload)}"]
+    if size or method == "POST":
+        lines += [f"Content-Type: {content_type}", f"Content-Length: {size}"]
     lines += [f"{name}: {value}" for name, value in headers.items()]
     return ("\r\n".join(lines) + "\r\n\r\n").encode()
 
