@@ -253,6 +253,7 @@ class Agent:
             self._node.volume_endpoints,
             self._node.archive_endpoints,
             self._node.preflight_endpoints,
+            self._node.image_endpoints,
             self._node.usage,
             NodeMonitor(self._monitor),
             self._diagnosis,

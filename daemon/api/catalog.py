@@ -38,6 +38,7 @@ from daemon.api.node_pools import *
 from daemon.api.nodes import *
 from daemon.api.operation import OPERATIONS as OPERATIONS
 from daemon.api.operator import *
+from daemon.api.pins import *
 from daemon.api.quotas import *
 from daemon.api.rebalance import *
 from daemon.api.regions import *

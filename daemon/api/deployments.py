@@ -1,12 +1,15 @@
 """Messages about deployments and the versions of a job. Pure."""
 
+from typing import ClassVar
+
 from daemon.api.access import Filtered, InNamespace, Target
 from daemon.api.allocs import AllocListResponse
 from daemon.api.base import Answer, Empty, IdQuery, Query, Write
 from daemon.api.jobs import JobRegisterResponse
 from daemon.api.operation import Kind, Operation
+from daemon.jobspec.difftypes import JobDiff
 from daemon.model.deployment import Deployment
-from daemon.model.job import VersionTag
+from daemon.model.job import Job, VersionTag
 
 
 class DeploymentListRequest(Query, frozen=True, kw_only=True):
@@ -70,10 +73,24 @@ class DeploymentUpdateResponse(Answer, frozen=True, kw_only=True):
 class JobRevertRequest(Write, frozen=True, kw_only=True):
     """Register the spec of an earlier version as a new version."""
 
+    newer: ClassVar[dict[str, int]] = {"preserve_counts": 6}
+
     job_id: str
     job_version: int
     #: if set, the current version must be this one.
     enforce_prior_version: int | None = None
+    #: keep the current counts of the groups.
+    preserve_counts: bool = False
+
+
+class RollbackPlan(Answer, frozen=True, kw_only=True):
+    """`job`: the last stable version that differs from the current one in more than counts, as it would return."""
+
+    job: Job
+    #: of that version.
+    submit_time_ns: int
+    current_version: int
+    diff: JobDiff
 
 
 class JobStableRequest(Write, frozen=True, kw_only=True):
@@ -111,6 +128,9 @@ JOB_LATEST_DEPLOYMENT = Operation(
 JOB_REVERT = Operation(
     "Job.Revert", JobRevertRequest, JobRegisterResponse, Kind.WRITE,
     needs=InNamespace("revert-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/revert")
+JOB_ROLLBACK_PLAN = Operation(
+    "Job.PlanRollback", IdQuery, RollbackPlan, Kind.LEADER_READ,
+    needs=InNamespace("read-job", of=Target("job")), http=None)
 JOB_STABLE = Operation(
     "Job.Stable", JobStableRequest, Empty, Kind.WRITE,
     needs=InNamespace("stable-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/stable")

@@ -12,6 +12,7 @@ from daemon.model.backup import SNAPSHOTS_LISTED, RepositoryAccess
 from daemon.model.base import Wire
 from daemon.model.snapshots import Snapshot
 from daemon.model.volume import PAUSES_SINCE, DynamicVolume, Step
+from plugins.images import PinnedImage
 
 #: the limits of one request for the contents of files.
 RANGES_MAX = 256
@@ -146,6 +147,10 @@ class ArrivingTask(Wire, frozen=True, kw_only=True):
     #: the account that it needs on the host.
     user: str = ""
     namespace: str = ""
+    #: an older node is never asked about a pinned task.
+    pinned_image: PinnedImage | None = None
+    #: its image is an upload, which the node may fetch only once it has the allocation.
+    is_uploaded: bool = False
 
     def __repr__(self) -> str:
         """Without `config`, which may have a registry's password."""

@@ -16,7 +16,7 @@ import msgspec
 
 from daemon.jobspec.difftypes import FieldDiff, JobDiff, ObjectDiff, TaskDiff, TaskGroupDiff
 from daemon.jobspec.schema.tables import JOB
-from daemon.jobspec.updates import replaces_task
+from daemon.jobspec.updates import changes_pin, replaces_task
 from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import encode, wire_name
 from daemon.model.job import Job, Task, TaskGroup
@@ -145,7 +145,8 @@ class _Walker:
         """Compare tasks by name, sorted by name."""
         result = []
         for name, before, after in _by_name(old, new):
-            fields, objects = self.alike(before, after, {"name": "", "config": {}})
+            fields, objects = self.alike(before, after, {"name": "", "config": {}, "image_pin": None})
+            fields = [*fields, *_pin_fields(before, after)]
             config = self.mapping(
                 "Config", before.config if before else None, after.config if after else None
             )
@@ -287,6 +288,17 @@ class _Walker:
             same = [_text(each) for each in new if each in old]
             fields += [FieldDiff(type="None", name=name, old=each, new=each) for each in same]
         return [ObjectDiff(type=_type(old or None, new or None, True), name=name, fields=tuple(fields))]
+
+
+def _pin_fields(old: Task | None, new: Task | None) -> list[FieldDiff]:
+    """A pin shows only where it says what nothing else does: that the same name stands for another image."""
+    if old is None or new is None or old.pinnable_image != new.pinnable_image or not changes_pin(old, new):
+        return []
+    before, after = (
+        f"{task.pinnable_image} ({task.image_pin.short if task.image_pin else 'not pinned'})"
+        for task in (old, new)
+    )
+    return [FieldDiff(type="Edited", name="Image", old=before, new=after)]
 
 
 def _reordered(name: str, old: tuple[Any, ...], new: tuple[Any, ...]) -> list[ObjectDiff]:

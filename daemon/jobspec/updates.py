@@ -74,21 +74,17 @@ def replaces_task(old_job: Job, new_job: Job, group_name: str, task_name: str) -
     """True when the changes to one task alone are destructive."""
     if _task_facts(old_job, group_name, task_name) != _task_facts(new_job, group_name, task_name):
         return True
-    return changes_pin(_task(old_job, group_name, task_name), _task(new_job, group_name, task_name))
+    return changes_pin(old_job.task(group_name, task_name), new_job.task(group_name, task_name))
 
 
 def changes_pin(old: Task | None, new: Task | None) -> bool:
-    """Whether a container of `old` may have another image than the pin of `new` asks for."""
-    if old is None or new is None or new.image_pin is None:
+    """Whether a container of `old` may have another image than `new` asks for, although the name is the same."""
+    if old is None or new is None:
         return False
-    if old.image_pin is None:
-        return not new.image_pin.was_running
-    return not old.image_pin.is_same_image(new.image_pin)
-
-
-def _task(job: Job, group_name: str, task_name: str) -> Task | None:
-    group = job.group(group_name)
-    return group.task(task_name) if group is not None else None
+    if old.image_pin is not None and new.image_pin is not None:
+        return not old.image_pin.is_same_image(new.image_pin)
+    only_pin = old.image_pin or new.image_pin
+    return only_pin is not None and not only_pin.was_running
 
 
 def deferred_changes(old_job: Job, new_job: Job) -> Iterator[str]:

@@ -1,5 +1,6 @@
 """Job, task group, task: what the user asks for. Pure."""
 
+from collections.abc import Callable
 from functools import lru_cache
 from typing import Any, ClassVar
 
@@ -29,12 +30,14 @@ from daemon.model.policies import (
     Spread,
     UpdateStrategy,
 )
+from daemon.model.registry_login import CONTAINER_DRIVERS
 from daemon.model.resources import Network, Resources
 from daemon.model.route import PORT_PREFIX, REQUEST_DRAIN_NS, Claim
 from daemon.model.scaling import ScalingPolicy, ScalingTarget, TaskScaling
 from daemon.model.service import Service
 from daemon.model.template import Template
 from daemon.model.vault import Vault
+from plugins.images import ImageOwner
 
 #: a task gets at least this long to end.
 _KILL_MIN_NS = 5_000_000_000
@@ -42,6 +45,8 @@ _KILL_MIN_NS = 5_000_000_000
 KILL_TIMEOUT_MAX_S = 30
 #: the key in a job's `meta` with the edition of its Compose project.
 COMPOSE_META = "compose_edition"
+#: the key in a task's `meta` that changes when its image does, but not the image's name, if the task has no pin.
+IMAGE_REVISION = "compose_image_revision"
 
 
 class VolumeMount(Wire, frozen=True, kw_only=True):
@@ -199,6 +204,23 @@ class Task(Wire, frozen=True, kw_only=True):
     fail_on_oom: bool = False
     #: not in Nomad, and in no job file: it is set at submission.
     image_pin: ImagePin | None = None
+
+    @property
+    def pinnable_image(self) -> str:
+        """The name of its image, if that is the same for all its allocations; else ""."""
+        image = self.config.get("image")
+        if self.driver not in CONTAINER_DRIVERS or "load" in self.config or not isinstance(image, str):
+            return ""
+        return "" if "${" in image else image
+
+    @property
+    def all_constraints(self) -> tuple[Constraint, ...]:
+        """Its own, and that its node has an architecture for which its image was uploaded."""
+        if self.image_pin is None or not self.image_pin.upload:
+            return self.constraints
+        names = ",".join(sorted(self.image_pin.contents))
+        arch = Constraint(l_target="${attr.cpu.arch}", operand="set_contains_any", r_target=names)
+        return (*self.constraints, arch)
 
     @property
     def pre_stop_ns(self) -> int:
@@ -487,6 +509,33 @@ class Job(Wire, frozen=True, kw_only=True):
             if group.name == name:
                 return group
         return None
+
+    def task(self, group_name: str, task_name: str) -> Task | None:
+        group = self.group(group_name)
+        return group.task(task_name) if group is not None else None
+
+    @property
+    def tasks(self) -> list[Task]:
+        """Of all groups."""
+        return [task for group in self.task_groups for task in group.tasks]
+
+    def with_tasks(self, change: Callable[[TaskGroup, Task], Task]) -> "Job":
+        """A copy in which `change` has replaced each task."""
+        groups = (
+            replace(group, tasks=tuple(change(group, task) for task in group.tasks))
+            for group in self.task_groups
+        )
+        return replace(self, task_groups=tuple(groups))
+
+    @property
+    def has_pins(self) -> bool:
+        return any(task.image_pin is not None for task in self.tasks)
+
+    @property
+    def image_owner(self) -> ImageOwner:
+        return ImageOwner(
+            namespace=self.namespace, job_id=self.parent_id or self.id, restricted=bool(self.restricted)
+        )
 
     def dependencies(self, group: TaskGroup) -> tuple[Dependency, ...]:
         """All that one of its groups waits for."""

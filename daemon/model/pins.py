@@ -6,6 +6,7 @@ image id, it is the same in all engines, and for two builds that have changed no
 """
 
 from daemon.model.base import Wire
+from plugins.images import ImageOwner, PinnedImage
 
 PINS_SINCE = 6
 
@@ -25,6 +26,17 @@ class ImagePin(Wire, frozen=True, kw_only=True):
     volumes: tuple[str, ...] = ()
     #: the task ran this image already when it had no pin.
     was_running: bool = False
+    #: the node in whose engine the name was looked up; "": none.
+    node_id: str = ""
+
+    @property
+    def short(self) -> str:
+        """For people."""
+        identity = self.digest or self.upload or min(self.contents.values(), default="")
+        return identity.rpartition(":")[2][:12]
+
+    def for_driver(self, owner: ImageOwner) -> PinnedImage:
+        return PinnedImage(owner=owner, contents=tuple(self.contents.values()), digest=self.digest)
 
     def is_same_image(self, other: "ImagePin") -> bool:
         """Whether a container of one may stand for a container of the other."""

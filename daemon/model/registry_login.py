@@ -8,6 +8,7 @@ from daemon.model.acl import Sealed
 from daemon.model.base import Wire
 from daemon.model.errors import InvalidInput
 from plugins.docker_driver.units import DOCKER_HUB, HUB_HOSTS, registry_of
+from plugins.images import UPLOAD_SCHEME
 
 LOGINS_SINCE = 6
 #: in one namespace.
@@ -92,7 +93,11 @@ def takes_login(driver: str, config: Mapping[str, Any]) -> bool:
     """Whether a task may pull an image, and has no credentials of its own."""
     if driver not in CONTAINER_DRIVERS or not isinstance(config.get("image"), str):
         return False
-    if config.get("load") or config.get("pull_policy") == "never":
+    if (
+        config.get("load")
+        or config.get("pull_policy") == "never"
+        or config["image"].startswith(UPLOAD_SCHEME)
+    ):
         return False
     auth = config.get("auth")
     blocks = auth if isinstance(auth, list | tuple) else [auth]

@@ -54,6 +54,8 @@ from daemon.node.machine import Machine
 from daemon.node.meta import NodeMeta
 from daemon.node.migration import Migration
 from daemon.node.network import plan
+from daemon.node.pins.endpoints import ImageEndpoints
+from daemon.node.pins.retention import ImageRetention
 from daemon.node.ports import ServerPort
 from daemon.node.preflight import PreflightEndpoints
 from daemon.node.registry_logins import RegistryLogins
@@ -144,6 +146,10 @@ class NodeAgent:
         #: set after a server has accepted the registration and a heartbeat.
         self.ready = asyncio.Event()
         self._logs = LogRetention(self._machine.log_archive, self.runners)
+        self._make_endpoints()
+
+    def _make_endpoints(self) -> None:
+        config = self.config
         self.archive_endpoints = ArchiveEndpoints(self._logs)
         #: handlers of the methods that a node serves, by name.
         self.endpoints = NodeEndpoints(
@@ -161,6 +167,7 @@ class NodeAgent:
         self.shutdown = Shutdown(self.runners, lambda is_absent: self._heartbeat.set_absent(is_absent))
         self.volume_endpoints = VolumeEndpoints(lambda: self._volumes)
         self.preflight_endpoints = PreflightEndpoints(lambda name: self._drivers.get(name))
+        self.image_endpoints = ImageEndpoints(lambda: self._drivers, lambda: self.uploads, self.runners.get)
         self.usage = UsageRecorder(self._machine.usage, lambda: self._probes.resources(config))
 
     @property
@@ -274,6 +281,7 @@ class NodeAgent:
             ("client stop", self._client_stop.run),
             ("collection", self._collector.run),
             ("log retention", partial(self._logs.run, self.identity, self._server)),
+            ("kept images", self._kept_images.run),
             ("disk space", self._space.run),
             ("disks of volumes", self.volume_disks.run),
             ("addresses", self._addresses.run),
@@ -347,6 +355,12 @@ class NodeAgent:
         self._registry_logins = RegistryLogins(
             identity, self._server, self._store, lambda: self._watch.state_index
         )
+        self._kept_images = ImageRetention(identity, self._server, self._drivers)
+        self._make_watches()
+        self._allocations.deps = self._runner_deps()
+
+    def _make_watches(self) -> None:
+        identity = self.identity
         self._watch = Watch(
             identity,
             self._server,
@@ -359,7 +373,6 @@ class NodeAgent:
             registry_logins=self._registry_logins.heard,
         )
         self._watcher = Watcher(identity, self._server, lambda: self._watch.state_index)
-        self._allocations.deps = self._runner_deps()
 
     def _runner_deps(self) -> RunnerDeps:
         config = self.config
@@ -502,8 +515,10 @@ class NodeAgent:
         await self._watch.run()
 
     async def collect_all(self) -> int:
-        """Remove all ended allocations now. Returns how many."""
-        return await self._collector.collect_all()
+        """Remove all ended allocations now, and the images that no job needs. Returns how many allocations."""
+        count = await self._collector.collect_all()
+        await self._kept_images.release_unwanted()
+        return count
 
     # end
 

@@ -21,7 +21,14 @@ async def require_startable(task: ArrivingTask, drivers: Drivers, digests: Seque
     try:
         if task.user:
             await in_thread(find_account, task.user)
-        await drivers(task.driver).preflight(task.config, task.namespace, digests)
+        driver = drivers(task.driver)
+        if task.pinned_image is None:
+            await driver.preflight(task.config, task.namespace, digests)
+            return
+        without_image = {key: value for key, value in task.config.items() if key != "image"}
+        await driver.preflight(without_image, task.namespace, ())
+        if not task.is_uploaded:
+            await driver.image_store.provide(task.config, task.pinned_image, lambda message: None)
     except DriverError as error:
         raise Conflict(f'job "{task.job_id}" could not start: {error.message}') from None
 

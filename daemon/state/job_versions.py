@@ -2,21 +2,46 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
 from msgspec.structs import replace
 
+from daemon.jobspec.updates import changes_pin
 from daemon.model.enums import JobStatus
 from daemon.model.job import Job, TaskGroup
 from daemon.model.summary import JobSummary
 
 #: versions kept, including the latest.
 VERSIONS_KEPT = 6
+#: releases kept, however many versions differ from them only in counts.
+RELEASES_KEPT = 3
 
 
 def same_spec(one: Job, other: Job) -> bool:
     """True when both ask for the same; status, stable, version, tag, indexes and submit time do not count."""
     return _bare(one) == _bare(other) and {one.restricted, other.restricted} != {True, False}
+
+
+def same_release(one: Job, other: Job) -> bool:
+    """True when both ask for the same but for their counts, and for where they get the same images."""
+    pairs = ((task, other.task(group.name, task.name)) for group in one.task_groups for task in group.tasks)
+    return _release(one) == _release(other) and not any(changes_pin(*pair) for pair in pairs)
+
+
+def last_releases(versions: Iterable[Job]) -> list[Job]:
+    """The newest stable versions that differ in more than their counts. `versions`: newest first."""
+    releases: list[Job] = []
+    for job in versions:
+        if job.stable and not job.stop and not any(same_release(job, newer) for newer in releases):
+            releases.append(job)
+            if len(releases) == RELEASES_KEPT:
+                break
+    return releases
+
+
+def versions_to_return_to(versions: tuple[Job, ...]) -> list[Job]:
+    """The latest version, and those that a revert or a rollback would choose. `versions`: newest first."""
+    return [*versions[:1], *last_releases(versions)[:2]]
 
 
 def as_launched(stored: Job | None, spec: Job) -> Job:
@@ -60,7 +85,7 @@ def without_unplaced(spec: Job, summary: JobSummary | None) -> Job:
 
 
 def trimmed_versions(
-    old: tuple[Job, ...], in_use: dict[int, int], *, keeps_revert: bool = False
+    old: tuple[Job, ...], in_use: Collection[int], *, keeps_revert: bool = False
 ) -> tuple[Job, ...]:
     """The old versions to keep. `old`: newest first, without the latest.
 
@@ -100,6 +125,11 @@ def repeated(version: Job, submit_time_ns: int, submitted_by: str = "") -> Job:
         submit_time_ns=submit_time_ns,
         submitted_by=submitted_by,
     )
+
+
+def _release(job: Job) -> Job:
+    unpinned = _bare(job).with_tasks(lambda group, task: replace(task, image_pin=None))
+    return replace(unpinned, task_groups=tuple(replace(group, count=0) for group in unpinned.task_groups))
 
 
 def _bare(job: Job) -> Job:

@@ -22,6 +22,7 @@ from daemon.aio.scope import Scope
 from daemon.model.job import KILL_TIMEOUT_MAX_S
 from daemon.model.node import DriverInfo
 from daemon.node.config import NodeConfig
+from daemon.node.drivers.images import RemoteImageStore
 from daemon.node.drivers.orphans import destroy_orphans
 from daemon.node.drivers.remote import RemoteDriver
 from daemon.node.drivers.starts import Starts
@@ -191,6 +192,9 @@ class DriverManager:
         if info is None or info.healthy:
             return ""
         return f"driver {name} is unhealthy on the node: {info.health_description}"
+
+    def image_stores(self) -> list[RemoteImageStore]:
+        return [remote.image_store for remote in self._remotes.values() if remote.has_images]
 
     def held(self, name: str) -> RemoteDriver | None:
         """The driver, whatever its health: for tasks that it runs already."""

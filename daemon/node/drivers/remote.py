@@ -7,8 +7,18 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Any, Literal
 
 from daemon.node.drivers.host import DriverHost
+from daemon.node.drivers.images import RemoteImageStore
 from daemon.node.drivers.starts import Starts
-from plugins.driver import Capabilities, Driver, ExecIO, ExitResult, TaskConfig, TaskHandle, TaskStats
+from plugins.driver import (
+    Capabilities,
+    Driver,
+    DriverError,
+    ExecIO,
+    ExitResult,
+    TaskConfig,
+    TaskHandle,
+    TaskStats,
+)
 
 #: timeout of calls that should be short. A driver may wait for an engine that is away.
 _SHORT_S = 60.0
@@ -37,6 +47,17 @@ class RemoteDriver:
     def loop(self) -> asyncio.AbstractEventLoop:
         """The event loop on which the driver runs."""
         return self._host.loop
+
+    @property
+    def has_images(self) -> bool:
+        return self._driver.image_store is not None
+
+    @property
+    def image_store(self) -> RemoteImageStore:
+        """Raises: DriverError."""
+        if self._driver.image_store is None:
+            raise DriverError(f"the driver {self.name!r} cannot pin images")
+        return RemoteImageStore(self._host, self._driver.image_store)
 
     async def start(self, task: TaskConfig) -> TaskHandle:
         """Start a task. Raises EndedAgent when starting this task has crashed the agent before."""

@@ -149,11 +149,8 @@ def build(
     placed: Placed, name: str, attempt: int, start: Start, *, layout: AllocLayout, node: NodeView
 ) -> TaskConfig:
     """The driver's configuration. Blocking (see the module docstring). Raises: DriverError, OSError, InvalidInput."""
-    alloc = placed.alloc
-    task = placed.task(name)
-    capabilities = start.capabilities
-    delivered = start.delivered
-    devices = start.devices
+    alloc, task = placed.alloc, placed.task(name)
+    capabilities, delivered, devices = start.capabilities, start.delivered, start.devices
     env, interpolator = environment_of(
         placed,
         task,
@@ -195,6 +192,7 @@ def build(
         restricted=bool(placed.job.restricted),
         has_run=start.has_run,
         resumes=start.resumes,
+        pinned_image=task.image_pin.for_driver(placed.job.image_owner) if task.image_pin else None,
         kill_signal=task.kill_signal,
         kill_timeout_s=0 if placed.job.restricted else task.kill_timeout_ns // NS_PER_S,
         group=alloc.task_group,

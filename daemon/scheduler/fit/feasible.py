@@ -100,7 +100,7 @@ def feasibility_checks(job: Job, group: TaskGroup, fleet: Fleet) -> list[Check]:
     drivers = dict.fromkeys(task.driver for task in group.tasks)
     for driver in drivers:
         checks.extend(cached(fleet, ("driver", driver), partial(_driver, fleet, driver)))
-    of_tasks = (constraint for task in group.tasks for constraint in task.constraints)
+    of_tasks = (constraint for task in group.tasks for constraint in task.all_constraints)
     seen = {check.subject for check in checks if check.kind == "constraint"}
     for constraint in (*_plain(group.constraints), *_plain(tuple(of_tasks))):
         if constraint not in seen:
@@ -140,7 +140,7 @@ def suited(job: Job, group: TaskGroup, fleet: Fleet) -> Suited:
         group.constraints,
         group.networks,
         tuple(
-            (task.driver, task.constraints, task.resources.cores, task.resources.devices)
+            (task.driver, task.all_constraints, task.resources.cores, task.resources.devices)
             for task in group.tasks
         ),
     )

@@ -75,6 +75,7 @@ NAMED = {
     "Alloc.Stop": "id | no_shutdown_delay",
     "Allocations.Exec": "id | task action",
     "Allocations.PullImage": "id | task image",
+    "Image.Prepare": "job.id | group node_id",
     "Job.Restart": "job_id | group task all_tasks reschedule batch_size",
     "Allocations.Restart": "id | task all_tasks",
     "Allocations.Signal": "id | task signal",

@@ -23,6 +23,7 @@ from daemon.server.controllers.disruptions import outages
 from daemon.server.controllers.ingress import admission as ingress
 from daemon.server.controllers.multiregion import admission as multiregion
 from daemon.server.controllers.volumes import admission as volumes
+from daemon.server.pins import admission as pins
 from daemon.server.submission import AdmissionParts, Purpose, Submission
 from daemon.server.uploads import admission as uploads
 from daemon.server.variables import access as variables
@@ -67,7 +68,11 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Change(job_steps.drop_fields_of_newer_levels),
     Change(job_steps.preserve_resources),
     Change(job_steps.preserve_counts),
+    Change(pins.pin_uploads),
+    Change(pins.keep_pins),
     Check(job_steps.check_specification),
+    Check(pins.check_pins),
+    Check(pins.check_uploaded_images, (Purpose.REGISTER, Purpose.VALIDATE)),
     Check(job_steps.check_region),
     Check(job_steps.check_total_count),
     Check(job_steps.check_priority),
@@ -87,6 +92,7 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Guard(place_steps.require_limits_for_revert, (Purpose.REVERT,)),
     Guard(job_steps.require_scalable_count, (Purpose.SCALE,)),
     Guard(place_steps.require_limits_for_growth, (Purpose.SCALE,)),
+    Change(pins.pin_earlier_version, (Purpose.REVERT,)),
     Change(job_steps.repeat_version, (Purpose.REVERT,)),
     Warn(consul_advice.warn_of_missing_consul),
     Warn(address_advice.warn_of_closed_networks),
@@ -96,6 +102,7 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Warn(place_steps.warn_of_memory_beyond_quota),
     Warn(ingress.warn_of_routes),
     Warn(job_steps.warn_of_deferred_changes),
+    Warn(pins.warn_of_unpinned_revert, (Purpose.REVERT,)),
     Warn(vault.warn_without_vault),
     Warn(outages.warn_of_outages, (Purpose.PLAN,)),
 )

@@ -43,6 +43,7 @@ from daemon.server.endpoints.namespaces import NamespaceEndpoints
 from daemon.server.endpoints.node_pools import NodePoolEndpoints
 from daemon.server.endpoints.nodes import NodeEndpoints
 from daemon.server.endpoints.operator import OperatorEndpoints
+from daemon.server.endpoints.pins import PinEndpoints
 from daemon.server.endpoints.quotas import QuotaEndpoints
 from daemon.server.endpoints.rebalance import RebalanceEndpoints
 from daemon.server.endpoints.registry_logins import RegistryLoginEndpoints
@@ -142,6 +143,7 @@ def endpoints(parts: Parts) -> list[object]:
         NodeEndpoints(context, parts.watch, parts.handover, leader),
         NodePoolEndpoints(context),
         OperatorEndpoints(context, leader),
+        PinEndpoints(context, leader, parts.to_node, parts.registry_logins),
         PolicyEndpoints(context),
         QuotaEndpoints(context),
         RebalanceEndpoints(context, leader),

@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+import shlex
+
+from msgspec.structs import replace
+
+from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound
@@ -13,8 +18,13 @@ from daemon.server.endpoints.base import AdmittingEndpoints
 from daemon.server.submission import Purpose
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobRegister, JobStable, JobTag
+from daemon.state.job_versions import same_release, with_current_counts
 
 TAG_CHARS_MAX = 128
+
+
+def _with_counts_of(current: Job, earlier: Job) -> Job:
+    return with_current_counts(earlier, current, {group.name for group in earlier.task_groups})
 
 
 class VersionEndpoints(AdmittingEndpoints):
@@ -46,13 +56,19 @@ class VersionEndpoints(AdmittingEndpoints):
             raise NotFound(
                 f"job version not found: job {job.id!r} has no version {request.job_version}; kept are {known}"
             )
-        again = self._admission.admit(Purpose.REVERT, api.JobRequest(job=version), call).job
+        written = version
+        if request.preserve_counts:
+            version = _with_counts_of(job, version)
+        again, _, warnings = self._admission.admit(Purpose.REVERT, api.JobRequest(job=version), call)
+        source = state.job_source(job.namespace, job.id, version.version)
+        if source is not None and request.preserve_counts:
+            source = source.recounted(written, again)
         evaluation = None if is_parent(again) else self._context.evaluation(again, Trigger.JOB_REGISTER)
         changes = await self._context.propose(
             JobRegister(
                 time_ns=again.submit_time_ns,
                 job=again,
-                source=state.job_source(job.namespace, job.id, version.version),
+                source=source,
                 evaluation=evaluation,
                 enforce_index=job.job_modify_index,
                 next_launch_ns=next_ns(again, None, self._context.clock.wall_ns()),
@@ -65,6 +81,33 @@ class VersionEndpoints(AdmittingEndpoints):
             eval_create_index=changes.index if registered.eval_id else 0,
             job_modify_index=registered.job_modify_index,
             version=registered.version,
+            warnings=warnings,
+        )
+
+    @handles(api.JOB_ROLLBACK_PLAN)
+    async def plan_rollback(self, request: api.IdQuery, call: Call) -> api.RollbackPlan:
+        """Versions are compared as a revert would restore them, since it keeps some things as they are now."""
+        from daemon.jobspec.diff import diff_jobs
+
+        call.require("revert-job", call.target.namespace)
+        current, *older = self._context.state.job_versions(*call.target.key)
+        running = replace(current, stop=False)
+        for version in older:
+            if not version.stable or version.stop or same_release(version, running):
+                continue
+            wish = api.JobRequest(job=_with_counts_of(current, version))
+            restored = self._admission.admit(Purpose.REVERT, wish, call).job
+            if not same_release(restored, running):
+                diff = await in_thread(diff_jobs, current, restored)
+                return api.RollbackPlan(
+                    job=restored,
+                    submit_time_ns=version.submit_time_ns,
+                    current_version=current.version,
+                    diff=diff,
+                )
+        raise Conflict(
+            f'job "{current.id}" has no earlier stable version that differs from this one in more than its counts; '
+            f"`encamp job history {shlex.quote(current.id)}` lists the versions"
         )
 
     @handles(api.JOB_STABLE)

@@ -18,6 +18,7 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.failure import FAILURES_SINCE
 from daemon.model.job import Job
 from daemon.model.node import Node
+from daemon.model.pins import PINS_SINCE
 from daemon.model.service import SUSPECTS_SINCE, Health, ServiceInstance
 from daemon.state.allocs.deployment_counts import DeploymentDelta, counted
 from daemon.state.allocs.rows import without_states
@@ -29,7 +30,7 @@ from daemon.state.commands.base import Command
 from daemon.state.failures import with_failures
 from daemon.state.former_nodes import former_nodes
 from daemon.state.job_status import derived_status
-from daemon.state.job_versions import trimmed_versions
+from daemon.state.job_versions import VERSIONS_KEPT, last_releases, trimmed_versions
 from daemon.state.quotas import QuotaLedger
 from daemon.state.run_history import with_end
 from daemon.state.tables import Tables
@@ -328,9 +329,12 @@ class Draft(PlainDraft):
         old = tables.old_versions.get(key)
         if old is None:
             return
-        kept = trimmed_versions(
-            old, counts.versions if counts else {}, keeps_revert=tables.feature_level >= 4
-        )
+        needed = {*(counts.versions if counts else ())}
+        if tables.feature_level >= PINS_SINCE and len(old) >= VERSIONS_KEPT:
+            # comparing versions takes too long for each report of a node
+            releases = last_releases((job, *old)) if key in self._jobs else old
+            needed |= {version.version for version in releases if version.stable}
+        kept = trimmed_versions(old, needed, keeps_revert=tables.feature_level >= 4)
         if len(kept) != len(old):
             tables.old_versions.put(key, kept)
             sources = tables.sources.get(key)

@@ -119,6 +119,13 @@ CSIVolume.Detach                    csi-write-volume             operator
 CSIVolume.Get                       csi-read-volume              operator reader
 CSIVolume.List                      csi-list-volume              operator reader
 CSIVolume.Put                       csi-write-volume             operator
+ClientImage.Check                   -
+ClientImage.Prepare                 -
+Image.Check                         read-job                     operator reader
+Image.Hosts                         register-job                 operator
+Image.Prepare                       register-job                 operator
+Job.PlanRollback                    read-job                     operator reader
+Node.KeptImages                     -                            node
 ClientLogArchive.List               -
 ClientLogArchive.Read               -
 ClientTasks.Preflight               -

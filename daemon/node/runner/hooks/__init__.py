@@ -29,6 +29,7 @@ class HookEntry(NamedTuple):
 #: because paths and URLs may refer to them.
 TASK_HOOKS = [
     HookEntry(".api_socket:ApiSocketHook", lambda c: c.deps.serve_api),
+    HookEntry(".uploaded_image:UploadedImageHook", lambda c: c.task.image_pin and c.task.image_pin.upload),
     HookEntry(".resources:DeviceHook", lambda c: c.resources.devices),
     HookEntry(".resources:VolumeHook", lambda c: c.placed().group.volumes),
     HookEntry(".anonymous_volumes:AnonymousVolumeHook", lambda c: c.task.driver in ("docker", "podman")),

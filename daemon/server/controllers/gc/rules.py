@@ -298,8 +298,7 @@ def _stays_until_purged(job: Job) -> bool:
     """Without its record, the next run would give the job other rules and other images, but the same data."""
     if job.type not in (JobType.SERVICE, JobType.SYSTEM):
         return False
-    has_pins = any(task.image_pin is not None for group in job.task_groups for task in group.tasks)
-    return has_pins or edition_of(job) >= RELEASES_EDITION
+    return job.has_pins or edition_of(job) >= RELEASES_EDITION
 
 
 def _may_delete_deployment(state: State, row: Deployment, now_ns: int, ages: Ages) -> bool:

@@ -53,6 +53,8 @@ def tasks_to_check(job: Job, group: TaskGroup, logins: RegistryLogins) -> tuple[
             config=logins.config_of(job.namespace, task),
             user=_host_user(task),
             namespace=job.namespace if job.restricted else "",
+            pinned_image=task.image_pin.for_driver(job.image_owner) if task.image_pin else None,
+            is_uploaded=bool(task.image_pin and task.image_pin.upload),
         )
         for task in group.tasks
         if "image" in task.config or _host_user(task)

@@ -40,7 +40,7 @@ LEAST = {
         BackupTarget.Upsert BackupTarget.Delete HTTPS.Rotate JoinToken.Create JoinToken.Revoke""",
     "no token": """Alloc.GetAllocs Allocations.ReadDisk Key.Enrol Key.Revoked Node.FetchDisk Node.GetClientAllocs
         Node.ReadCatalog Agent.Diagnose HTTPS.Sign HTTPS.Watch JoinToken.Check JoinToken.Redeem ClientStats.ReadUsage
-        Machine.WasRemoved
+        Machine.WasRemoved ClientImage.Check ClientImage.Prepare Node.KeptImages
         ClientLogArchive.List ClientLogArchive.Read ClientTasks.Preflight Node.LogOwners
         Node.CSIVolume Node.ReportCSI ClientVolume.Export ClientVolume.Import ClientVolume.CheckSeed ClientVolume.Read
         Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
@@ -60,7 +60,7 @@ LEAST = {
         Job.Usage Job.FailureUsage Job.Recommend Route.List Route.Usage Ingress.Root Rebalance.UnmetSpreads
         Alloc.GetAlloc Alloc.List Allocations.Checks Allocations.Stats Deployment.Allocations
         Deployment.GetDeployment Deployment.List Eval.GetEval Eval.List Event.Stream Job.Deployments Job.GetJob
-        Job.Failures Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
+        Image.Check Job.Failures Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
         Upload.Get Upload.List
         Job.LatestDeployment Job.Validate Job.Why Service.Get Service.List
         Rollout.Get Allocations.Traffic Connect.Status Vault.GetAuthority Vault.ListGrants""",
@@ -70,9 +70,10 @@ LEAST = {
     "read-logs": "FileSystem.Logs LogArchive.List LogArchive.Read",
     "read-fs": "FileSystem.List FileSystem.Stat FileSystem.Stream",
     "plan-job": "Job.Plan",
+    "read-job revert-job": "Job.PlanRollback",
     "register-job": """Allocations.PullImage HostVolume.Release Job.Register Rollout.Stage Route.Retry
         Registry.List Registry.Login Registry.Logout
-        Upload.Delete Upload.Put Upload.Survey Upload.Write""",
+        Image.Hosts Image.Prepare Upload.Delete Upload.Put Upload.Survey Upload.Write""",
     "unblock-deployment": "Deployment.Unblock Rollout.Unblock",
     "deregister-job": "Job.Deregister",
     "revert-job": "Job.Revert",
@@ -135,7 +136,7 @@ OF_NODES = """HTTPS.Sign HTTPS.Watch Node.IssueCertificate Node.ReadCatalog
     Node.SignIdentities Node.TakeTurn Node.UpdateAlloc Node.UpdateStatus
     Node.SignMesh Node.WatchMesh Node.WatchIngress Node.ReportLoad Node.CSIVolume Node.ReportCSI
     Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
-    Node.ReportUnlistedVolume""".split()
+    Node.ReportUnlistedVolume Node.KeptImages""".split()
 ACL = AclSettings(enabled=True, token_min_expiration_ttl_s=1)
 
 
