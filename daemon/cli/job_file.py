@@ -113,6 +113,8 @@ def _main_file(ctx: click.Context, param: click.Parameter, file: str | None) -> 
     """As in Compose, it may be the first -f, or the Compose file of a folder."""
     if file is None and ctx.params.get("overrides"):
         file, *ctx.params["overrides"] = ctx.params["overrides"]
+    if file is None and ctx.command.name == "deploy":
+        file = "."
     if file is None and not ctx.resilient_parsing:
         raise click.MissingParameter(ctx=ctx, param=param)
     if file and os.path.isdir(file):
@@ -123,6 +125,13 @@ def _main_file(ctx: click.Context, param: click.Parameter, file: str | None) -> 
 discard_option = option(
     "-discard", "discards", is_flag=True, help="Compose: accept a change that leaves a service's data behind."
 )
+
+prefer_option = option(
+    "-prefer",
+    type=click.Choice(["folder", "service"]),
+    help="Compose: whose version to use of a mounted file that both have changed.",
+)
+pull_option = option("-pull", is_flag=True, help="Take the newest image of each name from its registry.")
 
 
 def _complete_file(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[Any]:

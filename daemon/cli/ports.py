@@ -32,6 +32,8 @@ def port_lines(session: Session, job: Job, index: int) -> list[str]:
         for group in job.task_groups
         if group.has_own_network
         for port in (*group.networks[0].reserved_ports, *group.networks[0].dynamic_ports)
+        # only the ingress nodes can use that of a route
+        if port.label not in group.route_ports
     }
     places: dict[tuple[str, str], list[str]] = {}
     # an allocation keeps the mappings of its start, when its node may have had other settings

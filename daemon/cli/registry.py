@@ -46,6 +46,8 @@ TABLE: tuple[Entry, ...] = (
     Entry("cluster status", "cluster_status:status", "Check the health of the cluster, and suggest fixes."),
     Entry("config", "", "Check the configuration of agents."),
     Entry("config validate", "config_validate:validate", "Check an agent's configuration. Needs no agent."),
+    Entry("deploy", "deploy:deploy", "Build, upload and release the project in a folder."),
+    Entry("rollback", "rollback:rollback", "Return a job to its previous stable release."),
     Entry("apply", "apply:apply", "Make the cluster match a folder, or follow a git repository."),
     Entry("job", "", "Submit and manage jobs."),
     Entry("job init", "job_init:init", "Write an example job file."),
@@ -65,6 +67,9 @@ TABLE: tuple[Entry, ...] = (
     Entry("job restart", "job_restart:restart", "Restart the allocations of a job in batches."),
     Entry("job inspect", "job_inspect:inspect", "Print a job as JSON or as source text."),
     Entry("job history", "job_inspect:history", "List the versions of a job."),
+    Entry(
+        "job outdated", "job_outdated:outdated", "List the images that have newer ones in their registries."
+    ),
     Entry("job deployments", "job_versions:deployments", "List the deployments of a job."),
     Entry("job promote", "job_versions:promote", "Promote the canaries of a job."),
     Entry("job revert", "job_versions:revert", "Restore an earlier version of a job."),
@@ -78,6 +83,8 @@ TABLE: tuple[Entry, ...] = (
     Entry("job periodic force", "job_dispatch:force", "Launch a periodic job now."),
     Entry("job action", "job_action:action", "Run an action that the job file defines."),
     Entry("job eval", "job_eval:evaluate", "Create a new evaluation of a job."),
+    Entry("image", "", "Manage the images and folders that were uploaded to the cluster."),
+    Entry("image push", "image_push:push", "Upload an image from your engine or an archive."),
     Entry("alloc", "", "Inspect and control allocations."),
     Entry("alloc status", "alloc_status:status", "Show an allocation with its tasks and their events."),
     Entry("alloc logs", "alloc_logs:logs", "Show the output of a task."),
@@ -403,7 +410,7 @@ MISSING = {
 
 #: the commands of the top level by task, the everyday ones first.
 SECTIONS = {
-    "Run and watch jobs": "job alloc deployment eval apply var alerts tui ui",
+    "Run and watch jobs": "deploy rollback job image alloc deployment eval apply var alerts tui ui",
     "Run a cluster": "cluster node server region agent config operator system monitor agent-info uninstall",
     "Expose services": "route ingress service intention connect",
     "Keep data, and be notified": "volume backup-target notifier",

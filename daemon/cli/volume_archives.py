@@ -8,7 +8,8 @@ from itertools import chain
 from typing import BinaryIO, cast
 
 from daemon.api.volume_data import VOLUME_EXPORT, VOLUME_IMPORT
-from daemon.cli.following.volume_follow import Meter, await_node
+from daemon.cli.following.volume_follow import await_node
+from daemon.cli.meter import Meter
 from daemon.cli.node_stream import NodeStream
 from daemon.cli.session import Session
 from daemon.cli.text import clean, size

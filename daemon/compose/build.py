@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field
 from graphlib import CycleError, TopologicalSorter
 
 from daemon.compose.forms import is_remote
 from daemon.compose.service import Service
+from plugins.images import UPLOAD_SCHEME
 
 #: key -> the option that takes its value, or each of its entries.
 _OPTIONS = {
@@ -31,7 +33,10 @@ class Build:
     """How one image is built."""
 
     image: str
-    arguments: tuple[str, ...] = field(repr=False)
+    #: of `docker build`, except for tags and platforms.
+    options: tuple[str, ...] = field(repr=False)
+    context: str
+    platforms: tuple[str, ...]
     #: a Dockerfile for stdin.
     inline: str
     #: for the secrets of the build.
@@ -39,6 +44,23 @@ class Build:
     #: as in Compose, a named image is built only if it cannot be pulled, unless `pull_policy` says otherwise.
     tries_pull: bool
     is_always: bool
+
+    @property
+    def tag(self) -> str:
+        """The image's name in the user's engine."""
+        return self.image.removeprefix(UPLOAD_SCHEME)
+
+    @property
+    def recipe(self) -> Hashable:
+        """Equal for builds that differ only in their names."""
+        return self.options, self.context, self.platforms, self.inline, tuple(self.environment.items())
+
+    def command(self, tags: Sequence[str], platform: str) -> list[str]:
+        """The words after `docker`."""
+        words = ["build", *(f"--tag={tag}" for tag in tags), *self.options]
+        if platform:
+            words.append(f"--platform={platform}")
+        return [*words, "--", self.context]
 
 
 def image_of(service: Service) -> str:
@@ -50,6 +72,8 @@ def image_of(service: Service) -> str:
 def registry_of(image: str) -> str:
     """The registry that a name spells out. Docker Hub is never implied, because a push there may publish the image."""
     host, slash, _ = image.partition("/")
+    if image.startswith(UPLOAD_SCHEME):
+        return ""
     return host if slash and (re.search("[.:]", host) or host == "localhost") else ""
 
 
@@ -70,7 +94,7 @@ def builds_of(services: list[Service]) -> list[Build]:
 
 def _build_of(service: Service) -> Build:
     given, project, policy = service.get("build"), service.project, service.get("pull_policy", "")
-    context, words, environment = given.get("context", project.folder), [f"--tag={image_of(service)}"], {}
+    context, words, environment = given.get("context", project.folder), [], {}
     if "dockerfile_inline" in given:
         words.append("--file=-")
     elif file := given.get("dockerfile"):
@@ -87,8 +111,7 @@ def _build_of(service: Service) -> Build:
         if (text := project.environment.get(name) if value is None else value) is not None:
             words.append(f"--build-arg={name}={text}")
     words += [f"--add-host={each.replace('=', ':', 1)}" for each in given.get("extra_hosts", [])]
-    if platforms := ",".join(given.get("platforms", [])) or service.get("platform"):
-        words.append(f"--platform={platforms}")
+    platforms = given.get("platforms") or filter(None, [service.get("platform")])
     for grant in given.get("secrets", []):
         name = grant.get("source", "")
         declared = project.whole.plain().get("secrets", {}).get(name) or {}
@@ -101,9 +124,12 @@ def _build_of(service: Service) -> Build:
         source = f"src={declared['file']}" if "file" in declared else f"env={variable}"
         words.append(f"--secret=id={grant.get('target', name)},{source}")
     tries_pull = bool(service.get("image")) and policy not in ("build", "never")
+    tries_pull = tries_pull and not image_of(service).startswith(UPLOAD_SCHEME)
     return Build(
         image_of(service),
-        (*words, "--", context),
+        tuple(words),
+        context,
+        tuple(platforms),
         given.get("dockerfile_inline", ""),
         environment,
         tries_pull,

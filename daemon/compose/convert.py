@@ -11,7 +11,7 @@ from uuid import UUID
 
 from daemon.compose import deploy, differences, forms, traefik
 from daemon.compose.build import builds_of, image_of, registry_of
-from daemon.compose.edition import IMAGE_REVISION, META, SINCE, Edition
+from daemon.compose.edition import META, SINCE, Edition
 from daemon.compose.folders import Homes, folder_name, relative_mounts, seeded_name, volume_name
 from daemon.compose.in_place import choose_place
 from daemon.compose.keys import REFUSED
@@ -24,11 +24,12 @@ from daemon.jobspec.diagnostics import Diagnostic, nearest
 from daemon.jobspec.rules.volumes import check_volume
 from daemon.jobspec.validate import errors
 from daemon.model.base import NS_PER_S
-from daemon.model.job import KILL_TIMEOUT_MAX_S, Task
+from daemon.model.job import IMAGE_REVISION, KILL_TIMEOUT_MAX_S, Task
 from daemon.model.levels import ATTRIBUTE
 from daemon.model.seeds import SEEDS_SINCE
 from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, BackupPolicy, DynamicVolume
 from plugins.durations import format_duration
+from plugins.images import UPLOAD_SCHEME
 
 _CONDITIONS = {
     "service_started": "started",
@@ -197,11 +198,11 @@ def _group(out: Writer, service: Service, services: list[Service], needs: Needs,
         storage.read()
     if service.edition > 1 and not all(each.get("x-encamp.stateless") for each in members):
         out.comment("Data in an image's VOLUME, a host path or a local image keeps the group on its node.")
-        is_local = any(each.get("build") is not None and not registry_of(image_of(each)) for each in members)
-        out.set(
-            keep_anonymous_volumes=True,
-            sticky_node=is_local or any(each.writes_host_paths for each in storages) or None,
-        )
+        local_images = {image_of(member) for member in members if _has_local_image(member, needs)}
+        writes_host_paths = any(storage.writes_host_paths for storage in storages)
+        if local_images and not writes_host_paths:
+            needs.bound_by_image[service.name] = local_images
+        out.set(keep_anonymous_volumes=True, sticky_node=bool(local_images) or writes_host_paths or None)
     for label, source in {
         label: source for each in storages for label, source in each.volumes.items()
     }.items():
@@ -224,6 +225,16 @@ def _group(out: Writer, service: Service, services: list[Service], needs: Needs,
                 _restart(out, each, once=False)
             if not once and each.edition > 1:
                 _service(out, each, route)
+
+
+def _has_local_image(service: Service, needs: Needs) -> bool:
+    """Whether its image may be only in the engine that has built it."""
+    image = image_of(service)
+    if service.get("build") is None or registry_of(image) or image.startswith(UPLOAD_SCHEME):
+        return False
+    deployed = needs.deployed_job and needs.deployed_job.task(service.group, service.name)
+    pin = deployed.image_pin if deployed else None
+    return not (pin and pin.upload)
 
 
 def _check_guest(service: Service, services: list[Service]) -> None:

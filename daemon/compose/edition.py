@@ -25,8 +25,6 @@ USUAL = 2
 SINCE = {USUAL: 4, RELEASES_EDITION: RELEASES_SINCE}
 #: the key in the job's `meta`; a job without it has edition 1.
 META = COMPOSE_META
-#: the key in a task's `meta` that changes when its image does, but not the image's name.
-IMAGE_REVISION = "compose_image_revision"
 _DIFFERENCES = (
     "anonymous volumes and those of images are emptied at every restart; host paths do not keep it on its node; "
     "networks isolate nothing and external ones are not joined; ports are open for both TCP and UDP; Traefik merges "

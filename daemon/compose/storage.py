@@ -47,6 +47,8 @@ class Needs:
     sent_bytes: int = 0
     sent_files: int = 0
     builds: list[Build] = field(default_factory=list)
+    #: group -> its built images, if only they keep it on its node.
+    bound_by_image: dict[str, set[str]] = field(default_factory=dict)
     host_paths: set[str] = field(default_factory=set)
     #: those of them whose files other mounts have in a volume.
     bypassing_paths: set[str] = field(default_factory=set)

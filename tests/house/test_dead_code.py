@@ -21,7 +21,11 @@ USED_ELSEWHERE = {
     "Python": ["encamp/__init__.py:__*__"],
     "click": ["daemon/cli/framework.py:format_*"],
     "http.server": [
-        f"daemon/cli/oidc_callback.py:{name}" for name in ("do_GET", "log_message", "handle_error")
+        *(f"daemon/cli/oidc_callback.py:{name}" for name in ("do_GET", "log_message", "handle_error")),
+        *(
+            f"daemon/cli/images/receiver.py:{name}"
+            for name in ("do_*", "log_message", "handle_error", "server_bind")
+        ),
     ],
     "PyYAML": ["daemon/template/functions/yaml_text.py:ignore_aliases"],
     "pytest": ["plugins/kit.py:test_*", "plugins/pytest_option.py:pytest_*"],
@@ -31,7 +35,7 @@ USED_ELSEWHERE = {
         "daemon/node/runner/hooks/*:*Hook",
         "plugins/hosts/inside.py:_make_devices",
     ],
-    "the commands that upload": ["daemon/cli/uploads/transfer.py:*", "daemon/model/upload.py:digest_of"],
+    "the commands that upload": ["daemon/cli/uploads/transfer.py:*"],
     "users of the gossip library": [
         "gossip/shell/member.py:wait_joined",
         "gossip/shell/member.py:join_state",

@@ -234,6 +234,8 @@ class Run:
                 update: dict[str, Any] = {}
                 if each.key in actions:
                     record.keep_lock()
+                    if isinstance(each, DeclaredJob) and actions[each.key] == CREATE:
+                        each.pin_new(self.session, record.keep_lock)
                     index = each.write(self.session)
                     update = {"create_index": index} if each.key in created else {}
                     self.session.console.progress(

@@ -352,7 +352,7 @@ class Folder:
         elif self.session is not None:
             from daemon.cli.compose.local_engine import warn_of_docker_volumes
 
-            declared.local = result.needs
+            declared.may_build = True
             warn_of_docker_volumes(self.session, result.needs)
         for volume in result.needs.generated_names:
             key = self._key("volume", declared.job.namespace, volume)._replace(region=declared.key.region)

@@ -8,7 +8,7 @@ import os
 import uuid
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
@@ -34,6 +34,7 @@ from daemon.model.seeds import SEEDED_SUFFIX, writable_copies
 from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume, anonymous_name, node_changes
 
 if TYPE_CHECKING:
+    from daemon.cli.images.shipment import Shipment
     from daemon.compose.storage import Needs
     from daemon.jobspec.csi_volume_file import CSIVolumeFile
 
@@ -381,34 +382,51 @@ class DeclaredJob(Resource):
     eval_id: str = ""
     #: of a Compose project.
     project: Needs | None = None
-    #: of a Compose project for which the user's engine is used, and the images that `build` has changed.
-    local: Needs | None = None
-    built: dict[str, bool] = dataclasses.field(default_factory=dict)
+    #: the user's engine builds its images.
+    may_build: bool = False
+    shipment: Shipment | None = None
 
-    def build(self, session: Session) -> None:
-        """Raises: Conflict."""
-        if self.local is not None:
-            from daemon.cli.compose.local_engine import provide_images, require_not_in_compose
+    def _shipment(self, session: Session) -> Shipment:
+        from daemon.cli.images.shipment import ImageOptions, Shipment
 
-            require_not_in_compose(session, self.job, self.local)
-            self.built = provide_images(session, self.job, self.local)
+        self.shipment = self.shipment or Shipment(session, self.job, self.project, ImageOptions())
+        return self.shipment
+
+    def build(self, session: Session, cleanup: ExitStack) -> None:
+        """Raises: EncampError."""
+        if self.may_build and self.project is not None:
+            from daemon.cli.compose.local_engine import require_not_in_compose
+
+            require_not_in_compose(session, self.job, self.project)
+            shipment = cleanup.enter_context(self._shipment(session))
+            shipment.build()
+            # this run may be about to create the namespace
+            with suppress(NotFound):
+                shipment.publish()
 
     def pull(self, session: Session, meanwhile: Callable[[], None]) -> None:
-        """Get the images of a Compose project before anything is written. Raises: InvalidInput."""
+        """Pin and get the images of a Compose project, before an update writes anything. Raises: InvalidInput."""
         if self.project is not None:
             from daemon.cli.compose.local_engine import require_settings
             from daemon.cli.compose.mount_data import check_edits
-            from daemon.cli.compose.updates import pull_first
+            from daemon.cli.compose.updates import has_new_images
 
             require_settings(session, self.job, self.project)
             check_edits(session, self.job, self.project)
-            marked = pull_first(session, self.job, meanwhile, self.built)
-            if marked != self.job and self.project.successor is not None:
+            marked = self._shipment(session).pin(meanwhile)
+            if self.project.successor is not None and has_new_images(
+                self.job, marked, self.project.deployed_job
+            ):
                 raise Conflict(
                     f'new images would replace the containers of "{self.job.id}", which an earlier version has '
                     "deployed; update it once with `encamp job run`, which keeps their files"
                 )
             self.job = marked
+
+    def pin_new(self, session: Session, meanwhile: Callable[[], None]) -> None:
+        """For a job that is created, once its namespace and volumes exist. Raises: InvalidInput."""
+        if self.project is not None:
+            self.job = self._shipment(session).pin(meanwhile)
 
     @property
     def keys(self) -> tuple[Key, ...]:

@@ -6,6 +6,7 @@ import gc
 import os
 import signal
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 
 import click
@@ -204,10 +205,11 @@ def _apply(run: Run, of: ApplySet, commit: str, *, is_confirmed: bool) -> str:
             )
         if shown:
             click.confirm("Apply this plan?", default=False, abort=True)
-    # before the lock, because a build may take long
-    for job in run.jobs:
-        job.build(run.session)
-    with run.record.locked():
+    with ExitStack() as stack:
+        # before the lock, because a build may take long
+        for job in run.jobs:
+            job.build(run.session, stack)
+        stack.enter_context(run.record.locked())
         of.claim(run.record, prune=prunes)
         changes = run.plan()
         if shown is None:

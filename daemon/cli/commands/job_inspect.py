@@ -51,6 +51,18 @@ def _version(session: Session, at: dict[str, Any], version: int) -> Job:
     raise NotFound(f'job "{at["id"]}" has no version {version}; the servers keep: {known}')
 
 
+def _images(job: Job) -> list[str]:
+    """Each with the start of its digest or upload id, if it is pinned."""
+    described = []
+    for task in job.tasks:
+        if (pin := task.image_pin) is not None:
+            source = "digest" if pin.digest else "upload" if pin.upload else "on its node, content"
+            described.append(f"{pin.image} ({source} {pin.short})")
+        elif isinstance(task.config.get("image"), str):
+            described.append(task.config["image"])
+    return [clean(text) for text in dict.fromkeys(described)]
+
+
 @command("history", example="encamp job history -p web")
 @click.argument("job", shell_complete=complete.jobs)
 @option("-p", "with_diff", is_flag=True, help="Show what each version changed.")
@@ -92,6 +104,7 @@ def history(
             items.append(("Submitted By", each.submitted_by))
         if each.commit:
             items.append(("Commit", each.commit))
+        items += [("Image", image) for image in _images(each)]
         if each.version_tag is not None:
             items.append(("Tag Name", each.version_tag.name))
             if each.version_tag.description:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from contextlib import suppress
 from typing import Any
 
 import click
@@ -18,7 +19,7 @@ from daemon.cli.session import Session
 from daemon.cli.views import deployments as view
 from daemon.cli.with_session import with_session
 from daemon.model.enums import JobType
-from daemon.model.errors import InvalidInput, NotFound
+from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 
 REVERT_S = 24 * 3600.0
 
@@ -94,7 +95,9 @@ def revert(
     stub = resolve.job(session, job)
     at: dict[str, Any] = {"namespace": stub.namespace}
     if (version is None) == (not tag):
-        raise InvalidInput("specify a version, or -tag NAME")
+        raise InvalidInput(
+            f"specify a version, or -tag NAME; `encamp rollback {shlex.quote(stub.id)}` returns to the last stable one"
+        )
     if version is None:
         version = _tagged(session, stub.id, tag, at)
     if version == stub.version:
@@ -102,6 +105,7 @@ def revert(
             f'job "{stub.id}" is at version {version} already; '
             f"`encamp job history {shlex.quote(stub.id)}` lists the others"
         )
+    _fetch_images(session, stub, version)
     return _bring_back(session, stub, version, prior, detach=detach, verbose=verbose, as_json=as_json)
 
 
@@ -127,6 +131,16 @@ def start(session: Session, job: str, detach: bool, verbose: bool, as_json: bool
     return _bring_back(session, stub, last, stub.version, detach=detach, verbose=verbose, as_json=as_json)
 
 
+def _fetch_images(session: Session, stub: JobStub, version: int) -> None:
+    """Raises InvalidInput, if a node cannot get a pinned image of that version."""
+    with suppress(PermissionDenied):
+        for earlier in session.call(JOB_VERSIONS, id=stub.id, namespace=stub.namespace).versions:
+            if earlier.version == version and earlier.has_pins:
+                from daemon.cli.images.shipment import fetch_for_revert
+
+                fetch_for_revert(session, earlier)
+
+
 def _bring_back(
     session: Session,
     stub: JobStub,
@@ -140,6 +154,8 @@ def _bring_back(
     """Register an earlier version as a new one, and follow it."""
     at: dict[str, Any] = {"namespace": stub.namespace}
     answer = session.call(JOB_REVERT, job_id=stub.id, job_version=version, enforce_prior_version=prior, **at)
+    for warning in answer.warnings:
+        session.console.warn(warning)
     if as_json:
         session.console.json(answer)
     session.console.progress([f'Job "{stub.id}": version {version} is restored as version {answer.version}'])

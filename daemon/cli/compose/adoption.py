@@ -30,9 +30,10 @@ from daemon.cli import volume_archives
 from daemon.cli.apply.resources import needed, project_volume
 from daemon.cli.commands.volumes import put_host_volume
 from daemon.cli.compose import user_engine
-from daemon.cli.compose.local_engine import Nodes, provide_images, require_settings
+from daemon.cli.compose.local_engine import Nodes, require_settings
 from daemon.cli.compose.updates import deployed
 from daemon.cli.compose.user_engine import docker, inspect
+from daemon.cli.images.shipment import ImageOptions, Shipment
 from daemon.cli.session import Session
 from daemon.cli.text import clean, size
 from daemon.compose.edition import META
@@ -88,6 +89,10 @@ def _containers(project: str) -> Iterator[_Container]:
 
 def _inside(volume: str) -> str:
     return DATA if volume.endswith(SEEDED_SUFFIX) else "."
+
+
+def _on_node(node_id: str) -> Constraint:
+    return Constraint(l_target="${node.unique.id}", r_target=node_id)
 
 
 class Adoption:
@@ -287,11 +292,14 @@ class Adoption:
         if not yes and sys.stdin.isatty() and not click.confirm("Continue?", default=False, err=True):
             raise click.Abort
 
-    def run(self, source: JobSource, submit: Callable[[Job], int], *, build: bool) -> int:
+    def run(self, source: JobSource, submit: Callable[[Job], int], options: ImageOptions) -> int:
         """`submit` runs a job until it is healthy, and returns the exit code."""
         session, job = self._session, self._job
         session.call(JOB_PLAN, job=job, only_diff=True, **self._at)
-        provide_images(session, job, self._needs, always=build, is_local=self._node is not None)
+        near = replace(job, constraints=(*job.constraints, _on_node(self._node.id))) if self._node else None
+        with Shipment(session, job, self._needs, options) as shipment:
+            shipment.build(near=near)
+            job = shipment.pin(near=near)
         with ExitStack() as handlers, ExitStack() as undo:
             for number in (signal.SIGTERM, signal.SIGHUP):
                 handlers.callback(signal.signal, number, signal.signal(number, signal.default_int_handler))
@@ -305,7 +313,7 @@ class Adoption:
             undo.callback(self._stop_job)
             # nothing else would lead the first allocations to their host paths and anonymous volumes
             is_led = len(self._nodes.all) == 1 or not node_id or (job.colocate and self._needs.volumes)
-            here = () if is_led else (Constraint(l_target="${node.unique.id}", r_target=node_id),)
+            here = () if is_led else (_on_node(node_id),)
             if code := submit(replace(job, constraints=(*job.constraints, *here))):
                 return code
             undo.pop_all()

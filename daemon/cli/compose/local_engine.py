@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-import subprocess
-import sys
 from contextlib import suppress
 from functools import cached_property
 
@@ -14,7 +11,7 @@ import msgspec
 from daemon.api.allocs import ALLOC_LIST
 from daemon.api.node_list import NODE_LIST
 from daemon.api.nodes import NODE_GET
-from daemon.cli.compose.user_engine import docker, inspect, program
+from daemon.cli.compose.user_engine import TRANSFER_S, docker, inspect, run_visibly
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.compose.build import Build, registry_of
@@ -33,8 +30,6 @@ from plugins.docker_driver.grants import GRANTS_ATTRIBUTE, missing_settings
 from plugins.docker_driver.preflight import task_of
 from plugins.docker_driver.settings import DockerSettings
 from plugins.driver import ConfigError
-
-_BUILD_S = 6 * 3600.0
 
 
 class Nodes:
@@ -123,7 +118,7 @@ def _candidates(session: Session, job: Job, needs: Needs) -> list[Node]:
 def provide_images(
     session: Session, job: Job, needs: Needs, *, always: bool = False, is_local: bool = False
 ) -> dict[str, bool]:
-    """Build what is due, and push it if a node has another engine. Raises: Conflict.
+    """For a cluster that cannot pin yet: build what is due, and push it if a node has another engine. Raises: Conflict.
 
     Returns the images that have changed, and whether each was pushed.
     `is_local`: the job will start on the node with the user's engine.
@@ -142,7 +137,7 @@ def provide_images(
             continue
         if not is_due and build.tries_pull and _digests(build.image) is None:
             with suppress(Conflict), session.console.patience(clean(f"the image {build.image}")):
-                docker("pull", "--", build.image, timeout_s=_BUILD_S)
+                docker("pull", "--", build.image, timeout_s=TRANSFER_S)
         digests = None if is_due else _digests(build.image)
         # Docker's newer image store gives a digest to built images, too
         is_published = bool(digests) and build.tries_pull
@@ -154,9 +149,9 @@ def provide_images(
         )
         before = docker("images", "--quiet", "--", build.image)
         if digests is None:
-            _run(session, "build", build, *build.arguments)
+            _run(session, build, build.command([build.tag], ",".join(build.platforms)))
         if must_push:
-            _run(session, "push", build, "--", build.image)
+            _run(session, build, ["push", "--", build.image])
         if (must_push and not (build.is_always or always)) or docker(
             "images", "--quiet", "--", build.image
         ) != before:
@@ -190,27 +185,17 @@ def _must_push(session: Session, nodes: Nodes, image: str, *, is_local: bool) ->
         )
         raise Conflict(
             f"node {others[0]} uses a different Docker engine from yours, so it cannot get the image {image}. Name a "
-            f"registry to push it to, as in `image: registry.example/{image}`{here}"
+            f"registry to push it to, as in `image: registry.example/{image}`, or upgrade all agents so that it can "
+            f"be uploaded{here}"
         )
     return False
 
 
-def _run(session: Session, verb: str, build: Build, *words: str) -> None:
+def _run(session: Session, build: Build, words: list[str]) -> None:
+    verb = words[0]
     session.console.progress([clean(f"==> {verb.title()}ing the image {build.image}")])
-    given = os.environ | build.environment
-    try:
-        subprocess.run(
-            [program(), verb, *words],
-            input=build.inline.encode(),
-            env=given,
-            stdout=sys.stderr,
-            timeout=_BUILD_S,
-            check=True,
-        )
-    except (subprocess.SubprocessError, ValueError):
-        raise Conflict(
-            f"`docker {verb}` failed for the image {build.image}; the job was not submitted"
-        ) from None
+    if not run_visibly(words, stdin=build.inline, environment=build.environment):
+        raise Conflict(f"`docker {verb}` failed for the image {build.image}; the job was not submitted")
 
 
 def warn_of_docker_volumes(session: Session, needs: Needs) -> None:

@@ -17,8 +17,8 @@ from daemon.cli.compose.mount_data import node_with
 from daemon.cli.ports import features
 from daemon.cli.session import CALL_S, Session
 from daemon.cli.text import clean
-from daemon.compose.edition import IMAGE_REVISION, META, Deployed, Registered
-from daemon.jobspec.updates import is_destructive
+from daemon.compose.edition import META, Deployed, Registered
+from daemon.jobspec.updates import changes_pin, is_destructive
 from daemon.model.alloc import Allocation
 from daemon.model.base import decode
 from daemon.model.defaults import canonicalize
@@ -31,7 +31,7 @@ from daemon.model.errors import (
     Unavailable,
     index_conflict,
 )
-from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.job import IMAGE_REVISION, Job, Task, TaskGroup
 from daemon.model.resources import Network
 
 _ADMISSION_S = 30.0
@@ -95,14 +95,32 @@ def require_admission(session: Session, job: Job, check_index: int | None = None
         raise conflict
 
 
-def with_revisions(job: Job, marked: Job) -> Job:
-    """The job with the changes that `pull_first` has made to another conversion of its file."""
-    meta = {task.name: task.meta for group in marked.task_groups for task in group.tasks}
-    groups = (
-        replace(group, tasks=tuple(replace(task, meta=meta[task.name]) for task in group.tasks))
-        for group in job.task_groups
+def with_images_of(marked: Job, job: Job) -> Job:
+    """The job with the pins and revisions that were given to another conversion of its file."""
+    tasks = {task.name: task for task in marked.tasks}
+    return job.with_tasks(
+        lambda group, task: replace(task, meta=tasks[task.name].meta, image_pin=tasks[task.name].image_pin)
     )
-    return replace(job, task_groups=tuple(groups))
+
+
+def has_new_images(job: Job, marked: Job, before: Job | None) -> bool:
+    """Whether the pins and revisions of `marked` replace a container."""
+    return any(
+        task.meta != getattr(job.task(group.name, task.name), "meta", None)
+        or (before is not None and changes_pin(before.task(group.name, task.name), task))
+        for group in marked.task_groups
+        for task in group.tasks
+    )
+
+
+def with_migrations_due(job: Job, before: Job | None) -> Job:
+    """As after `docker compose down`, a stopped project repeats its migrations: its data may have been restored."""
+    if before is None or not before.stop:
+        return job
+    revision = {IMAGE_REVISION: str(before.job_modify_index)}
+    return job.with_tasks(
+        lambda group, task: replace(task, meta=task.meta | revision) if group.once else task
+    )
 
 
 def _outline(session: Session, namespace: str, name: str) -> Job | None:
@@ -136,7 +154,7 @@ def pull_first(
     meanwhile: Callable[[], None] = lambda: None,
     built: Mapping[str, bool] = MappingProxyType({}),
 ) -> Job:
-    """Let the nodes that run the project get the images of its next version. Raises: InvalidInput.
+    """For a cluster that cannot pin yet: let the project's nodes get its next images. Raises: InvalidInput.
 
     Returns the job with a change in each task whose image is new under the same name, so that a deployment replaces it.
     `meanwhile` is called every second. `built`: images that have just changed, and whether they were pushed.
@@ -170,19 +188,12 @@ def pull_first(
                 ):
                     renewed.add(task.config["image"])
     revision = {IMAGE_REVISION: str(before.job_modify_index)}
-
-    def marked(group: TaskGroup) -> TaskGroup:
-        # as after `docker compose down`, a migration runs again: the data may have been restored meanwhile
-        is_repeated = before.stop and group.once
-        tasks = (
-            replace(task, meta=task.meta | revision)
-            if is_repeated or task.config["image"] in renewed
-            else task
-            for task in group.tasks
+    marked = job.with_tasks(
+        lambda group, task: (
+            replace(task, meta=task.meta | revision) if task.config["image"] in renewed else task
         )
-        return replace(group, tasks=tuple(tasks))
-
-    return replace(job, task_groups=tuple(map(marked, job.task_groups)))
+    )
+    return with_migrations_due(marked, before)
 
 
 def _image(job: Job, like: Task) -> str:

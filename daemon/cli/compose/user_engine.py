@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import os
 import posixpath
 import shutil
 import subprocess
+import sys
 import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack
@@ -17,6 +19,7 @@ from daemon.model.errors import Conflict
 
 #: for commands that transfer no data.
 CALL_S = 120.0
+TRANSFER_S = 6 * 3600.0
 
 
 def program() -> str:
@@ -41,6 +44,22 @@ def docker(*words: str, stdin: bytes = b"", timeout_s: float = CALL_S) -> str:
     if done.returncode:
         raise Conflict(clean(f"`docker {words[0]}` failed: {done.stderr.decode(errors='replace').strip()}"))
     return done.stdout.decode(errors="replace").strip()
+
+
+def run_visibly(words: list[str], *, stdin: str = "", environment: Mapping[str, str] | None = None) -> bool:
+    """Run a build or a push, whose output goes to stderr. Returns whether it has succeeded. Raises: Conflict."""
+    try:
+        subprocess.run(
+            [program(), *words],
+            input=stdin.encode(),
+            env={**os.environ, **(environment or {})},
+            stdout=sys.stderr,
+            timeout=TRANSFER_S,
+            check=True,
+        )
+    except (subprocess.SubprocessError, ValueError):
+        return False
+    return True
 
 
 def inspect(kind: str, *names: str) -> list[dict[str, Any]]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -13,6 +12,7 @@ from daemon.api.backups import REPOSITORY_LIST
 from daemon.api.nodes import NODE_GET
 from daemon.api.volumes import VOLUME_GET, VOLUME_LIST, VolumeResponse
 from daemon.cli.following.volume_users import await_users
+from daemon.cli.meter import Meter
 from daemon.cli.session import Session
 from daemon.cli.text import clean, iso, short
 from daemon.cli.views.volumes import STEPS, amount, lost
@@ -36,35 +36,6 @@ from daemon.model.volume import BACKUP, MOVE, READY, DynamicVolume, Step, Volume
 _OUTAGE_S = 60.0
 #: a plugin has a minute, and may have to wait for others.
 _WAIT_S = 180.0
-
-
-class Meter:
-    """Progress on stderr: one line that changes on a terminal, and a line every few seconds otherwise."""
-
-    def __init__(self) -> None:
-        self._is_terminal = sys.stderr.isatty()
-        self._interval_s = 0.25 if self._is_terminal else 5.0
-        self._due_s = time.monotonic() + self._interval_s
-
-    def __enter__(self) -> Meter:
-        return self
-
-    def __exit__(self, *about: object) -> None:
-        self.clear()
-
-    def show(self, text: str) -> None:
-        if text and time.monotonic() >= self._due_s:
-            self._due_s = time.monotonic() + self._interval_s
-            print(
-                f"\r\x1b[K    {text}" if self._is_terminal else f"    {text}\n",
-                end="",
-                file=sys.stderr,
-                flush=True,
-            )
-
-    def clear(self) -> None:
-        if self._is_terminal:
-            print("\r\x1b[K", end="", file=sys.stderr, flush=True)
 
 
 class DrainMoves:

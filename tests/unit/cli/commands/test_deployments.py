@@ -42,6 +42,7 @@ ROW = Deployment(
 def rollouts(agent: ScriptedAgent) -> ScriptedAgent:
     agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
     agent.on(api.DEPLOYMENT_LIST, api.DeploymentListResponse(deployments=(ROW,)))
+    agent.on(api.JOB_VERSIONS, api.JobVersionsResponse(versions=(make_job(),)))
     agent.on(api.JOB_DEPLOYMENTS, api.DeploymentListResponse(deployments=(ROW,)))
     agent.on(api.JOB_LATEST_DEPLOYMENT, api.DeploymentResponse(deployment=ROW))
     agent.on(api.DEPLOYMENT_GET, api.DeploymentResponse(deployment=ROW))

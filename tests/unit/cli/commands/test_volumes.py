@@ -34,6 +34,7 @@ def test_a_second_volume_of_one_name_causes_a_warning(encamp, tmp_path, name):
 def test_the_first_volume_of_a_running_project_is_created_on_its_node(agent, encamp, tmp_path, volumes):
     allocs = running(node_id="left", desired_status="stop"), running(node_id="home")
     agent.on(api.ALLOC_LIST, api.AllocListResponse(allocations=allocs))
+    agent.on(api.IMAGE_HOSTS, api.ImageHostsResponse())
     agent.on(api.JOB_VALIDATE, api.JobValidateResponse())
     agent.on(api.FEATURES, api.Features())
     agent.on(api.JOB_GET, api.JobResponse(job=make_job()))

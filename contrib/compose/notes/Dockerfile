@@ -1,0 +1,10 @@
+FROM python:3.13-slim
+ENV PYTHONUNBUFFERED=1 DJANGO_SETTINGS_MODULE=notes.settings
+WORKDIR /app
+# before the code, so that a change of the code leaves this layer as it is
+COPY requirements.txt .
+RUN python -m pip install --no-cache-dir -r requirements.txt
+COPY manage.py .
+COPY notes notes
+USER 65534
+CMD ["python", "-m", "gunicorn", "--bind", "0.0.0.0:8000", "--threads", "4", "notes.wsgi"]

@@ -1,0 +1,7 @@
+"""What the database stores."""
+
+from django.db import models
+
+
+class Visit(models.Model):
+    time = models.DateTimeField(auto_now_add=True)

@@ -1,0 +1,16 @@
+"""The one page."""
+
+from django.http import HttpRequest, HttpResponse
+from django.urls import path
+
+from notes.models import Visit
+
+GREETING = "Hello"
+
+
+def index(request: HttpRequest) -> HttpResponse:
+    Visit.objects.create()
+    return HttpResponse(f"{GREETING}, visitor {Visit.objects.count()}\n")
+
+
+urlpatterns = [path("", index)]

@@ -1,0 +1,70 @@
+"""`encamp rollback`."""
+
+from __future__ import annotations
+
+import click
+
+from daemon.api.deployments import JOB_REVERT, JOB_ROLLBACK_PLAN
+from daemon.api.jobs import JOB_GET
+from daemon.cli import complete, resolve
+from daemon.cli.framework import command, json_option, option, verbose_option
+from daemon.cli.images.shipment import fetch_for_revert
+from daemon.cli.session import Session
+from daemon.cli.submission import FOLLOW_S, follower_for
+from daemon.cli.text import clean, iso
+from daemon.cli.views.plan import diff_lines
+from daemon.cli.with_session import with_session
+from daemon.model.enums import JobType
+
+
+@command("rollback", example="encamp rollback shop\nencamp rollback -dry-run shop")
+@click.argument("job", shell_complete=complete.jobs)
+@option("-dry-run", is_flag=True, help="Only show what would change.")
+@option("-detach", is_flag=True, help="Do not follow the release.")
+@verbose_option
+@json_option
+@with_session
+def rollback(session: Session, job: str, dry_run: bool, detach: bool, verbose: bool, as_json: bool) -> int:
+    """Return to the last stable version that differs from the current one in more than its counts.
+
+    The job keeps its numbers of replicas, its encrypted values and its data. Migrations do not run again. To choose
+    the version, use `encamp job revert`.
+    """
+    stub = resolve.job(session, job)
+    console = session.console
+    console.progress_to_stderr = as_json
+    plan = session.call(JOB_ROLLBACK_PLAN, id=stub.id, namespace=stub.namespace)
+    target = plan.job
+    commit = f", commit {target.commit[:12]}" if target.commit else ""
+    about = f"version {target.version} ({iso(plan.submit_time_ns)}{commit})"
+    verb = "would go" if dry_run else "goes"
+    console.progress(
+        [clean(f'==> Job "{stub.id}" {verb} from version {plan.current_version} back to {about}')]
+    )
+    console.progress(diff_lines(plan.diff, brief=True))
+    if dry_run:
+        if as_json:
+            console.json(plan)
+        return 0
+    fetch_for_revert(session, target)
+    answer = session.call(
+        JOB_REVERT,
+        job_id=stub.id,
+        job_version=target.version,
+        enforce_prior_version=plan.current_version,
+        preserve_counts=True,
+        namespace=stub.namespace,
+    )
+    for warning in answer.warnings:
+        console.warn(warning)
+    if as_json:
+        console.json(answer)
+    if detach or not answer.eval_id:
+        console.progress([f"==> It is restored as version {answer.version}"])
+        return 0
+    follower = follower_for(session, stub.namespace, verbose=verbose, is_brief=True)
+    verdict = follower.evaluation(answer.eval_id)
+    if verdict.exit_code or target.type not in (JobType.SERVICE, JobType.SYSTEM):
+        return follower.end(verdict).exit_code
+    restored = follower.fetch(JOB_GET, id=stub.id).job
+    return follower.health(restored, answer.version, FOLLOW_S, since_index=answer.eval_create_index).exit_code

@@ -1,0 +1,248 @@
+"""Builds the images of a job with the user's engine, each once, and makes them available to the job's nodes.
+
+Theory: each build gets a random tag besides its names. So another build on the same engine cannot change what is
+shipped. An image whose name spells out a registry is pushed there. Any other is uploaded, unless the job runs on this
+very engine.
+"""
+
+from __future__ import annotations
+
+import json
+import secrets
+import socket
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any
+
+from daemon.api.pins import TaskImage
+from daemon.cli.compose.user_engine import TRANSFER_S, docker, inspect, run_visibly
+from daemon.cli.images.export import LocalImage
+from daemon.cli.session import Session
+from daemon.cli.text import clean
+from daemon.compose.build import Build, registry_of
+from daemon.model.errors import Conflict
+from daemon.model.pins import ImagePin
+from plugins.docker_driver.content import registry_digests
+from plugins.docker_driver.facts import engine_id
+from plugins.docker_driver.kept import HOST
+from plugins.fingerprint.cpu import ARCHES
+from plugins.images import UPLOAD_SCHEME
+
+
+class UserEngine:
+    """What `docker info` says. Its properties raise Conflict."""
+
+    @cached_property
+    def _info(self) -> dict[str, Any]:
+        info = dict(json.loads(docker("info", "--format", "{{json .}}")))
+        if errors := info.get("ServerErrors"):
+            raise Conflict(clean(f"`docker info` failed: {errors[0]}"))
+        return info
+
+    @cached_property
+    def problem(self) -> str:
+        """Why it cannot be used, or ""."""
+        try:
+            return "" if self._info else "`docker info` has printed nothing"
+        except Conflict as error:
+            return error.message
+
+    @property
+    def id(self) -> str:
+        return engine_id(self._info)
+
+    @property
+    def arch(self) -> str:
+        machine = str(self._info.get("Architecture", ""))
+        return ARCHES.get(machine, machine)
+
+    @property
+    def is_on_this_host(self) -> bool:
+        return bool(self._info.get("Name") == socket.gethostname())
+
+
+@dataclass
+class Built:
+    """One image of the user's engine, under all the names by which the job knows it."""
+
+    names: list[str]
+    #: one for each architecture.
+    variants: list[LocalImage]
+    tasks: list[TaskImage]
+
+    def pin(self, name: str, *, digest: str = "", upload: str = "") -> ImagePin:
+        return ImagePin(
+            image=name,
+            contents={image.facts.arch: image.facts.content for image in self.variants},
+            volumes=tuple(sorted({path for image in self.variants for path in image.facts.volumes})),
+            digest=digest,
+            upload=upload,
+        )
+
+
+class Builder:
+    """`cleanup` removes its tags. `users`: the tasks that have an image of a name."""
+
+    def __init__(
+        self,
+        session: Session,
+        engine: UserEngine,
+        users: Callable[[str], list[TaskImage]],
+        cleanup: ExitStack,
+    ) -> None:
+        self._console = session.console
+        self._engine = engine
+        self._users = users
+        self._cleanup = cleanup
+
+    def build(self, builds: Sequence[Build], *, always: bool) -> list[Built]:
+        """The images to ship. Those that are left out keep their pins, or are pulled. Raises: Conflict."""
+        alike: dict[object, list[Build]] = {}
+        built = []
+        for build in builds:
+            if always or build.is_always or self._is_missing(build):
+                alike.setdefault(build.recipe, []).append(build)
+            elif self._ships_existing(build):
+                image = LocalImage.named(self._hold(build.tag))
+                self._architectures([build], self._users(build.image), [image.facts.arch])
+                built.append(Built([build.image], [image], self._users(build.image)))
+        if alike and self._engine.problem:
+            image_name = next(iter(alike.values()))[0].image
+            raise Conflict(f"the image {image_name} cannot be built: {self._engine.problem}")
+        plans = [(same, self._tasks(same)) for same in alike.values()]
+        # all are checked before the first one takes its time
+        platforms = [self._platforms(same, tasks) for same, tasks in plans]
+        for (same, tasks), wanted in zip(plans, platforms, strict=True):
+            variants = [self._build(same, platform) for platform in wanted]
+            built.append(Built([*dict.fromkeys(build.image for build in same)], variants, tasks))
+        return _merged(built)
+
+    def _tasks(self, builds: list[Build]) -> list[TaskImage]:
+        return [task for name in dict.fromkeys(build.image for build in builds) for task in self._users(name)]
+
+    def _is_missing(self, build: Build) -> bool:
+        """As in Compose, an image is built if the engine lacks it and cannot pull it."""
+        if self._engine.problem:
+            if all(task.pin is not None for task in self._users(build.image)) or build.tries_pull:
+                self._console.warn(f"the image {build.image} is not built: {self._engine.problem}")
+                return False
+            return True
+        if _inspected(build.tag) is not None:
+            return False
+        if not build.tries_pull:
+            return True
+        with suppress(Conflict), self._console.patience(clean(f"the image {build.image}")):
+            docker("pull", "--", build.tag, timeout_s=TRANSFER_S)
+            return False
+        return True
+
+    def _ships_existing(self, build: Build) -> bool:
+        """Whether the job is to run the image that the engine has from an earlier build."""
+        if self._engine.problem:
+            return False
+        tasks = self._users(build.image)
+        is_deployed = all(task.pin is not None or task.is_unpinned for task in tasks)
+        if is_deployed:
+            self._console.note(
+                clean(
+                    f"The image {build.image} is not built again; `-build` or `encamp deploy` ships your changes."
+                )
+            )
+        if registry_of(build.image):
+            return not registry_digests(build.tag, _inspected(build.tag) or {})
+        # on another machine, it may be older than what a colleague has deployed
+        return not is_deployed or all(task.shares_engine for task in tasks)
+
+    def _platforms(self, builds: list[Build], tasks: list[TaskImage]) -> list[str]:
+        """The value of `--platform` for each run of `docker build`. Raises: Conflict."""
+        declared = {platform.split("/")[1]: platform for platform in builds[0].platforms if "/" in platform}
+        if declared:
+            needed = self._architectures(builds, tasks, list(declared))
+            is_pushed = any(registry_of(build.image) for build in builds)
+            return [",".join(builds[0].platforms)] if is_pushed else [declared[arch] for arch in needed]
+        running = [host.arch for task in tasks for host in task.hosts[: task.running_hosts]]
+        possible = [arch for task in tasks for arch in task.architectures]
+        own = [self._engine.arch] if self._engine.arch in possible or not possible else []
+        chosen = dict.fromkeys(running or own or possible[:1])
+        return ["" if arch == self._engine.arch else f"linux/{arch}" for arch in chosen]
+
+    def _architectures(self, builds: list[Build], tasks: list[TaskImage], offered: list[str]) -> list[str]:
+        """Those of `offered` that the job's nodes have. Raises: Conflict."""
+        possible = dict.fromkeys(arch for task in tasks for arch in task.architectures)
+        usable = [arch for arch in offered if arch in possible or not possible]
+        if not usable and not all(task.shares_engine for task in tasks):
+            raise Conflict(
+                f"the image {builds[0].image} is for {' and '.join(offered)}, but the job's nodes have "
+                f"{' and '.join(possible)}; build it for them, with `encamp deploy` and no other `platform` or "
+                "`build.platforms` in the file"
+            )
+        return usable or offered
+
+    def _build(self, builds: list[Build], platform: str) -> LocalImage:
+        build = builds[0]
+        held = self._new_tag()
+        tags = [*dict.fromkeys(same.tag for same in builds), held]
+        about = f"the image {build.image}" + (f" for {platform}" if platform else "")
+        self._console.progress([clean(f"==> Building {about}")])
+        words = build.command(tags, platform)
+        if not run_visibly(words, stdin=build.inline, environment=build.environment):
+            advice = (
+                "; your engine may need emulation for that platform" if self._is_foreign(platform) else ""
+            )
+            raise Conflict(f"`docker build` failed for {about}; the job was not submitted{advice}")
+        image = LocalImage.named(held)
+        if self._is_foreign(platform) and "," not in platform and platform.split("/")[1] != image.facts.arch:
+            raise Conflict(
+                f"your engine has built {about} as {image.facts.arch}; build it with BuildKit and emulation, or on "
+                "a machine of that architecture"
+            )
+        return image
+
+    def _is_foreign(self, platform: str) -> bool:
+        return "/" in platform and platform.split("/")[1] != self._engine.arch
+
+    def _hold(self, name: str) -> str:
+        held = self._new_tag()
+        docker("tag", name, held)
+        return held
+
+    def _new_tag(self) -> str:
+        tag = f"{HOST}/build:{secrets.token_hex(8)}"
+        self._cleanup.callback(_remove_tag, tag)
+        return tag
+
+
+def push(session: Session, name: str, image: LocalImage) -> str:
+    """Returns its digest in the registry. Raises: Conflict."""
+    session.console.progress([clean(f"==> Pushing the image {name}")])
+    docker("tag", image.id, name)
+    if not run_visibly(["push", "--", name]):
+        raise Conflict(f"`docker push` failed for the image {name}; the job was not submitted")
+    digests = registry_digests(name, _inspected(image.id) or {})
+    if not digests:
+        raise Conflict(f"another build has replaced the image {name} during its push; run the command again")
+    return digests[0]
+
+
+def _merged(built: list[Built]) -> list[Built]:
+    """Different recipes, and names of earlier builds, may have the same result."""
+    by_content: dict[tuple[str, ...], Built] = {}
+    for image in built:
+        first = by_content.setdefault(tuple(variant.facts.content for variant in image.variants), image)
+        if first is not image:
+            first.names += [name for name in image.names if name not in first.names]
+            first.tasks += image.tasks
+    return list(by_content.values())
+
+
+def _inspected(name: str) -> dict[str, Any] | None:
+    with suppress(Conflict):
+        return inspect("image", name.removeprefix(UPLOAD_SCHEME))[0]
+    return None
+
+
+def _remove_tag(tag: str) -> None:
+    with suppress(Conflict):
+        docker("rmi", "--no-prune", tag)

@@ -1,0 +1,112 @@
+"""Gets an image out of the user's engine: only some of its layers by `docker push`, or else all by `docker save`.
+
+docs/decisions/uploading-images.md has the measurements.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import tempfile
+import threading
+from collections.abc import Collection, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from daemon.cli.compose.user_engine import TRANSFER_S, docker, inspect, program
+from daemon.cli.images.receiver import Receiver
+from daemon.cli.images.saved import BadArchive, SavedImage, image_manifests, read_archive, read_image
+from daemon.model.errors import Conflict
+from plugins.docker_driver.content import inspected_facts, layers_of
+from plugins.images import ImageFacts
+
+#: an engine in a virtual machine or on another host has another loopback interface, and may try it for minutes.
+_REACH_S = 3.0
+_POLL_S = 0.01
+
+
+class LocalImage(NamedTuple):
+    """An image in the user's engine."""
+
+    id: str
+    facts: ImageFacts
+    layers: tuple[str, ...]
+
+    @classmethod
+    def named(cls, name: str) -> LocalImage:
+        """Raises: Conflict."""
+        inspected = inspect("image", name)[0]
+        return cls(inspected["Id"], inspected_facts(inspected), tuple(layers_of(inspected)))
+
+
+@contextmanager
+def exported(image: LocalImage, wanted: Collection[str], *, is_on_this_host: bool) -> Iterator[SavedImage]:
+    """With at least the layers that are `wanted`. Raises: Conflict, BadArchive."""
+    # /tmp is often in memory
+    parent = "/var/tmp" if "TMPDIR" not in os.environ and os.access("/var/tmp", os.W_OK) else None
+    with tempfile.TemporaryDirectory(prefix="encamp-image-", dir=parent) as folder:
+        if is_on_this_host and (pushed := _pushed(image, wanted, Path(folder))) is not None:
+            yield pushed
+            return
+        path = Path(folder, "image.tar")
+        docker("save", f"--output={path}", image.id, timeout_s=TRANSFER_S)
+        with path.open("rb") as file, read_archive(file) as images:
+            same = [saved for saved in images if _is_same(saved, image)]
+            if not same:
+                raise BadArchive("your engine has saved another image than it has described")
+            yield same[0]
+
+
+def _is_same(saved: SavedImage, image: LocalImage) -> bool:
+    return saved.facts.arch == image.facts.arch and tuple(dict(saved.layers)) == tuple(
+        dict.fromkeys(image.layers)
+    )
+
+
+def _pushed(image: LocalImage, wanted: Collection[str], folder: Path) -> SavedImage | None:
+    """None: the engine cannot push to this process."""
+    with suppress(Conflict, BadArchive, OSError), ExitStack() as stack:
+        receiver = stack.enter_context(Receiver(folder))
+        threading.Thread(target=receiver.serve_forever, args=(_POLL_S,), daemon=True).start()
+        stack.callback(receiver.shutdown)
+        docker("tag", image.id, receiver.image_name)
+        stack.callback(docker, "rmi", "--no-prune", receiver.image_name)
+        return _receive(receiver, image, wanted)
+    return None
+
+
+def _receive(receiver: Receiver, image: LocalImage, wanted: Collection[str]) -> SavedImage | None:
+    """The engine names layers by their compressed form. The manifest of a first push says which is which."""
+    # in the classic image store, this is the digest of the config
+    receiver.wanted = {image.id}
+    _push(receiver)
+    manifests = image_manifests(receiver.open_file, receiver.tagged, image.facts.arch)
+    if len(manifests) != 1 or manifests[0].config is None or len(manifests[0].layers) != len(image.layers):
+        return None
+    config, layers = manifests[0].config, manifests[0].layers
+    needed = [
+        config,
+        *(layer for layer, digest in zip(layers, image.layers, strict=True) if digest in wanted),
+    ]
+    receiver.wanted = {blob.digest for blob in needed if not (receiver.folder / blob.path).exists()}
+    if receiver.wanted:
+        _push(receiver)
+    saved = read_image(receiver.open_file, config.path, [layer.path for layer in layers])
+    return saved if saved is not None and not receiver.wanted and _is_same(saved, image) else None
+
+
+def _push(receiver: Receiver) -> None:
+    """Raises: Conflict."""
+    words = [program(), "push", "--quiet", receiver.image_name]
+    quiet = subprocess.DEVNULL
+    with subprocess.Popen(words, stdin=quiet, stdout=quiet, stderr=quiet) as process:
+        try:
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(_REACH_S)
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(TRANSFER_S if receiver.is_reached.is_set() else 0)
+        finally:
+            process.kill()
+    if process.returncode:
+        raise Conflict("`docker push` has failed")

@@ -1,0 +1,35 @@
+"""Shows the progress of long work."""
+
+from __future__ import annotations
+
+import sys
+import time
+
+
+class Meter:
+    """Progress on stderr: one line that changes on a terminal, and a line every few seconds otherwise."""
+
+    def __init__(self) -> None:
+        self._is_terminal = sys.stderr.isatty()
+        self._interval_s = 0.25 if self._is_terminal else 5.0
+        self._due_s = time.monotonic() + self._interval_s
+
+    def __enter__(self) -> Meter:
+        return self
+
+    def __exit__(self, *about: object) -> None:
+        self.clear()
+
+    def show(self, text: str) -> None:
+        if text and time.monotonic() >= self._due_s:
+            self._due_s = time.monotonic() + self._interval_s
+            print(
+                f"\r\x1b[K    {text}" if self._is_terminal else f"    {text}\n",
+                end="",
+                file=sys.stderr,
+                flush=True,
+            )
+
+    def clear(self) -> None:
+        if self._is_terminal:
+            print("\r\x1b[K", end="", file=sys.stderr, flush=True)

@@ -1,0 +1,246 @@
+"""What `job run` and `deploy` share: provide what a job needs, submit it, and follow it."""
+
+from __future__ import annotations
+
+import shlex
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from msgspec.structs import replace
+
+from daemon.api.allocs import ALLOC_LIST, EVAL_GET
+from daemon.api.jobs import JOB_GET, JOB_REGISTER, JobRegisterResponse
+from daemon.cli.following import follow
+from daemon.cli.following.judge import Outcome, Verdict
+from daemon.cli.following.watch import Line
+from daemon.cli.session import Session
+from daemon.cli.text import clean
+from daemon.cli.views.launches import next_launch
+from daemon.model.enums import JobStatus, JobType
+from daemon.model.errors import DeadlineExceeded, EncampError, NotLeader, Unavailable
+from daemon.model.job import Job, JobSource
+
+if TYPE_CHECKING:
+    from daemon.cli.images.shipment import ImageOptions
+    from daemon.compose.storage import Needs
+
+_ROUTES_S = 20.0
+
+REGISTER_S = 30.0
+#: the job has deadlines of its own; this limit only prevents a script from waiting for ever.
+FOLLOW_S = 24 * 3600.0
+
+
+def prepare_project(
+    session: Session, job: Job, source: JobSource, needs: Needs, options: ImageOptions, prefer: str
+) -> tuple[Job, JobSource]:
+    """Provide what a Compose project needs besides its job. Returns what to submit."""
+    from daemon.cli.compose import local_engine, mount_data, updates
+    from daemon.cli.images.shipment import Shipment
+
+    local_engine.require_settings(session, job, needs)
+    local_engine.require_not_in_compose(session, job, needs)
+    local_engine.warn_of_docker_volumes(session, needs)
+    mount_data.check_edits(session, job, needs, prefer)
+    with Shipment(session, job, needs, options) as shipment:
+        shipment.build()
+        shipment.publish()
+        if needs.deployed_job is None:
+            # its volumes decide on which node a new project runs, and so which one pulls its images
+            _write_needed(session, job, needs)
+            return shipment.pin(), source
+        marked = shipment.pin()
+    if needs.successor is not None and updates.has_new_images(job, marked, needs.deployed_job):
+        successor, source, needs = needs.successor
+        marked = updates.with_images_of(marked, replace(job, task_groups=successor.task_groups))
+    _write_needed(session, marked, needs)
+    return marked, source
+
+
+def _write_needed(session: Session, job: Job, needs: Needs) -> None:
+    from daemon.cli.apply.resources import needed
+
+    for resource in needed(job, needs):
+        if resource.compare(session).action:
+            resource.write(session)
+            if resource.key.kind == "variable" and needs.deployed:
+                session.console.note(f"The {resource.key} has changed, so its services restart shortly.")
+
+
+def with_commit(job: Job, file: str) -> Job:
+    """The job with the git commit of its file's folder, if that has one."""
+    from daemon.cli.apply.git import commit_of
+
+    return replace(job, commit=commit_of(Path(file).parent)) if file != "-" else job
+
+
+def submit(
+    session: Session,
+    job: Job,
+    source: JobSource,
+    *,
+    check_index: int | None,
+    detach: bool,
+    wait: bool,
+    until: str,
+    timeout_s: float,
+    priority: int | None,
+    preserve_counts: bool,
+    json_output: bool,
+    verbose: bool,
+    is_brief: bool = False,
+) -> int:
+    """Returns the exit code. `is_brief`: show one line for each service, unless something fails."""
+    answer = session.call(
+        JOB_REGISTER,
+        job=job,
+        submission=source,
+        enforce_index=check_index is not None,
+        job_modify_index=check_index or 0,
+        eval_priority=priority or 0,
+        preserve_counts=preserve_counts,
+        namespace=job.namespace,
+        timeout_s=REGISTER_S,
+    )
+    for warning in answer.warnings:
+        session.console.warn(warning)
+    if answer.rollout_id and not detach:
+        from daemon.cli.following import rollout
+
+        verdict = rollout.follow(session, job, answer.rollout_id, timeout_s)
+    elif detach or not answer.eval_id:
+        verdict = Verdict(Outcome.REGISTERED, f'Job "{job.id}" is registered')
+        if not json_output:
+            session.console.progress(["Job registration successful", *_next(session, job, answer)])
+    else:
+        try:
+            follower = follower_for(session, job.namespace, verbose=verbose, is_brief=is_brief)
+            verdict = _follow(follower, job, answer, wait, until == "healthy", timeout_s)
+        except (KeyboardInterrupt, NotLeader, Unavailable, DeadlineExceeded):
+            session.console.note(
+                f'\nJob "{job.id}" stays submitted; `encamp job status {shlex.quote(job.id)}` shows it'
+            )
+            raise
+    urls = _urls(session, job, waits=not detach) if job.claims and not verdict.exit_code else []
+    if json_output:
+        session.console.json(_result(session, job, answer, verdict) | ({"URLs": urls} if urls else {}))
+    else:
+        has_ports = any(group.has_own_network for group in job.task_groups)
+        if has_ports and not (detach or verdict.exit_code):
+            from daemon.cli.ports import port_lines
+
+            session.console.progress(port_lines(session, job, answer.index))
+        session.console.progress([f"URL: {each}" for each in urls])
+    return verdict.exit_code
+
+
+def _urls(session: Session, job: Job, *, waits: bool) -> list[str]:
+    """`waits`: briefly for the ingress nodes and a certificate, and then warn of what does not work."""
+    from daemon.api.ingress import ROUTE_LIST
+
+    deadline_s = time.monotonic() + (_ROUTES_S if waits else 0)
+    while True:
+        try:
+            routes = session.call(ROUTE_LIST, job=job.id, namespace=job.namespace).routes
+        except EncampError as error:
+            session.console.warn(f"the job's routes cannot be read: {error}")
+            return []
+        if time.monotonic() >= deadline_s or all(each.status != "pending" for each in routes):
+            break
+        time.sleep(0.2)
+    for each in routes if waits else ():
+        for problem in each.problems or ["it is not ready yet; see `encamp route list`"] * (
+            each.status == "pending"
+        ):
+            session.console.warn(f"route {each.id}: {clean(problem)}")
+    return [each.url for each in routes if not each.redirect_to]
+
+
+def _next(session: Session, job: Job, answer: JobRegisterResponse) -> list[str]:
+    """The evaluation's id; for a periodic or parameterized job, how or when it is launched."""
+    if answer.eval_id:
+        return [f"Evaluation ID: {answer.eval_id}"]
+    if answer.rollout_id:
+        return [f"`encamp job status {shlex.quote(job.id)}` shows its progress in each region"]
+    if job.parameterized_job is not None:
+        return [f"`encamp job dispatch {shlex.quote(job.id)}` launches it"]
+    found = session.call(JOB_GET, id=job.id, namespace=job.namespace).next_launch_ns
+    return [f"Next launch: {next_launch(found, time.time_ns())}"]
+
+
+def follower_for(session: Session, namespace: str, *, verbose: bool, is_brief: bool) -> follow.Follower:
+    if verbose or not is_brief:
+        return follow.Follower(session, namespace, verbose=verbose)
+    from daemon.cli.following.release import ReleaseFollower
+
+    return ReleaseFollower(session, namespace)
+
+
+def _follow(
+    follower: follow.Follower,
+    job: Job,
+    answer: JobRegisterResponse,
+    wait: bool,
+    until_healthy: bool,
+    timeout_s: float,
+) -> Verdict:
+    verdict = follower.evaluation(answer.eval_id, limit_s=min(timeout_s, follow.EVAL_LIMIT_S))
+    if verdict.outcome is Outcome.BLOCKED:
+        return follower.end(
+            Verdict(
+                Outcome.BLOCKED,
+                f'Job "{job.id}" is submitted, but not all of it could be placed',
+                (f"`encamp job why {shlex.quote(job.id)}` explains why.",),
+            )
+        )
+    if verdict.outcome is not Outcome.PLACED:
+        return verdict if verdict.outcome is Outcome.TIMED_OUT else follower.end(verdict)
+    # The job as the servers store it, which includes defaults for blocks that are missing in the file.
+    job = follower.fetch(JOB_GET, id=job.id).job
+    is_over = job.type in (JobType.BATCH, JobType.SYSBATCH) and job.status == JobStatus.DEAD
+    if is_over and not follower.allocs and any(group.count for group in job.task_groups):
+        again = f"`encamp job stop {shlex.quote(job.id)}` followed by this command runs it again."
+        head = f"Nothing was run: version {answer.version} has run before, and nothing in it has changed."
+        follower.say([Line(head, info=True), Line(f"    {again}", bare=True)])
+        return follower.completion(job, answer.version, timeout_s)
+    if job.type in (JobType.SERVICE, JobType.SYSTEM):
+        since = answer.eval_create_index
+        return follower.health(job, answer.version, timeout_s, since_index=since, until_healthy=until_healthy)
+    if wait:
+        return follower.completion(job, answer.version, timeout_s)
+    return follower.end(
+        Verdict(Outcome.PLACED, f'Job "{job.id}" is placed; use -wait to wait until it is complete')
+    )
+
+
+def _result(session: Session, job: Job, answer: JobRegisterResponse, verdict: Verdict) -> dict[str, Any]:
+    at: dict[str, Any] = {"namespace": job.namespace}
+    result: dict[str, Any] = {
+        "JobID": job.id,
+        "Namespace": job.namespace,
+        "EvalID": answer.eval_id,
+        "JobModifyIndex": answer.job_modify_index,
+        "Version": answer.version,
+        "Outcome": verdict.outcome.value,
+        "ExitCode": verdict.exit_code,
+        "Message": verdict.headline,
+        "Details": verdict.lines,
+        "Warnings": answer.warnings,
+        "FailedTGAllocs": {},
+        "Allocations": [],
+    }
+    if answer.eval_id and verdict.outcome is not Outcome.REGISTERED:
+        result["FailedTGAllocs"] = session.call(EVAL_GET, id=answer.eval_id, **at).evaluation.failed_tg_allocs
+        allocs = session.call(ALLOC_LIST, job=job.id, **at).allocations
+        result["Allocations"] = [
+            {
+                "ID": each.id,
+                "TaskGroup": each.task_group,
+                "NodeID": each.node_id,
+                "ClientStatus": each.client_status,
+            }
+            for each in allocs
+            if each.job_version == answer.version
+        ]
+    return result

@@ -1,0 +1,196 @@
+"""Building, uploading and pinning images, on real engines."""
+
+import json
+import os
+import re
+
+import pytest
+
+from tests.support.harness import wait_for
+from tests.support.images import BUSYBOX
+from tests.support.shipping import IDLE, REGISTRY, make_site
+
+__all__ = ["make_site"]
+pytestmark = [pytest.mark.root, pytest.mark.docker, pytest.mark.timeout(400)]
+
+BUILT = IDLE | {"build": "."}
+JOB = """
+job "shop" {
+  namespace = "%s"
+  group "app" {
+    reschedule {
+      attempts  = 0
+      unlimited = false
+    }
+    restart { attempts = 0 }
+    update { min_healthy_time = "0s" }
+    task "app" {
+      driver      = "docker"
+      kill_signal = "SIGKILL"
+      config {
+        image        = "%s"
+        args         = ["sleep", "999"]
+        network_mode = "host"
+      }
+      env { N = "%s" }
+    }
+  }
+}
+"""
+
+
+def sent_bytes(output):
+    number, unit = re.search(r"sent ([\d.]+) (\w+) for", output).groups()
+    return float(number) * 1024 ** "BKMG".index(unit[0].upper())
+
+
+def alloc_ids(site):
+    return {alloc["ID"] for alloc in site.agent.allocs("shop")}
+
+
+@pytest.mark.parametrize("reaches_loopback", [True, False])
+def test_deploy_builds_once_and_sends_only_what_has_changed(make_site, reaches_loopback):
+    site = make_site()
+    migrate = BUILT | {"command": "cat /content", "restart": "no"}
+    after_migration = BUILT | {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
+
+    def deploy(code):
+        site.write(code, {"migrate": migrate, "web": after_migration, "cache": IDLE | {"image": BUSYBOX}})
+        (site.project / "Dockerfile").write_text(f"FROM {BUSYBOX}\nCOPY large /\nCOPY content /content\n")
+        return site.run("deploy", reaches_loopback=reaches_loopback)
+
+    site.project.mkdir()
+    (site.project / "large").write_bytes(os.urandom(8 << 20))
+    first = deploy("one")
+    assert first.count("==> Building") == 1 and sent_bytes(first) > 8 << 20
+    second = deploy("two")
+    assert sent_bytes(second) < 10_000 and site.contents() == {"web": "two"}
+    assert re.findall(r"(?m)^    (\w+) +(completed|unchanged|1 of 1 healthy)$", second) == [
+        ("cache", "unchanged"),
+        ("migrate", "completed"),
+        ("web", "1 of 1 healthy"),
+    ]
+    saved = site.laptop.docker("events", "--since=1h", "--until=0s", "--filter=event=save")
+    assert bool(saved) != reaches_loopback
+    assert not re.search("Evaluation|Allocation|Deployment", second)
+
+    before = site.version(), alloc_ids(site)
+    assert "Uploaded" not in deploy("two")
+    site.run("job", "plan", ".")
+    assert (site.version(), alloc_ids(site)) == before
+    assert site.laptop.kept_tags() == [] and "127.0.0.1" not in site.laptop.docker("images", "--digests")
+
+    site.run("job", "scale", "shop", "web", "2")
+    assert "Image: " in site.run("rollback", "shop")
+    assert [content for _, _, content in site.running()] == ["one", "one"]
+    assert re.search(r"Image += shop-web \(upload [0-9a-f]{12}\)", site.run("job", "history", "shop"))
+
+
+def test_what_was_pushed_runs_although_it_was_built_before(make_site):
+    site = make_site()
+    name = f"{REGISTRY}/app"
+    site.write("one", {"web": BUILT | {"image": name}})
+    site.run("job", "run", "-build", ".")
+    site.laptop.build(name, "two", site.project)
+    site.run("job", "run", "-build", ".")
+    assert site.contents() == {"web": "two"}
+    before = alloc_ids(site)
+    site.run("job", "run", "-build", ".")
+    assert alloc_ids(site) == before and "is not built again" in site.run("job", "run", ".")
+
+    site.write("preview", {"web": BUILT | {"image": name}})
+    site.run("job", "run", "-build", "-name", "preview", ".")
+    site.run("job", "restart", "-yes", "shop")
+    assert (site.contents(), site.contents("preview")) == ({"web": "two"}, {"web": "preview"})
+
+
+def test_a_job_file_is_pinned_only_on_request_and_then_to_what_it_runs(make_site):
+    site = make_site()
+    name, node = f"{REGISTRY}/app:latest", site.engines["n1"]
+    site.project.mkdir()
+
+    def run(*options, change=0):
+        (site.project / "shop.hcl").write_text(JOB % ("default", name, change))
+        return site.run("job", "run", *options, "shop.hcl")
+
+    site.publish(name, "one")
+    run()
+    assert "All images are current" in site.run("job", "outdated")
+    site.publish(name, "two")
+    node.docker("pull", name)
+    before = alloc_ids(site)
+    run("-pin")
+    site.run("job", "plan", "shop.hcl")
+    run()
+    site.run("job", "restart", "-yes", "shop")
+    assert site.contents() == {"app": "one"} and alloc_ids(site) == before
+    assert re.search(rf"shop +{name} +moved", site.run("job", "outdated", code=2))
+    run("-pull")
+    assert site.contents() == {"app": "two"}
+    assert "Warning" not in site.run("job", "revert", "shop", "0") and site.contents() == {"app": "one"}
+
+    run(change=1)
+    assert site.contents() == {"app": "two"}
+    unpinned = site.version()
+    run(change=2)
+    assert "has not recorded which image" in site.run("job", "revert", "shop", str(unpinned))
+
+
+def test_only_its_namespace_runs_an_upload(make_site):
+    site = make_site()
+    site.project.mkdir()
+    site.run("namespace", "apply", "team")
+
+    def run(namespace, image, code):
+        (site.project / "shop.hcl").write_text(JOB % (namespace, image, 0))
+        return site.run("job", "run", "shop.hcl", code=code)
+
+    site.laptop.build("secret:1", "ours", site.project)
+    # the tag in the archive must not replace an image of that name on the node
+    site.laptop.docker("tag", "secret:1", "postgres:16")
+    site.laptop.docker("save", f"--output={site.project}/image.tar", "postgres:16")
+    whole = (site.project / "image.tar").read_bytes()
+    (site.project / "cut.tar").write_bytes(whole[: len(whole) // 2])
+    assert "save the image again" in site.run("image", "push", "-archive", "cut.tar", "secret:1", code=1)
+    assert "encamp image push secret:1" in run("default", "upload://secret:1", 1)
+    site.run("image", "push", "-archive", "image.tar", "secret:1")
+    run("default", "upload://secret:1", 0)
+    assert site.contents() == {"app": "ours"}
+
+    node = site.engines["n1"]
+    assert node.content_of("postgres:16") is None
+    (tag,) = node.kept_tags()
+    image_id = node.docker("image", "inspect", "--format={{.Id}}", tag)
+    assert "no uploaded image" in run("team", "upload://secret:1", 1)
+    for name in (tag, image_id):
+        run("team", name, 1)
+    stolen = json.loads(site.run("job", "inspect", "shop"))
+    stolen["Job"]["Namespace"] = "team"
+    (site.project / "stolen.json").write_text(json.dumps(stolen))
+    site.run("job", "run", "stolen.json", code=1)
+    assert len(node.containers()) == 1
+
+
+def test_nodes_keep_the_images_to_which_a_job_may_return(make_site):
+    site = make_site()
+    node = site.engines["n1"]
+    for code in "1234":
+        site.write(code, {"web": BUILT})
+        site.run("deploy")
+
+    def kept():
+        site.agent.run("operator", "api", "/v1/client/gc")
+        return sorted(map(node.content_of, node.kept_tags()))
+
+    site.run("job", "stop", "shop")
+    wait_for("the oldest images to go", lambda: kept() == ["3", "4"], detail=kept)
+    site.run("job", "stop", "-purge", "shop")
+    wait_for("all images to go", lambda: kept() == [], detail=kept)
+
+
+def test_an_image_for_other_machines_is_refused_before_the_build(make_site):
+    site = make_site()
+    site.write("one", {"web": BUILT | {"build": {"context": ".", "platforms": ["linux/s390x"]}}})
+    refusal = site.run("deploy", code=1)
+    assert "is for s390x, but the job's nodes have" in refusal and "Building" not in refusal
+    assert not site.agent.json("job", "status", "-json")
