@@ -3,6 +3,7 @@
 from daemon.api.access import Filtered, InNamespace, OwnNode
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
+from daemon.api.templates import TaskQuery
 from daemon.model.registry_login import RegistryCredentials, RegistryLogin
 
 
@@ -28,17 +29,6 @@ class RegistryLoginListResponse(Answer, frozen=True, kw_only=True):
     """By namespace and registry, without passwords."""
 
     logins: tuple[RegistryLogin, ...] = ()
-
-
-class TaskQuery(Query, frozen=True, kw_only=True):
-    """A node asks for something that a task of one of its allocations needs to start."""
-
-    node_id: str
-    secret_id: str
-    #: the newest index that the node knows. A server waits until it knows as much.
-    state_index: int = 0
-    alloc_id: str
-    task: str
 
 
 class RegistryCredentialsResponse(Answer, frozen=True, kw_only=True):

@@ -103,6 +103,27 @@ class TokensResponse(Answer, frozen=True, kw_only=True):
         return f"TokensResponse({', '.join(self.tokens)})"
 
 
+class TaskQuery(Query, frozen=True, kw_only=True):
+    """A node asks for something that a task of one of its allocations needs to start."""
+
+    node_id: str
+    secret_id: str
+    #: the newest index that the node knows. A server waits until it knows as much.
+    state_index: int = 0
+    alloc_id: str
+    task: str
+
+
+class EncryptedEnvResponse(Answer, frozen=True, kw_only=True):
+    """Name -> value, for the task's `encrypted_env`."""
+
+    values: dict[str, str] = {}
+
+    def __repr__(self) -> str:
+        """Without the values."""
+        return f"EncryptedEnvResponse({', '.join(self.values)})"
+
+
 class RestartSlotRequest(Query, frozen=True, kw_only=True):
     """Ask whether an allocation may restart after its templates have changed. The query waits for a yes."""
 
@@ -124,3 +145,5 @@ NODE_RESTART_SLOT = Operation(
     "Node.TakeTurn", RestartSlotRequest, RestartSlotResponse, Kind.LEADER_READ, needs=OwnNode(), http=None)
 NODE_SOURCES = Operation(
     "Node.ReadSources", SourcesRequest, SourcesResponse, Kind.LOCAL_READ, needs=OwnNode(), http=None)
+NODE_ENCRYPTED_ENV = Operation(
+    "Node.ReadEncryptedEnv", TaskQuery, EncryptedEnvResponse, Kind.LOCAL_READ, needs=OwnNode(), http=None)

@@ -258,6 +258,9 @@ def load(
     assert result.job is not None
     warn_of_overrides(console, settings, result)
     job = msgspec.structs.replace(placed_by_flags(result.job, settings), node_pool=result.node_pool)
+    if is_offline:
+        # such a job is printed, and the enclosure has values in clear
+        job = msgspec.structs.replace(job, enclosure=None)
     settings.region = settings.region or result.region
     return job, result.source, getattr(result, "needs", None)
 

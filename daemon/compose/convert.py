@@ -19,11 +19,15 @@ from daemon.compose.network import Network
 from daemon.compose.project import Options, Project
 from daemon.compose.service import Service
 from daemon.compose.storage import Needs, Storage
+from daemon.compose.variables import Private
 from daemon.compose.writer import Writer
-from daemon.jobspec.diagnostics import Diagnostic, nearest
+from daemon.jobspec.diagnostics import Diagnostic, error, nearest
 from daemon.jobspec.rules.volumes import check_volume
 from daemon.jobspec.validate import errors
 from daemon.model.base import NS_PER_S
+from daemon.model.editions import RELEASES_EDITION
+from daemon.model.enclosure import Enclosure, TaskValues
+from daemon.model.encrypted_env import value_problems
 from daemon.model.job import IMAGE_REVISION, KILL_TIMEOUT_MAX_S, Task
 from daemon.model.levels import ATTRIBUTE
 from daemon.model.seeds import SEEDS_SINCE
@@ -101,6 +105,7 @@ def convert(
         for service, network in zip(owners, networks, strict=True):
             with out.block("group", service.name, service.place):
                 _group(out, service, services, needs, network)
+    found += [error(problem, None) for problem in value_problems(Enclosure(tasks=tuple(needs.encrypted)))]
     return out, needs
 
 
@@ -487,7 +492,7 @@ def _task(out: Writer, service: Service, storage: Storage, network_mode: str, ro
                     cgroup_permissions=plain.get("permissions"),
                 )
         storage.write(out, "mount")
-    out.mapping("env", service.verbatim(service.get("environment", {})), service.at("environment"))
+    _environment(out, service, storage.needs)
     if (before := storage.needs.deployed.get(service.name)) is not None and IMAGE_REVISION in before.meta:
         out.mapping("meta", {IMAGE_REVISION: before.meta[IMAGE_REVISION]})
     _resources(out, service, before)
@@ -495,6 +500,18 @@ def _task(out: Writer, service: Service, storage: Storage, network_mode: str, ro
     for name, words in service.verbatim(service.get("x-encamp.actions", {})).items():
         with out.block("action", name, service.at("x-encamp.actions")):
             out.set(command=next(iter(words), ""), args=words[1:] or None)
+
+
+def _environment(out: Writer, service: Service, needs: Needs) -> None:
+    values = service.get("environment", {})
+    private = {name: str(value) for name, value in values.items() if isinstance(value, Private)}
+    needs.private_names[service.name] = frozenset(private)
+    if private and service.edition >= RELEASES_EDITION:
+        needs.encrypted.append(TaskValues(group=service.group, task=service.name, values=private))
+        out.comment("The servers keep these values encrypted. Only a run of the Compose file sends them.")
+        out.set(service.at("environment"), encrypted_env=sorted(private))
+        values = {name: value for name, value in values.items() if name not in private}
+    out.mapping("env", service.verbatim(values), service.at("environment"))
 
 
 def _config(service: Service, storage: Storage, network_mode: str) -> list[tuple[str, dict[str, Any]]]:

@@ -11,6 +11,7 @@ import shlex
 from collections.abc import Callable
 from typing import Any, NoReturn
 
+from daemon.compose.variables import Private
 from daemon.jobspec.body import Value, wrap
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, nearest
 from plugins.durations import parse_duration
@@ -199,6 +200,17 @@ def assignment(word: str) -> tuple[str, str | None]:
     """`NAME=VALUE`; without the sign, the value is None."""
     name, sign, value = word.partition("=")
     return name, value if sign else None
+
+
+def environment(value: Value, folder: str) -> Value:
+    """A mapping, or a list of assignments. Unlike with other forms, a `Private` text stays one."""
+    pairs: Value = named(text, assignment)(value, folder)
+    is_list = isinstance(value.data, list)
+    written = {assignment(text(entry))[0]: entry for entry in value.data} if is_list else value.data
+    for name, pair in pairs.data.items():
+        if pair.data is not None and isinstance(written[name].data, Private):
+            pair.data = Private(pair.data)
+    return pairs
 
 
 def numbers(value: Value, span: str) -> range:

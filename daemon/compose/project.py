@@ -12,7 +12,7 @@ from typing import Any
 
 from daemon.compose import forms
 from daemon.compose.keys import FILE
-from daemon.compose.variables import Variables, read_env_file
+from daemon.compose.variables import Private, Variables, read_env_file
 from daemon.compose.yaml_text import Replacing, read_yaml
 from daemon.jobspec.body import Value, wrap
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, nearest
@@ -298,10 +298,13 @@ class _Loader:
             {key: each for key, each in other.data.items() if key in _SECTIONS}, other.range, other.keys
         )
 
+    def _passed_on(self, name: str) -> str | None:
+        return Private(self.environment[name]) if name in self.environment else None
+
     def _resolve_environment(self, service: Value) -> None:
         """Fold `env_file` into `environment`, and give the names without a value that of the command's environment."""
         own = {
-            name: self.environment.get(name) if each.data is None else each.data
+            name: self._passed_on(name) if each.data is None else each.data
             for name, each in (
                 service.data["environment"].data if "environment" in service.data else {}
             ).items()
@@ -325,6 +328,7 @@ class _Loader:
         if missing:
             # they are an error only if the service's profile is enabled
             service.data["env_file"] = Value(missing, service.range)
+        values = {name: text if text is None else Private(text) for name, text in values.items()}
         values = {name: each for name, each in (values | own).items() if each is not None}
         service.data["environment"] = wrap(values, service.keys.get("environment", service.range))
 

@@ -192,17 +192,18 @@ def _converted(
 
     # warnings would be about keys that a Compose file cannot set
     diagnostics = ordered([*found, *map(moved, result.errors)])
-    job = result.job and _with_enclosure(result.job, edition)
+    job = result.job and _with_enclosure(result.job, edition, needs)
     return ComposeResult(
         job, diagnostics, result.source, result.fields, needs, frozenset(project.files.included)
     )
 
 
-def _with_enclosure(job: Job, edition: Edition) -> Job:
+def _with_enclosure(job: Job, edition: Edition, needs: Needs) -> Job:
     running = edition_of(edition.job) if edition.job is not None else 0
-    if edition.number < running and running >= RELEASES_EDITION:
-        return replace(job, enclosure=Enclosure(lowers_edition=True))
-    return job
+    lowers_edition = edition.number < running and running >= RELEASES_EDITION
+    if not (lowers_edition or needs.encrypted):
+        return job
+    return replace(job, enclosure=Enclosure(lowers_edition=lowers_edition, tasks=tuple(needs.encrypted)))
 
 
 def _load(

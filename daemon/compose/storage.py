@@ -24,6 +24,7 @@ from daemon.compose.writer import Writer
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import DiagnosticError, nearest
 from daemon.model.disruption import BUDGET_SINCE
+from daemon.model.enclosure import TaskValues
 from daemon.model.job import Job, JobSource, Task
 from daemon.model.seeds import mount_blocks, sent_digests, verbatim
 from daemon.model.volume import BackupPolicy
@@ -44,6 +45,10 @@ class Needs:
     generated_names: set[str] = field(default_factory=set)
     #: path of a variable -> its items.
     variables: dict[str, dict[str, str]] = field(default_factory=dict, repr=False)
+    #: by service: the names in its environment whose values the Compose file does not spell out.
+    private_names: dict[str, frozenset[str]] = field(default_factory=dict)
+    #: those values, if the edition encrypts them. They travel in the job's enclosure.
+    encrypted: list[TaskValues] = field(default_factory=list)
     sent_bytes: int = 0
     sent_files: int = 0
     builds: list[Build] = field(default_factory=list)

@@ -26,6 +26,12 @@ _ASSIGNMENT = re.compile(
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", "\\": "\\", '"': '"', "$": "$$"}
 
 
+class Private(str):
+    """A text that is not written in the Compose file, but comes from a variable or an `env_file`."""
+
+    __slots__ = ()
+
+
 class Variables:
     """Substitutes variables, and notes in `found` those that are missing."""
 
@@ -41,7 +47,9 @@ class Variables:
         elif isinstance(data, list):
             data = [self.value(each) for each in data]
         elif isinstance(data, str):
+            has_variable = any(not sign[1] for sign in _NEXT.finditer(data))
             data = self.text(data, value.range)
+            data = Private(data) if has_variable else data
         return type(value)(data, value.range, value.keys)
 
     def text(self, text: str, place: Range, depth: int = 0) -> str:

@@ -33,6 +33,15 @@ _JOB_SKIPPED = frozenset({*Job.__struct_fields__} - {*JOB.linked} - _COMPARED) |
 #: size of the cache of block differences, while two jobs are compared.
 _REMEMBERED = 1024
 
+#: the fields of a task that are not compared as a struct's, with empty values.
+_COMPARED_APART: dict[str, Any] = {
+    "name": "",
+    "config": {},
+    "image_pin": None,
+    "encrypted_env": (),
+    "encrypted_ids": {},
+}
+
 _Content = tuple[list[FieldDiff], list[ObjectDiff]]
 
 
@@ -145,8 +154,8 @@ class _Walker:
         """Compare tasks by name, sorted by name."""
         result = []
         for name, before, after in _by_name(old, new):
-            fields, objects = self.alike(before, after, {"name": "", "config": {}, "image_pin": None})
-            fields = [*fields, *_pin_fields(before, after)]
+            fields, objects = self.alike(before, after, _COMPARED_APART)
+            fields = [*_encrypted_fields(before, after), *fields, *_pin_fields(before, after)]
             config = self.mapping(
                 "Config", before.config if before else None, after.config if after else None
             )
@@ -299,6 +308,24 @@ def _pin_fields(old: Task | None, new: Task | None) -> list[FieldDiff]:
         for task in (old, new)
     )
     return [FieldDiff(type="Edited", name="Image", old=before, new=after)]
+
+
+def _encrypted_fields(old: Task | None, new: Task | None) -> list[FieldDiff]:
+    """The names whose values differ. Their ids would tell people nothing."""
+    before, after = (
+        {name: task.encrypted_ids.get(name, "") for name in task.encrypted_env} if task else {}
+        for task in (old, new)
+    )
+    return [
+        FieldDiff(
+            type=_type(before.get(name), after.get(name), True),
+            name=f"EncryptedEnv[{name}]",
+            old="(encrypted)" if name in before else "",
+            new="" if name not in after else "(changed)" if name in before else "(encrypted)",
+        )
+        for name in sorted(before.keys() | after.keys())
+        if before.get(name) != after.get(name)
+    ]
 
 
 def _reordered(name: str, old: tuple[Any, ...], new: tuple[Any, ...]) -> list[ObjectDiff]:

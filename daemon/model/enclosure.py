@@ -1,10 +1,33 @@
 """Enclosure: what a command sends inside a job, although it is no part of any version. Pure."""
 
+from typing import ClassVar
+
 from daemon.model.base import Wire
+
+ENCRYPTED_ENV_SINCE = 6
+
+
+class TaskValues(Wire, frozen=True, kw_only=True):
+    """The values of the names in a task's `encrypted_env`, in clear."""
+
+    group: str
+    task: str
+    values: dict[str, str]
+
+    def __repr__(self) -> str:
+        """Without the values."""
+        return f"TaskValues({self.group}, {self.task})"
 
 
 class Enclosure(Wire, frozen=True, kw_only=True):
     """Admission takes it out of the job."""
 
+    newer: ClassVar[dict[str, int]] = {"tasks": ENCRYPTED_ENV_SINCE}
+
     #: the Compose file names a lower edition than the stored job has.
     lowers_edition: bool = False
+    tasks: tuple[TaskValues, ...] = ()
+
+    def by_task(self) -> dict[tuple[str, str], dict[str, str]]:
+        """The values by the names of group and task."""
+        return {(given.group, given.task): given.values for given in self.tasks}

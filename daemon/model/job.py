@@ -11,7 +11,7 @@ from daemon.model.base import NS_PER_S, Wire
 from daemon.model.connect import Connect
 from daemon.model.credentials import Identity, Secret
 from daemon.model.dependency import Dependency
-from daemon.model.enclosure import Enclosure
+from daemon.model.enclosure import ENCRYPTED_ENV_SINCE, Enclosure
 from daemon.model.enums import JobStatus, JobType
 from daemon.model.multiregion import Multiregion
 from daemon.model.pins import PINS_SINCE, ImagePin
@@ -164,6 +164,8 @@ class Task(Wire, frozen=True, kw_only=True):
         "pre_stop": 4,
         "fail_on_oom": 6,
         "image_pin": PINS_SINCE,
+        "encrypted_env": ENCRYPTED_ENV_SINCE,
+        "encrypted_ids": ENCRYPTED_ENV_SINCE,
     }
 
     name: str
@@ -204,6 +206,10 @@ class Task(Wire, frozen=True, kw_only=True):
     fail_on_oom: bool = False
     #: not in Nomad, and in no job file: it is set at submission.
     image_pin: ImagePin | None = None
+    #: not in Nomad: the names of further environment variables; see daemon/model/encrypted_env.py.
+    encrypted_env: tuple[str, ...] = ()
+    #: set by the servers: name -> the id of its value.
+    encrypted_ids: dict[str, str] = {}
 
     @property
     def pinnable_image(self) -> str:

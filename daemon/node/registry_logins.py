@@ -10,7 +10,8 @@ import sqlite3
 from collections.abc import Callable
 from contextlib import suppress
 
-from daemon.api.registry_logins import NODE_REGISTRY_CREDENTIALS, TaskQuery
+from daemon.api.registry_logins import NODE_REGISTRY_CREDENTIALS
+from daemon.api.templates import TaskQuery
 from daemon.model.errors import Unavailable
 from daemon.model.registry_login import RegistryCredentials
 from daemon.node.identity import Identity

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
+from typing import TYPE_CHECKING
 
 from daemon.api.jobs import JobRequest
 from daemon.api.rights import Rights
@@ -16,6 +17,9 @@ from daemon.model.vault import VaultSettings
 from daemon.rpc.dispatch import Call
 from daemon.server.context import ServerContext
 from daemon.state.state import State
+
+if TYPE_CHECKING:
+    from daemon.server.variables.encrypted_values import EncryptedValues
 
 
 class Purpose(Enum):
@@ -36,6 +40,7 @@ class AdmissionParts:
 
     vaults: Mapping[str, VaultSettings]
     rights_of_task: Callable[[Workload], Rights]
+    encrypted_values: EncryptedValues
     sound_jobs: SoundJobs = field(default_factory=SoundJobs)
 
 

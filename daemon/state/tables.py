@@ -27,6 +27,7 @@ from daemon.model.backup import BackupRepository
 from daemon.model.csi import ControllerCall, CSIAttachment, CSIVolume
 from daemon.model.deployment import Deployment
 from daemon.model.disruption import JobDisruptions
+from daemon.model.encrypted_env import EncryptedValue
 from daemon.model.evaluation import Evaluation
 from daemon.model.failure import JobFailures
 from daemon.model.ingress import FailingRoutes, HostCertificate, IngressSettings
@@ -223,10 +224,11 @@ class Tables:
         self.certificates = table("certificates", HostCertificate, lambda row: row.id, "ingress")
         self.registry_logins = table(
             "registry_logins", SealedRegistryLogin, lambda row: row.key, "registry_logins", _FEW)
+        self.encrypted_values = table("encrypted_values", EncryptedValue, lambda row: row.key, "encrypted_values")
         #: tables whose rows have a `secret` that a root key has encrypted.
         self.with_secrets: list[Table[str, Any]] = [
             self.tokens, self.auth_methods, self.authorities, self.csi_volumes, self.backup_repositories,
-            self.notifiers, self.ingress, self.certificates, self.registry_logins]
+            self.notifiers, self.ingress, self.certificates, self.registry_logins, self.encrypted_values]
         self.root_keys = table("root_keys", RootKey, lambda row: row.id, "variables", _FEW)
         self.variables = table("variables", SealedVariable, lambda row: row.key, "variables")
         self.intentions = table("intentions", Intention, lambda row: row.key, "intentions")

@@ -23,6 +23,7 @@ from daemon.cli import resources
 from daemon.cli.commands import csi as csi_command
 from daemon.cli.commands import volumes as volume_command
 from daemon.cli.session import Session
+from daemon.jobspec.difftypes import JobDiff
 from daemon.jobspec.render import render_diff
 from daemon.model.base import encode
 from daemon.model.enums import JobType
@@ -462,14 +463,23 @@ class DeclaredJob(Resource):
                 # a request without a region goes to that of its job, which is the first
                 wish["region"] = self.job.multiregion.names[self.keys.index(key)]
             answer = session.call(jobs.JOB_PLAN, uncounted=self.uncounted, timeout_s=_JOB_S, **wish)
+            for warning in answer.warnings:
+                session.console.warn(f"{self.key}: {warning}")
             self.modify_index = answer.job_modify_index
             if not answer.job_modify_index:
                 self.absent += (key,)
                 actions.add(CREATE)
             elif answer.diff is not None:
                 actions.add(UPDATE)
-                details += render_diff(answer.diff, brief=True).splitlines()[1:]
+                details += render_diff(self._printable(answer.diff), brief=True).splitlines()[1:]
         return Difference(max(actions, default=""), tuple(details))
+
+    def _printable(self, diff: JobDiff) -> JobDiff:
+        if self.project is None:
+            return diff
+        from daemon.compose.hidden import hidden_in_plan
+
+        return hidden_in_plan(diff, self.project.deployed_job, self.project.private_names)
 
     def look_up(self, session: Session) -> Difference:
         """Instead of `compare`: whether it exists."""

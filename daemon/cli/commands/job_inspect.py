@@ -112,6 +112,8 @@ def history(
         session.console.lines(pairs(items))
         if with_diff and at < len(answer.diffs):
             from daemon.cli.views.plan import diff_lines
+            from daemon.compose.hidden import hidden_in_history
 
             label = Pairs([("Diff", Styled("", ""))], width=len("Submit Date"))
-            session.console.lines([label, *diff_lines(answer.diffs[at])])
+            diff = hidden_in_history(answer.diffs[at], answer.versions[at + 1], each)
+            session.console.lines([label, *diff_lines(diff)])

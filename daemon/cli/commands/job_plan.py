@@ -59,6 +59,12 @@ def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbos
             if json_output:
                 console.json(answer)
                 continue
+            if needs is not None and answer.diff is not None:
+                from daemon.compose.hidden import hidden_in_plan
+
+                answer = replace(
+                    answer, diff=hidden_in_plan(answer.diff, needs.deployed_job, needs.private_names)
+                )
             for warning in answer.warnings:
                 console.warn(warning)
             if job.multiregion is None:

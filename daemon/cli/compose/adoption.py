@@ -39,6 +39,7 @@ from daemon.cli.text import clean, size
 from daemon.compose.edition import META
 from daemon.compose.storage import Needs, allowing
 from daemon.model.base import NS_PER_S
+from daemon.model.enclosure import Enclosure
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, EncampError, NotFound
 from daemon.model.job import Job, JobSource
@@ -211,6 +212,8 @@ class Adoption:
             (group, task) for group in self._job.task_groups if (task := group.task(container.service))
         )
         given = {name: f"{name}={value}".replace("${char.dollar}", "$") for name, value in task.env.items()}
+        encrypted = (self._job.enclosure or Enclosure()).by_task().get((group.name, task.name), {})
+        given |= {name: f"{name}={value}" for name, value in encrypted.items()}
         others = [
             f"another value of {name}" for name, each in given.items() if each not in container.environment
         ]

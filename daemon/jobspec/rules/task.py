@@ -50,13 +50,7 @@ def check_task(task: Task, group: TaskGroup, report: Report) -> None:
     check_identities(task, report)
     if task.vault is not None:
         check_vault(task.vault, report.below("vault"))
-    for key, value in task.env.items():
-        report.need(
-            bool(key) and "=" not in key and "\0" not in key,
-            "env",
-            f'"{key}" is not a valid name for an environment variable',
-        )
-        report.need("\0" not in value, "env", f'the value of "{key}" cannot contain a NUL character')
+    _check_environment(task, report)
     report.need(not _has_nul(task.config), "config", "a string in config cannot contain a NUL character")
     check_resources(task.resources, report.below("resources"))
     check_constraints(task.constraints, report, in_task=True)
@@ -92,6 +86,20 @@ def _check_scaling(task: Task, report: Report) -> None:
             "scaling in a task has no effect unless you run an external autoscaler",
             "`encamp job recommend` proposes sizes",
         )
+
+
+def _check_environment(task: Task, report: Report) -> None:
+    for place, names in (("env", task.env), ("encrypted_env", task.encrypted_env)):
+        for key in names:
+            report.need(
+                bool(key) and "=" not in key and "\0" not in key,
+                place,
+                f'"{key}" is not a valid name for an environment variable',
+            )
+    for key, value in task.env.items():
+        report.need("\0" not in value, "env", f'the value of "{key}" cannot contain a NUL character')
+    for key in task.encrypted_env:
+        report.need(key not in task.env, "encrypted_env", f'"{key}" is in `env` too', "remove one of them")
 
 
 def _has_nul(value: Any) -> bool:

@@ -26,6 +26,7 @@ from msgspec.structs import replace
 from daemon.aio.retry import backoff_s
 from daemon.aio.signal import Signal
 from daemon.api.templates import (
+    NODE_ENCRYPTED_ENV,
     NODE_RESTART_SLOT,
     NODE_SOURCES,
     NODE_TOKENS,
@@ -33,6 +34,7 @@ from daemon.api.templates import (
     RestartSlotRequest,
     SourceKind,
     SourcesRequest,
+    TaskQuery,
     TokensRequest,
     Want,
 )
@@ -228,6 +230,21 @@ class Watcher:
             allow_stale=allow_stale,
         )
         return (await self._server.call(NODE_TOKENS, request, timeout_s=_TOKENS_TIMEOUT_S)).tokens
+
+    async def encrypted_env(
+        self, alloc_id: str, task: str, *, allow_stale: bool, timeout_s: float
+    ) -> dict[str, str]:
+        """The values of a task's `encrypted_env`, by name. Raises: EncampError."""
+        request = TaskQuery(
+            node_id=self._identity.node_id,
+            secret_id=self._identity.secret_id,
+            # the values never change, so a server that knows the allocation at all knows enough
+            state_index=0 if allow_stale else self._state_index(),
+            alloc_id=alloc_id,
+            task=task,
+            allow_stale=allow_stale,
+        )
+        return (await self._server.call(NODE_ENCRYPTED_ENV, request, timeout_s=timeout_s)).values
 
     async def certificate(
         self, alloc_id: str, task: str, path: str, arguments: dict[str, str], public_key: str

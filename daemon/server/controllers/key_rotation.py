@@ -16,6 +16,7 @@ from collections.abc import Iterator, Sequence
 from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
+from daemon.model.acl import Sealed
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, NotFound
 from daemon.model.variable import RootKey, SealedVariable
@@ -123,10 +124,9 @@ class KeyRotation(Controller):
         stale = [
             (table, key, secret) for table, key, secret in state.acl.secrets() if secret.key_id != newest
         ]
-        for at in range(0, len(stale), _SECRETS_AT_ONCE):
+        for rows in _in_batches(stale):
             secrets = tuple(
-                (table, key, old, seal(table, key, open_(table, key, old)))
-                for table, key, old in stale[at : at + _SECRETS_AT_ONCE]
+                (table, key, old, seal(table, key, open_(table, key, old))) for table, key, old in rows
             )
             await self._context.propose(SecretsReseal(time_ns=self._context.clock.now_ns(), secrets=secrets))
 
@@ -163,6 +163,21 @@ class KeyRotation(Controller):
             await self._put(keys, [key for key in keys if key.id in used])
         except Conflict:
             log.debug("an old root key is still needed")
+
+
+def _in_batches(secrets: Sequence[tuple[str, str, Sealed]]) -> Iterator[list[tuple[str, str, Sealed]]]:
+    """For one log entry each."""
+    batch: list[tuple[str, str, Sealed]] = []
+    size = 0
+    for table, key, secret in secrets:
+        batch.append((table, key, secret))
+        size += len(secret.data)
+        if size >= _ENTRY_BYTES or len(batch) == _SECRETS_AT_ONCE:
+            yield batch
+            batch = []
+            size = 0
+    if batch:
+        yield batch
 
 
 def has_lasting_tokens(state: State, before_ns: int) -> bool:

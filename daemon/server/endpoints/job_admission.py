@@ -15,7 +15,7 @@ from typing import NamedTuple
 from daemon.api.jobs import JobRequest
 from daemon.model.job import Job
 from daemon.rpc.dispatch import Call
-from daemon.server import address_advice, consul_advice, edition_steps, job_steps, place_steps
+from daemon.server import address_advice, consul_advice, edition_steps, env_steps, job_steps, place_steps
 from daemon.server.context import ServerContext
 from daemon.server.controllers import dependencies
 from daemon.server.controllers.csi import jobs as csi
@@ -65,6 +65,7 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Change(csi.record_denied_volumes),
     Change(vault.add_constraints),
     Change(job_steps.keep_stored_fields),
+    Change(env_steps.assign_ids),
     Change(job_steps.drop_fields_of_newer_levels),
     Change(job_steps.preserve_resources),
     Change(job_steps.preserve_counts),
@@ -81,6 +82,7 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Check(dependencies.check_cycles),
     Check(vault.check_secrets),
     Check(uploads.check_uploads),
+    Check(env_steps.check_values),
     Check(job_steps.check_kind),
     Guard(edition_steps.require_edition),
     Guard(job_steps.refuse_problems),
@@ -93,6 +95,7 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Guard(job_steps.require_scalable_count, (Purpose.SCALE,)),
     Guard(place_steps.require_limits_for_growth, (Purpose.SCALE,)),
     Change(pins.pin_earlier_version, (Purpose.REVERT,)),
+    Change(env_steps.keep_present_values, (Purpose.REVERT,)),
     Change(job_steps.repeat_version, (Purpose.REVERT,)),
     Warn(consul_advice.warn_of_missing_consul),
     Warn(address_advice.warn_of_closed_networks),
@@ -103,6 +106,7 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Warn(ingress.warn_of_routes),
     Warn(job_steps.warn_of_deferred_changes),
     Warn(pins.warn_of_unpinned_revert, (Purpose.REVERT,)),
+    Warn(env_steps.warn_of_uncompared_values, (Purpose.PLAN, Purpose.DIFF)),
     Warn(vault.warn_without_vault),
     Warn(outages.warn_of_outages, (Purpose.PLAN,)),
 )

@@ -12,12 +12,15 @@ from msgspec.structs import replace
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
 from daemon.model.alloc import DesiredTransition
+from daemon.model.enclosure import Enclosure
+from daemon.model.encrypted_env import has_encrypted_env
 from daemon.model.enums import Trigger
 from daemon.model.errors import InvalidInput, NotFound, NotLeader
 from daemon.model.job import Job, JobSource
 from daemon.model.job_kinds import is_parent
 from daemon.model.rebalance import REPAIR_ADVICE
 from daemon.rpc.dispatch import Call, handles, require
+from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext
 from daemon.server.controllers.ingress.admission import replaced_jobs
 from daemon.server.controllers.ingress.status import Status
@@ -31,6 +34,7 @@ from daemon.server.queries import namespace_of
 from daemon.server.routing.to_node import NodeRouter
 from daemon.server.routing.to_region import RegionRouter
 from daemon.server.submission import Purpose
+from daemon.server.variables.encrypted_values import EncryptedValues
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import AllocTransition, Collect, EvalsUpsert, JobDeregister, JobRegister
 from daemon.state.job_versions import same_spec
@@ -52,7 +56,10 @@ class JobEndpoints:
         regions: Callable[[], RegionRouter],
         to_node: NodeRouter,
         leader: Callable[[], Leader],
+        tokens: TokenStore,
     ) -> None:
+        self._tokens = tokens
+        self._values = EncryptedValues(context.state, tokens.encrypter)
         self._leader = leader
         self._to_node = to_node
         self._context = context
@@ -67,6 +74,9 @@ class JobEndpoints:
         """Create or change a job, and ask for its evaluation."""
         if request.job.multiregion is not None:
             return await self.rollouts.register(request, call)
+        enclosure = request.job.enclosure or Enclosure()
+        if enclosure.tasks:
+            await self._tokens.need_key()
         job, source, warnings = self._prepare(request, call)
         # a periodic or parameterized job is launched, never run itself
         evaluation = (
@@ -79,6 +89,7 @@ class JobEndpoints:
                 time_ns=self._context.clock.now_ns(),
                 job=job,
                 source=source,
+                values=self._values.sealed(job, enclosure) if has_encrypted_env(job) else None,
                 evaluation=evaluation,
                 enforce_index=request.job_modify_index if request.enforce_index else None,
                 next_launch_ns=next_ns(job, None, self._context.clock.wall_ns()),
@@ -145,7 +156,10 @@ class JobEndpoints:
             is_same = before is not None and same_spec(before, job)
             diff = None if is_same else await in_thread(diff_jobs, before, job)
             return api.JobPlanResponse(
-                index=state.index, diff=diff, job_modify_index=before.job_modify_index if before else 0
+                index=state.index,
+                diff=diff,
+                job_modify_index=before.job_modify_index if before else 0,
+                warnings=admitted.warnings,
             )
         # with thousands of groups this takes seconds, and the event loop of a leader must not block for so long
         comparing = asyncio.ensure_future(in_thread(diff_jobs, before, job)) if request.diff else None

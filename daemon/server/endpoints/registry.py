@@ -71,6 +71,7 @@ from daemon.server.routing.to_node import NodeRouter
 from daemon.server.routing.to_region import RegionRouter
 from daemon.server.submission import AdmissionParts
 from daemon.server.uploads.on_demand import Blobs
+from daemon.server.variables.encrypted_values import EncryptedValues
 from daemon.server.variables.encrypter import Encrypter
 from daemon.server.variables.registry_logins import RegistryLogins
 
@@ -107,7 +108,8 @@ def endpoints(parts: Parts) -> list[object]:
     """One object of handlers for each subject."""
     context = parts.context
     leader = parts.leader
-    admission = JobAdmission(context, AdmissionParts(parts.config.vaults, parts.acl.of_task))
+    values = EncryptedValues(context.state, parts.encrypter)
+    admission = JobAdmission(context, AdmissionParts(parts.config.vaults, parts.acl.of_task, values))
     jobs = JobEndpoints(
         context,
         DryRunner(context, leader),
@@ -115,6 +117,7 @@ def endpoints(parts: Parts) -> list[object]:
         parts.regions,
         parts.to_node,
         leader,
+        parts.tokens,
     )
     own: list[object] = [
         AlertEndpoints(context, leader, parts.tokens),

@@ -13,15 +13,18 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from msgspec.structs import replace
 
 from daemon.api.templates import (
+    NODE_ENCRYPTED_ENV,
     NODE_RESTART_SLOT,
     NODE_SOURCES,
     NODE_TOKENS,
+    EncryptedEnvResponse,
     Found,
     RestartSlotRequest,
     RestartSlotResponse,
     SourceKind,
     SourcesRequest,
     SourcesResponse,
+    TaskQuery,
     TokensRequest,
     TokensResponse,
     Want,
@@ -36,11 +39,12 @@ from daemon.model.variable import SealedVariable
 from daemon.model.vault import VaultSettings
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.acl import Acl
-from daemon.server.auth.node_secret import authenticate, own_alloc, runs_on
+from daemon.server.auth.node_secret import authenticate, own_alloc, runs_on, task_of
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
 from daemon.server.queries import WAIT_MAX_S
 from daemon.server.variables.access import shared_by_vault
+from daemon.server.variables.encrypted_values import EncryptedValues
 from daemon.server.variables.encrypter import Encrypter
 from daemon.server.variables.tokens import claims
 from daemon.server.vault.identity import identity_of, vault_claims
@@ -70,14 +74,19 @@ class TemplateEndpoints:
         self._encrypter = encrypter
         self._leader = leader
 
+    async def _alloc_of(self, request: TokensRequest | TaskQuery) -> Allocation:
+        """The allocation, if the node may have its secrets now. Raises: PermissionDenied, Unavailable."""
+        await self._context.catch_up(request.state_index)
+        alloc = own_alloc(self._context.state, request.node_id, request.secret_id, request.alloc_id)
+        if request.allow_stale and not alloc.began:
+            raise Unavailable(f"allocation {alloc.id} has not run yet, so it needs a server with a leader")
+        return alloc
+
     @handles(NODE_TOKENS)
     async def tokens(self, request: TokensRequest, call: Call) -> TokensResponse:
         """New tokens for a task that the node runs. Raises: PermissionDenied."""
-        await self._context.catch_up(request.state_index)
+        alloc = await self._alloc_of(request)
         state = self._context.state
-        alloc = own_alloc(state, request.node_id, request.secret_id, request.alloc_id)
-        if request.allow_stale and not alloc.began:
-            raise Unavailable(f"allocation {alloc.id} has not run yet, so it needs a server with a leader")
         job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
         group = job.group(alloc.task_group) if job is not None else None
         task = group.task(request.task) if group is not None else None
@@ -106,6 +115,15 @@ class TemplateEndpoints:
                 payload["iss"] = self._context.oidc_issuer
             tokens[each.name] = self._encrypter.sign(payload, self._context.clock.now_ns())
         return TokensResponse(index=state.index, tokens=tokens)
+
+    @handles(NODE_ENCRYPTED_ENV)
+    async def encrypted_env(self, request: TaskQuery, call: Call) -> EncryptedEnvResponse:
+        """The values of a task that the node runs, in its allocation's version. Raises: PermissionDenied."""
+        alloc = await self._alloc_of(request)
+        state = self._context.state
+        task = task_of(state, alloc, request.task)
+        values = EncryptedValues(state, self._encrypter).of_task(alloc.namespace, alloc.job_id, task)
+        return EncryptedEnvResponse(index=state.index, values=values)
 
     @handles(NODE_RESTART_SLOT)
     async def restart_slot(self, request: RestartSlotRequest, call: Call) -> RestartSlotResponse:

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
+from daemon.model.encrypted_env import encrypted_names, has_encrypted_env
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job
@@ -64,11 +65,16 @@ class VersionEndpoints(AdmittingEndpoints):
         if source is not None and request.preserve_counts:
             source = source.recounted(written, again)
         evaluation = None if is_parent(again) else self._context.evaluation(again, Trigger.JOB_REGISTER)
+        source = state.job_source(job.namespace, job.id, version.version)
+        if encrypted_names(again) != encrypted_names(version):
+            # whoever submits that text again would lose variables that the revert has kept
+            source = None
         changes = await self._context.propose(
             JobRegister(
                 time_ns=again.submit_time_ns,
                 job=again,
                 source=source,
+                values=() if has_encrypted_env(again) else None,
                 evaluation=evaluation,
                 enforce_index=job.job_modify_index,
                 next_launch_ns=next_ns(again, None, self._context.clock.wall_ns()),

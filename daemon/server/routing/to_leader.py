@@ -355,11 +355,12 @@ def _may_be_stale(operation: Operation[Any, Any], request: Any) -> bool:
 
 
 def _is_for_task_restart(operation: Operation[Any, Any], request: Any) -> bool:
-    """Whether a node asks for the template data or tokens that it needs to start its tasks again.
+    """Whether a node asks for the template data, values or tokens that it needs to start its tasks again.
 
     Even a server without a leader may answer such a request.
     """
-    return operation.name in (api.NODE_SOURCES.name, api.NODE_TOKENS.name) and bool(request.allow_stale)
+    names = (api.NODE_SOURCES.name, api.NODE_TOKENS.name, api.NODE_ENCRYPTED_ENV.name)
+    return operation.name in names and bool(request.allow_stale)
 
 
 def _must_be_current(operation: Operation[Any, Any]) -> bool:

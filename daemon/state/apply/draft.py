@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.deployment import Deployment
+from daemon.model.encrypted_env import value_keys
 from daemon.model.enums import ClientStatus, EvalStatus, JobStatus, JobType, NodeStatus
 from daemon.model.evaluation import Evaluation
 from daemon.model.failure import FAILURES_SINCE
@@ -108,7 +109,7 @@ class Draft(PlainDraft):
         if job.parent_id:
             # any other job may be submitted again, and must find its data
             self.remove(self.tables.bindings, job.key)
-        self.tables.old_versions.pop(job.key)
+        self._forget_values((job, *(self.tables.old_versions.pop(job.key) or ())), kept=())
         self.tables.sources.pop(job.key)
         self._summary.forget(job.key)
         if self.tables.summaries.pop(job.key) is not None:
@@ -337,10 +338,18 @@ class Draft(PlainDraft):
         kept = trimmed_versions(old, needed, keeps_revert=tables.feature_level >= 4)
         if len(kept) != len(old):
             tables.old_versions.put(key, kept)
+            self._forget_values(old, kept=(job, *kept))
             sources = tables.sources.get(key)
             if sources:
                 live = {job.version, *(version.version for version in kept)}
                 tables.sources.put(key, {number: text for number, text in sources.items() if number in live})
+
+    def _forget_values(self, versions: Collection[Job], *, kept: Collection[Job]) -> None:
+        """Remove the encrypted values of these versions, unless a kept one needs them."""
+        values = self.tables.encrypted_values
+        if len(values):
+            for key in sorted(value_keys(versions) - value_keys(kept)):
+                self.remove(values, key)
 
     def _write_eval(self, before: Evaluation | None, after: Evaluation) -> None:
         _note(self._evals, after.id, before, after)

@@ -6,12 +6,14 @@ from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
 from daemon.model.deployment import is_to_retry
+from daemon.model.encrypted_env import value_keys
 from daemon.model.enums import DesiredStatus, EvalStatus, JobStatus
-from daemon.model.errors import EncampError, InvalidInput, NotFound, index_conflict
+from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, index_conflict
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, JobSource
 from daemon.model.rollout import Phase
 from daemon.state.allocs.table import JobKey
+from daemon.state.apply.acl import key_fault
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.job_logs import purge_logs, remember_nodes
 from daemon.state.apply.launches import plan_launches
@@ -32,6 +34,7 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
         or _deleted_place(draft, command.job)
         or removed_upload(draft, command.job)
         or _taken_routes(draft, command.job, command.replaces)
+        or _lost_values(draft, command)
     )
     if refused is not None:
         draft.changes.result = refused
@@ -50,6 +53,8 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
         spec, source = without_unplaced(spec, draft.tables.summaries.get(spec.key)), command.source
         source = source.recounted(command.job, spec) if source and spec.has_targets else source
         job = add_version(draft, stored, spec, source, command.next_launch_ns)
+        for value in command.values or ():
+            draft.put(draft.tables.encrypted_values, value)
     if any(group.may_complete for group in job.task_groups):
         for alloc in list(draft.tables.allocs.by_job(job.key)):
             if (after := resubmitted(job, alloc)) is not alloc:
@@ -210,6 +215,19 @@ def _taken_routes(draft: Draft, job: Job, replaces: tuple[str, ...]) -> InvalidI
     """Of two jobs that are submitted with the same route at once, the first gets it."""
     found = (claims := job.claims) and Routes(draft.tables).conflicts(claims, replaces)
     return InvalidInput(f"job {job.id!r} was refused: {'; '.join(found)}") if found else None
+
+
+def _lost_values(draft: Draft, command: JobRegister) -> EncampError | None:
+    """The handler has found the job's values and their root key, but an earlier entry may have removed one since."""
+    if command.values is None:
+        return None
+    for value in command.values:
+        if fault := key_fault(draft, value.secret):
+            return fault
+    older_keys = value_keys([command.job]) - {value.key for value in command.values}
+    if all(key in draft.tables.encrypted_values for key in older_keys):
+        return None
+    return Conflict(f"job {command.job.id!r} has changed meanwhile, and lost an encrypted value; try again")
 
 
 def changed_kind(stored: Job, job: Job) -> InvalidInput | None:

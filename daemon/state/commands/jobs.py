@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any, ClassVar
 
+from daemon.model.enclosure import ENCRYPTED_ENV_SINCE
+from daemon.model.encrypted_env import EncryptedValue
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import SUBMITTER_SINCE, Job, JobSource
 from daemon.state.commands.base import Command
@@ -16,12 +18,14 @@ class JobRegister(Command, frozen=True, kw_only=True):
     (0: must not exist); otherwise Conflict.
     """
 
-    newer: ClassVar[dict[str, int]] = {**Command.newer, "replaces": 5}
+    newer: ClassVar[dict[str, int]] = {**Command.newer, "replaces": 5, "values": ENCRYPTED_ENV_SINCE}
 
     job: Job
     #: the jobs of its namespace whose routes it may claim.
     replaces: tuple[str, ...] = ()
     source: JobSource | None = None
+    #: the new ones of the job's encrypted values; the state must have all others. None: that is not checked.
+    values: tuple[EncryptedValue, ...] | None = None
     evaluation: Evaluation | None = None
     enforce_index: int | None = None
     #: for a periodic job: when it is first due, by the leader's clock and time zones.

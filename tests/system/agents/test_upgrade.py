@@ -6,6 +6,7 @@ A key of the job file that the first release does not know, `quote` of the `logs
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,11 +15,12 @@ from typing import Any
 import psutil
 import pytest
 
-from contrib.cluster.local import LocalCluster, Member
+from contrib.cluster.local import ENCAMP, LocalCluster, Member, execute
 from tests.released.make import READER
 from tests.released.sources import unpack
 from tests.support.harness import wait_for
 from tests.support.jobs import service
+from tests.support.leaks import files_with
 from tests.support.loopback import logs, reserve_subnet
 from tests.support.webkit import Web, serving
 from tests.system.agents.test_notifications import receivers
@@ -345,6 +347,47 @@ def test_fail_on_oom_is_never_dropped_by_an_old_server_or_node(upgrade: Upgrade)
         upgrade.upgrade(cluster.members[name])
     upgrade.accepted("strict", "server1", upgrade.new, **strict)
     assert upgrade.where("strict") == {"node1"}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("level", [5])
+def test_no_old_agent_gets_a_password_of_edition_3_or_of_a_registry(upgrade: Upgrade) -> None:
+    cluster = upgrade.cluster
+    file = upgrade.directory / "compose.yaml"
+    # without replicas, it needs no engine
+    file.write_text("x-encamp: {edition: 3}\nservices: {app: {image: a, scale: 0, environment: [A=$SECRET]}}")
+    run = ("job", "run", "-detach", "-name", "app", "-var", "SECRET=hunter2", str(file))
+
+    def login(server: str) -> Any:
+        words = [ENCAMP, "registry", "login", "-username", "ada", "-password-stdin", "registry.test"]
+        return execute(words, env={**os.environ, **cluster.environment(server)}, input="hunter3", timeout=60)
+
+    def refusal(server: str) -> str:
+        done = cluster.run(*run, server=server, environment=upgrade.new)
+        return done.stderr if done.returncode else ""
+
+    for name in ("node1", "server1"):
+        upgrade.upgrade(cluster.members[name])
+    upgrade.accepted("plain", "server1", upgrade.new)
+    for server in ("server1", "server2"):
+        assert "edition 3 needs the feature level 6" in refusal(server)
+        refused = login(server)
+        assert refused.returncode and "upgrade" in refused.stderr, refused.stderr
+    for name in ("server2", "server3"):
+        upgrade.upgrade(cluster.members[name])
+
+    def logged_in() -> Any:
+        done = login("server1")
+        return done.returncode == 0 and done
+
+    assert "older version" in wait_for("the login", logged_in, 60, lambda: logs(cluster)).stderr
+    assert "edition 3 needs the feature level 6" in refusal("server1")
+    # the old node goes on working in a cluster that has a login
+    upgrade.accepted("both", "server1", upgrade.new, count=2, group="constraint { distinct_hosts = true }")
+    wait_for("the old node's instance", lambda: upgrade.where("both") == {"node1", "node2"})
+    upgrade.upgrade(cluster.members["node2"])
+    wait_for("edition 3", lambda: not refusal("server1"), 60, lambda: logs(cluster))
+    assert files_with(upgrade.directory / "cluster", "hunter2", "hunter3") == []
 
 
 @pytest.mark.long

@@ -248,6 +248,7 @@ Node.ReportCSI                      -                            node
 Node.ReportUnlistedVolume           -                            node
 Node.ReportVolume                   -                            node
 Node.ReportVolumeStep               -                            node
+Node.ReadEncryptedEnv               -                            node
 Node.RegistryCredentials            -                            node
 Node.SignIdentities                 -                            node
 Node.SignMesh                       -                            node

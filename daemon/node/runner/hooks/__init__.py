@@ -38,6 +38,7 @@ TASK_HOOKS = [
     HookEntry(".identity:IdentityHook", lambda c: c.task.identities, provides_secrets=True),
     HookEntry(".vault:VaultHook", lambda c: c.task.vault is not None, provides_secrets=True),
     HookEntry(".secrets:SecretHook", lambda c: c.task.secrets, provides_secrets=True),
+    HookEntry(".encrypted_env:EncryptedEnvHook", lambda c: c.task.encrypted_env, provides_secrets=True),
     HookEntry(".payload:PayloadHook", lambda c: c.task.dispatch_payload is not None),
     HookEntry(".artifacts:ArtifactHook", lambda c: c.task.artifacts),
     HookEntry(".templates:TemplateHook", lambda c: c.task.templates, provides_secrets=True),

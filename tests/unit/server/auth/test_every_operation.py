@@ -46,8 +46,8 @@ LEAST = {
         Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
         Node.ReportUnlistedVolume
         Agent.SuspendTasks
-        Node.RegistryCredentials
         Node.GetUpload Node.ReadBlob Server.HoldBlobs Server.ReadBlob Server.WriteBlobs
+        Node.RegistryCredentials Node.ReadEncryptedEnv
         Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
         Node.UpdateStatus Node.UpdateStatuses Node.SignMesh Node.WatchMesh Node.WatchIngress Node.ReportLoad
         Rollout.Phases Raft.Snapshot Region.Ask Region.ReadShared Region.Stream Server.Pledge
@@ -130,8 +130,8 @@ NEEDS = {name: least for least, names in LEAST.items() for name in names.split()
 #: what only a node's own role calls: the agent of a node does not forward it.
 OF_NODES = """HTTPS.Sign HTTPS.Watch Node.IssueCertificate Node.ReadCatalog
     Node.LogOwners
-    Node.RegistryCredentials
     Node.GetUpload Node.ReadBlob
+    Node.RegistryCredentials Node.ReadEncryptedEnv
     Alloc.GetAllocs Node.FetchDisk Node.GetClientAllocs Node.ReadSources Node.Register Node.ReportVolume
     Node.SignIdentities Node.TakeTurn Node.UpdateAlloc Node.UpdateStatus
     Node.SignMesh Node.WatchMesh Node.WatchIngress Node.ReportLoad Node.CSIVolume Node.ReportCSI

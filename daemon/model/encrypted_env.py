@@ -1,0 +1,127 @@
+"""Environment variables whose values are stored encrypted, outside of their job. Pure.
+
+Theory: a task lists their names in `encrypted_env`, and the servers record the id of each value in `encrypted_ids`. An
+id is random, so it tells nothing about its value. A value never changes: another value gets another id, which makes a
+new version of the job, and replaces the task. So each version has its own values for as long as it is kept, and an
+automatic revert brings them back. A value belongs to one job, and the ids in a submitted job are ignored.
+"""
+
+from collections.abc import Callable, Iterable, Iterator
+
+from msgspec.structs import replace
+
+from daemon.model.acl import Sealed
+from daemon.model.base import Wire
+from daemon.model.editions import RELEASES_EDITION, edition_of
+from daemon.model.enclosure import Enclosure
+from daemon.model.job import Job, Task, TaskGroup
+
+#: of one value, which is the limit of a variable too; and of all values of one version.
+VALUE_BYTES_MAX = 64 * 1024
+VERSION_BYTES_MAX = 1024 * 1024
+VALUES_MAX = 10_000
+
+
+class EncryptedValue(Wire, frozen=True, kw_only=True):
+    """One value as the servers store it."""
+
+    namespace: str
+    job_id: str
+    id: str
+    secret: Sealed
+
+    @property
+    def key(self) -> str:
+        return value_key(self.namespace, self.job_id, self.id)
+
+
+def value_key(namespace: str, job_id: str, value_id: str) -> str:
+    """Only the id of a job can have a slash, so this is unambiguous."""
+    return f"{namespace}/{job_id}/{value_id}"
+
+
+def value_keys(versions: Iterable[Job]) -> set[str]:
+    """The keys of all values that these versions need."""
+    return {
+        value_key(job.namespace, job.id, value_id)
+        for job in versions
+        for group in job.task_groups
+        for task in group.tasks
+        for value_id in task.encrypted_ids.values()
+    }
+
+
+def has_encrypted_env(job: Job) -> bool:
+    return any(task.encrypted_env or task.encrypted_ids for group in job.task_groups for task in group.tasks)
+
+
+def namesake(job: Job | None, group: TaskGroup, task: Task) -> Task | None:
+    """The same task in another version of its job."""
+    other = job.group(group.name) if job is not None else None
+    return other.task(task.name) if other is not None else None
+
+
+def with_tasks(job: Job, change: Callable[[TaskGroup, Task], Task]) -> Job:
+    """The job with a change in each of its tasks."""
+    groups = (
+        replace(group, tasks=tuple(change(group, task) for task in group.tasks)) for group in job.task_groups
+    )
+    return replace(job, task_groups=tuple(groups))
+
+
+def value_problems(enclosure: Enclosure) -> Iterator[str]:
+    """Why the values cannot be stored. No message has a value."""
+    total_bytes = 0
+    for given in enclosure.tasks:
+        for name, value in given.values.items():
+            subject = f'the value of "{name}" in "{given.task}"'
+            try:
+                size = len(value.encode())
+            except UnicodeEncodeError:
+                yield f"{subject} is not text in UTF-8"
+                continue
+            total_bytes += size
+            if "\0" in value:
+                yield f"{subject} cannot contain a NUL character"
+            if size > VALUE_BYTES_MAX:
+                yield f"{subject} has more than {VALUE_BYTES_MAX // 1024} KB; give the service a file with `secrets`"
+    if total_bytes > VERSION_BYTES_MAX or sum(len(given.values) for given in enclosure.tasks) > VALUES_MAX:
+        yield (
+            f"a job can have {VALUES_MAX} encrypted values, with {VERSION_BYTES_MAX // 1024} KB in all; give each "
+            "service an env_file with only the values that it needs"
+        )
+
+
+def with_values_of(earlier: Job, present: Job) -> Job:
+    """The version that a person reverts to, with the encrypted values of the one that is in force.
+
+    A name that was added since stays. One that was removed gets its earlier value, because the earlier code may need
+    it. Before edition 3 the same values were in `env`, so they count too. From then on, `env` is part of the code.
+    """
+    if not (has_encrypted_env(earlier) or has_encrypted_env(present)):
+        return earlier
+    has_earlier_clear_values = edition_of(earlier) < RELEASES_EDITION
+    has_present_clear_values = edition_of(present) < RELEASES_EDITION
+
+    def updated(group: TaskGroup, task: Task) -> Task:
+        now = namesake(present, group, task)
+        if now is None:
+            return task
+        env = dict(task.env)
+        ids = dict(task.encrypted_ids)
+        for name, value_id in now.encrypted_ids.items():
+            if name not in env or has_earlier_clear_values:
+                env.pop(name, None)
+                ids[name] = value_id
+        if has_present_clear_values:
+            for name in sorted(ids.keys() & now.env.keys()):
+                del ids[name]
+                env[name] = now.env[name]
+        return replace(task, env=env, encrypted_env=tuple(sorted(ids)), encrypted_ids=ids)
+
+    return with_tasks(earlier, updated)
+
+
+def encrypted_names(job: Job) -> list[tuple[str, ...]]:
+    """Those of each task."""
+    return [task.encrypted_env for group in job.task_groups for task in group.tasks]

@@ -1,0 +1,107 @@
+"""The steps of admission for `encrypted_env`, which daemon/model/encrypted_env.py explains."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from daemon.model.encrypted_env import (
+    has_encrypted_env,
+    namesake,
+    value_keys,
+    value_problems,
+    with_tasks,
+    with_values_of,
+)
+from daemon.model.enums import DeploymentStatus
+from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.job_kinds import is_parent
+from daemon.server.submission import Submission
+from daemon.state.job_versions import newest_stable
+
+_ID_BYTES = 8
+
+
+def assign_ids(submission: Submission) -> Job:
+    """A value that the task has had in a kept version gets that id again. A name without a value keeps its value."""
+    job = submission.job
+    if not has_encrypted_env(job):
+        return job
+    versions = submission.state.job_versions(*job.key)
+    enclosed = submission.enclosure.by_task()
+    may_compare = _may_compare(submission)
+
+    def id_of(name: str, value: str | None, current: Task | None, former: list[Task]) -> str:
+        """ "": the name has no value."""
+        current_id = current.encrypted_ids.get(name, "") if current is not None else ""
+        if value is None or (current_id and not may_compare):
+            return current_id
+        known_ids = dict.fromkeys(task.encrypted_ids[name] for task in former if name in task.encrypted_ids)
+        for value_id in known_ids if may_compare else ():
+            if submission.parts.encrypted_values.is_same(job, value_id, value):
+                return value_id
+        return submission.context.ids.secret(_ID_BYTES).hex()
+
+    def with_ids(group: TaskGroup, task: Task) -> Task:
+        values = enclosed.get((group.name, task.name), {})
+        current = namesake(submission.current, group, task)
+        former = [earlier for version in versions if (earlier := namesake(version, group, task)) is not None]
+        names = tuple(sorted(set(task.encrypted_env)))
+        ids = {
+            name: value_id for name in names if (value_id := id_of(name, values.get(name), current, former))
+        }
+        return replace(task, encrypted_env=names, encrypted_ids=ids)
+
+    return with_tasks(job, with_ids)
+
+
+def _may_compare(submission: Submission) -> bool:
+    """A plan would tell whether a guess is right. Whoever may submit the job can have it print its values anyway."""
+    return submission.call.rights.has("register-job", submission.job.namespace)
+
+
+def check_values(submission: Submission) -> Iterator[str]:
+    job, enclosure = submission.job, submission.enclosure
+    if not (enclosure.tasks or has_encrypted_env(job)):
+        return
+    if is_parent(job) or job.multiregion is not None:
+        yield "encrypted_env: a periodic, parameterized or multiregion job cannot have it; use a `secret` block"
+    yield from value_problems(enclosure)
+    tasks = {(group.name, task.name): task for group in job.task_groups for task in group.tasks}
+    for task in tasks.values():
+        if missing := sorted(set(task.encrypted_env) - task.encrypted_ids.keys()):
+            yield (
+                f'encrypted_env: the job has no value for {", ".join(missing)} of the task "{task.name}"; '
+                "run its Compose file, which sends the values"
+            )
+    for place, values in enclosure.by_task().items():
+        if place not in tasks or not values.keys() <= set(tasks[place].encrypted_env):
+            yield f'encrypted_env: the task "{place[1]}" does not list all names for which values were sent'
+
+
+def warn_of_uncompared_values(submission: Submission) -> Iterator[str]:
+    if submission.enclosure.tasks and submission.current is not None and not _may_compare(submission):
+        yield "encrypted values count as unchanged, because only those who may submit the job may compare them"
+
+
+def keep_present_values(submission: Submission) -> Job:
+    """For a revert by a person, which must not bring back a password that was replaced."""
+    earlier, current = submission.job, submission.current
+    assert current is not None
+    # this includes `job start`, which changes nothing, even after a failed release
+    if value_keys([earlier]) == value_keys([current]):
+        return earlier
+    return with_values_of(earlier, _version_in_force(submission, current))
+
+
+def _version_in_force(submission: Submission, current: Job) -> Job:
+    """The values of a failed release may be the cause of its failure, so those before it count."""
+    versions = submission.state.job_versions(*current.key)
+    released = next((version for version in versions if not version.stop), current)
+    deployments = submission.state.deployments_by_job(*current.key)
+    deployment = next((row for row in deployments if row.job_version == released.version), None)
+    if deployment is None or deployment.status != DeploymentStatus.FAILED:
+        return current
+    older = tuple(version for version in versions if version.version < released.version)
+    return newest_stable(older) or submission.job

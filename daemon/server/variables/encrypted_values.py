@@ -1,0 +1,58 @@
+"""Seals, compares and opens the values of `encrypted_env`; daemon/model/encrypted_env.py explains them."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from daemon.model.enclosure import Enclosure
+from daemon.model.encrypted_env import EncryptedValue, value_key
+from daemon.model.errors import NotFound, Unavailable
+from daemon.model.job import Job, Task
+from daemon.server.variables.encrypter import Encrypter
+from daemon.state.state import State
+
+_TABLE = "encrypted_values"
+
+
+class EncryptedValues:
+    """Every server can open values; only the leader seals them."""
+
+    def __init__(self, state: State, encrypter: Encrypter) -> None:
+        self._state = state
+        self._encrypter = encrypter
+
+    def of_task(self, namespace: str, job_id: str, task: Task) -> dict[str, str]:
+        """By name. Only the task's node may get them. Raises: NotFound, Unavailable."""
+        return {
+            name: self._open(value_key(namespace, job_id, value_id))
+            for name, value_id in task.encrypted_ids.items()
+        }
+
+    def is_same(self, job: Job, value_id: str, value: str) -> bool:
+        """Whether the job has this value under the id. A damaged one equals none, so that it can be replaced."""
+        with suppress(NotFound, Unavailable):
+            return self._open(value_key(job.namespace, job.id, value_id)) == value
+        return False
+
+    def sealed(self, job: Job, enclosure: Enclosure) -> tuple[EncryptedValue, ...]:
+        """The values that an admitted job needs and the state lacks. Raises: Unavailable."""
+        stored = self._state.table(_TABLE)
+        given = enclosure.by_task()
+        rows = []
+        for group in job.task_groups:
+            for task in group.tasks:
+                for name, value in given.get((group.name, task.name), {}).items():
+                    value_id = task.encrypted_ids[name]
+                    key = value_key(job.namespace, job.id, value_id)
+                    if key not in stored:
+                        secret = self._encrypter.seal_secret(_TABLE, key, value)
+                        rows.append(
+                            EncryptedValue(namespace=job.namespace, job_id=job.id, id=value_id, secret=secret)
+                        )
+        return tuple(rows)
+
+    def _open(self, key: str) -> str:
+        row = self._state.table(_TABLE).get(key)
+        if row is None:
+            raise NotFound(f"the encrypted value {key} is gone; run the job's Compose file again")
+        return self._encrypter.open_secret(_TABLE, key, row.secret)

@@ -1,0 +1,102 @@
+"""Which values of a service's environment count as private, and what each edition does with them."""
+
+import pytest
+
+from daemon.compose.hidden import hidden_in_history, hidden_in_plan
+from daemon.jobspec.diagnostics import render
+from daemon.jobspec.diff import diff_jobs
+from daemon.jobspec.render import render_diff
+from tests.support.compose_projects import PROJECTS, one, read
+
+
+def encrypted(result):
+    return {given.task: given.values for given in result.job.enclosure.tasks} if result.job.enclosure else {}
+
+
+@pytest.mark.parametrize(
+    ("keys", "rest", "private", "clear"),
+    [
+        ("environment: {A: $TOKEN, B: plain, C: $$5, D: 1}", "", {"A": "s3cret"}, {"B", "C", "D"}),
+        (
+            "environment: ['A=x${TOKEN}', B=1, PASSED, MISSING]",
+            "",
+            {"A": "xs3cret", "PASSED": "from outside"},
+            {"B"},
+        ),
+        ("environment: [A=$TOKEN, A=last]", "", {}, {"A"}),
+        ("environment: {A: '${UNSET:-default}', B: $EMPTY}", "", {"A": "default", "B": ""}, set()),
+        ("env_file: e\nenvironment: [B=own]", "--- e\nA='${x}'\nB=1\n", {"A": "${x}"}, {"B"}),
+        ("env_file: [{path: e, format: raw}]", '--- e\nA="$x\n', {"A": '"$x'}, set()),
+        (
+            "environment: {A: $TOKEN, B: 1}",
+            "---\nservices: {app: {environment: [A=1, B=$TOKEN]}}",
+            {"B": "s3cret"},
+            {"A"},
+        ),
+        (
+            "environment: {A: 1}",
+            "---\nservices: {app: {environment: !override {B: $TOKEN}}}",
+            {"B": "s3cret"},
+            set(),
+        ),
+        (
+            "extends: {file: b.yaml, service: b}",
+            "--- b.yaml\nservices: {b: {environment: [A=$TOKEN]}}",
+            {"A": "s3cret"},
+            set(),
+        ),
+    ],
+)
+def test_what_the_file_does_not_spell_out_is_encrypted(tmp_path, keys, rest, private, clear):
+    result = read(tmp_path, one(keys, rest), default_edition=3)
+    [task] = result.job.task_groups[0].tasks
+    assert encrypted(result).get("app", {}) == private
+    assert (set(task.encrypted_env), set(task.env)) == (set(private), clear)
+    assert "s3cret" not in result.source.source + repr(result)
+
+
+def test_an_included_project_keeps_its_values_private(tmp_path):
+    text = "include: [db/compose.yaml]\n" + one("init: true")
+    text += "--- db/compose.yaml\nservices: {db: {image: d, env_file: e, environment: {B: $V, C: 1}}}\n"
+    result = read(tmp_path, text + "--- db/e\nA=1\n--- db/.env\nV=2\n", default_edition=3)
+    assert encrypted(result) == {"db": {"A": "1", "B": "2"}}
+
+
+def test_a_service_has_the_same_environment_in_editions_2_and_3(tmp_path):
+    def environments(result):
+        return {
+            task.name: {name: value.replace("${char.dollar}", "$") for name, value in task.env.items()}
+            | encrypted(result).get(task.name, {})
+            for group in result.job.task_groups
+            for task in group.tasks
+        }
+
+    for name, text in PROJECTS.items():
+        second, third = (read(tmp_path / name, text, default_edition=edition) for edition in (2, 3))
+        assert second.job.enclosure is None
+        assert environments(second) == environments(third), name
+
+
+def test_a_value_that_cannot_be_stored_is_refused_without_being_shown(tmp_path):
+    result = read(tmp_path, one("env_file: e", "--- e\nA=" + "hunter2" * 10_000), default_edition=3)
+    assert result.job is None
+    assert '"A" in "app" has more than 64 KB' in render(result.errors) and "hunter2" not in render(
+        result.errors
+    )
+
+
+@pytest.mark.parametrize(("older", "newer"), [(1, 1), (1, 2), (2, 2), (2, 3), (3, 2), (3, 3)])
+def test_printed_differences_have_no_private_value(tmp_path, older, newer):
+    def version(edition, level, values):
+        text = one(
+            f"env_file: e\nenvironment: [LEVEL={level}]", f"x-encamp: {{edition: {edition}}}\n--- e\n{values}"
+        )
+        return read(tmp_path, text)
+
+    before = version(older, "info", "CHANGED=hunter1\nREMOVED=hunter2")
+    after = version(newer, "debug", "CHANGED=hunter3\nADDED=hunter4")
+    diff = diff_jobs(before.job, after.job)
+    plan = render_diff(hidden_in_plan(diff, before.job, after.needs.private_names), verbose=True)
+    assert "hunter" not in plan and '"debug"' in plan and "[REMOVED]" in plan and "[ADDED]" in plan
+    if newer > 1:
+        assert "hunter" not in render_diff(hidden_in_history(diff, before.job, after.job))
