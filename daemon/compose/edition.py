@@ -92,6 +92,8 @@ class Edition(NamedTuple):
     find_node: FindNode = _no_node
     #: finds another job of the project's namespace.
     find_job: Callable[[str], Job | None] = _no_job
+    #: the file takes the project out of an edition that the servers guard, or may do so if its job is hidden.
+    is_lowered: bool = False
 
     def other_owner(self, project: str, volume: str) -> str:
         """The project whose volume has this generated name too, as `app-db` with `data` and `app` with `db-data`."""
@@ -153,6 +155,9 @@ def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic], de
             mounted_at=deployed.mounted_at,
             find_node=deployed.find_node,
             find_job=lambda name: look_up(plain.get("namespace", ""), name).job,
+            is_lowered=number < RELEASES_EDITION
+            and (is_hidden or running >= RELEASES_EDITION)
+            and bool(named),
         )
         advice = advice if level >= SINCE[USUAL] else f"upgrade all agents; then, {advice}"
     if chosen.number == 1:

@@ -25,7 +25,7 @@ from daemon.jobspec.read import decode_text
 from daemon.jobspec.source import Source
 from daemon.jobspec.updates import is_destructive
 from daemon.model.defaults import canonicalize
-from daemon.model.editions import RELEASES_EDITION, edition_of
+from daemon.model.editions import RELEASES_EDITION
 from daemon.model.enclosure import Enclosure
 from daemon.model.job import Job, JobSource
 from daemon.model.wording import many
@@ -199,11 +199,9 @@ def _converted(
 
 
 def _with_enclosure(job: Job, edition: Edition, needs: Needs) -> Job:
-    running = edition_of(edition.job) if edition.job is not None else 0
-    lowers_edition = edition.number < running and running >= RELEASES_EDITION
-    if not (lowers_edition or needs.encrypted):
+    if not (edition.is_lowered or needs.encrypted):
         return job
-    return replace(job, enclosure=Enclosure(lowers_edition=lowers_edition, tasks=tuple(needs.encrypted)))
+    return replace(job, enclosure=Enclosure(lowers_edition=edition.is_lowered, tasks=tuple(needs.encrypted)))
 
 
 def _load(

@@ -56,6 +56,20 @@ def test_a_default_edition_is_for_new_projects_of_a_cluster_that_supports_it(
     assert ("not all agents support edition 3" in render(result.warnings)) is is_warned
 
 
+@pytest.mark.parametrize(
+    ("deployed", "named", "asks"),
+    [
+        (Deployed(THIRD, 6), "edition: 2", True),
+        (Deployed(None, 6, is_hidden=True), "edition: 2", True),
+        (Deployed(THIRD, 6), "", False),
+        (Deployed(NEW, 6), "edition: 2", False),
+    ],
+)
+def test_only_a_file_that_names_a_lower_edition_asks_the_servers_for_it(tmp_path, deployed, named, asks):
+    job = read(tmp_path, one("", f"x-encamp: {{{named}}}"), lambda *_: deployed).job
+    assert (job.enclosure is not None and job.enclosure.lowers_edition) is asks
+
+
 def test_edition_3_finds_all_data_where_edition_2_has_left_it(tmp_path):
     def storage(job):
         groups = [
