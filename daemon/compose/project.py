@@ -370,6 +370,8 @@ def _identity(key: str, entry: Value) -> str:
         return os.path.join(
             "/run/secrets" if key == "secrets" else "/", str(plain.get("target") or plain.get("source"))
         )
+    if isinstance(plain, dict) and key == "route":
+        return repr([(plain.get("host") or "").lower(), plain.get("path") or "/"])
     if isinstance(plain, dict) and key == "ports":
         return repr(
             [plain.get(each) or "" for each in ("host_ip", "published", "target")]

@@ -335,3 +335,13 @@ def test_a_public_udp_port_leaves_the_tcp_port_of_its_number_private(tmp_path):
     job = read(tmp_path, one("ports: ['0.0.0.0:53:53/udp', '53:53']")).job
     ports = job.task_groups[0].networks[0].reserved_ports
     assert {each.protocol: each.all_addresses for each in ports} == {"udp": True, "tcp": False}
+
+
+def test_an_override_replaces_the_route_of_the_same_host_and_path(tmp_path):
+    routes = "[{host: a.example.com, port: 8000}, {host: a.example.com, path: /api, port: 9000}]"
+    override = f"--- override.yaml\nservices: {{app: {{x-encamp: {{route: {routes}}}}}}}"
+    job = read(tmp_path, one("x-encamp: {route: a.example.com}", override)).job
+    assert [(service.port_label, len(service.routes)) for _, service, _ in job.task_groups[0].routed] == [
+        ("8000", 1),
+        ("9000", 1),
+    ]
