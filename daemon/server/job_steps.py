@@ -184,3 +184,18 @@ def warn_of_deferred_changes(submission: Submission) -> Iterator[str]:
     current = submission.current
     if current is not None and not current.stop and not is_parent(submission.job):
         yield from deferred_changes(current, submission.job)
+
+
+def warn_of_undone_scaling(submission: Submission) -> Iterator[str]:
+    """The file still says what it said before somebody scaled the group."""
+    current = submission.current
+    source = submission.state.job_source(*current.key, current.version) if current is not None else None
+    if current is None or source is None:
+        return
+    for name, written_count in source.written_counts.items():
+        scaled, submitted = current.group(name), submission.job.group(name)
+        if scaled is not None and submitted is not None and submitted.count == written_count != scaled.count:
+            yield (
+                f'the group "{name}" was scaled to {scaled.count}, and this sets it back to {written_count}, as in its '
+                "file; `encamp job run -preserve-counts` keeps the current counts"
+            )

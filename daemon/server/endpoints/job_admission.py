@@ -106,6 +106,7 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Warn(ingress.warn_of_routes),
     Warn(job_steps.warn_of_deferred_changes),
     Warn(pins.warn_of_unpinned_revert, (Purpose.REVERT,)),
+    Warn(job_steps.warn_of_undone_scaling),
     Warn(env_steps.warn_of_uncompared_values, (Purpose.PLAN, Purpose.DIFF)),
     Warn(vault.warn_without_vault),
     Warn(outages.warn_of_outages, (Purpose.PLAN,)),

@@ -5,12 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.deployment import Deployment
 from daemon.model.enums import JobType, Trigger
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.evaluation import Evaluation
+from daemon.model.job import JobSource
 from daemon.model.scaling import EVENTS_KEPT, ScalingPolicy
 from daemon.state import commands as c
 from daemon.state.state import State
@@ -132,3 +134,17 @@ def test_the_autoscaler_does_not_lower_a_count_that_is_being_planned() -> None:
     )
     assert "evaluation is in progress" in scaled(world, 3, is_automatic=True).message
     assert scaled(world, 5, is_automatic=True).version == 1
+
+
+@pytest.mark.parametrize(
+    ("count", "preserves", "is_warned"),
+    [(1, False, True), (1, True, False), (2, False, False), (3, False, False)],
+)
+async def test_a_submission_says_when_it_undoes_a_scaling(kit, count, preserves, is_warned):
+    await kit.until("the feature level", lambda: kit.server.context.state.feature_level > 1)
+    request = api.JobRegisterRequest(job=make_job(), submission=JobSource(source="text"))
+    assert (await kit.call(api.JOB_REGISTER, request)).warnings == ()
+    await kit.call(api.JOB_SCALE, api.JobScaleRequest(job_id="web", count=3))
+    again = replace(request, job=make_job(count=count), preserve_counts=preserves)
+    warnings = (await kit.call(api.JOB_REGISTER, again)).warnings
+    assert ["scaled to 3" in text and "-preserve-counts" in text for text in warnings] == [True] * is_warned
