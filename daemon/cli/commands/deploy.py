@@ -67,8 +67,10 @@ def deploy(ctx: click.Context, /, file: str, pull: bool, prefer: str | None, **w
         if needs is None:
             job = _prepare_job(session, job, file, options)
         else:
+            from daemon.cli.compose.rights import require_rights
             from daemon.cli.compose.updates import require_admission
 
+            require_rights(session, job, needs, follows=not wishes["detach"])
             require_admission(session, job)
             job, source = prepare_project(session, job, source, needs, options, prefer or "")
         console.progress([f'==> Releasing "{job.id}"'])

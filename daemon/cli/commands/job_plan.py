@@ -83,6 +83,7 @@ def _missing(session: Session, job: Job, needs: Needs) -> list[tuple[Key, str]]:
     from daemon.cli.compose.updates import require_admission
 
     try:
+        _require_rights_of_submitter(session, job, needs)
         require_settings(session, job, needs)
         # the plan lacks the volumes that do not exist yet
         require_admission(session, job)
@@ -90,6 +91,17 @@ def _missing(session: Session, job: Job, needs: Needs) -> list[tuple[Key, str]]:
         session.console.note(f"`job run` would fail: {refusal.message}")
     warn_of_docker_volumes(session, needs)
     return [(each.key, action) for each in needed(job, needs) if (action := each.compare(session).action)]
+
+
+def _require_rights_of_submitter(session: Session, job: Job, needs: Needs) -> None:
+    """If this token may not submit the job at all, another one will. Raises: PermissionDenied."""
+    from daemon.cli.compose.rights import require_rights
+
+    try:
+        require_rights(session, job, needs)
+    except PermissionDenied as refusal:
+        if "register-job" not in refusal.details.get("capabilities", ()):
+            raise
 
 
 def _without(job: Job, sources: set[str]) -> Job:

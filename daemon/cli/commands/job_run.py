@@ -117,8 +117,10 @@ def run(
             adoption = Adoption(session, job, needs)
             adoption.confirm(yes=yes)
             return adoption.run(source, lambda each: submit(session, each, source, **wishes), options)
+        from daemon.cli.compose.rights import require_rights
         from daemon.cli.compose.updates import require_admission
 
+        require_rights(session, job, needs, follows=not wishes["detach"])
         require_admission(session, job, wishes["check_index"])
         job, source = prepare_project(session, job, source, needs, options, prefer or "")
         return submit(session, job, source, **wishes)

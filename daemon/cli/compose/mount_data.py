@@ -106,24 +106,35 @@ def _check_folder(session: Session, job: Job, needs: Needs) -> None:
             raise Conflict(f'the job "{job.id}" was not updated: {error.message}') from None
 
 
+def _edited_seeds(job: Job, needs: Needs) -> dict[str, dict[str, str]]:
+    """Those of `_seeds` that exist, and whose files differ from those of the deployed job."""
+    deployed = _seeds(needs.deployed_job) if needs.deployed_job is not None else {}
+    return {
+        name: digests
+        for name, digests in _seeds(job).items()
+        if name in needs.existing and digests and digests != deployed.get(name)
+    }
+
+
+def asks_about_data(job: Job, needs: Needs) -> bool:
+    """Whether `check_edits` cannot do without asking a node what a volume has."""
+    return bool(needs.covered or _edited_seeds(job, needs))
+
+
 def check_edits(session: Session, job: Job, needs: Needs, winner: str = "") -> None:
     """Raises Conflict if a service has changed a file that was edited here too. `winner`: `folder` or `service`."""
     _check_folder(session, job, needs)
     _check_covered(session, job, needs)
-    deployed = _seeds(needs.deployed_job) if needs.deployed_job is not None else {}
     files = []
-    for name, digests in _seeds(job).items():
-        if name in needs.existing and digests and digests != deployed.get(name):
-            found = session.call(
-                VOLUME_CHECK_SEED,
-                id=name,
-                digests=digests,
-                wins=winner == "folder" if winner else None,
-                namespace=job.namespace,
-            )
-            files += [
-                os.path.relpath(needs.sources[name] + path.removeprefix(DATA)) for path in found.conflicts
-            ]
+    for name, digests in _edited_seeds(job, needs).items():
+        found = session.call(
+            VOLUME_CHECK_SEED,
+            id=name,
+            digests=digests,
+            wins=winner == "folder" if winner else None,
+            namespace=job.namespace,
+        )
+        files += [os.path.relpath(needs.sources[name] + path.removeprefix(DATA)) for path in found.conflicts]
     if winner and not files:
         session.console.warn(
             "-prefer has no effect: it applies only to files that were edited since the last run"

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from daemon.api.allocs import ALLOC_LIST, ALLOC_PULL, PULL_SINCE, Pulled
 from daemon.api.autopilot import SERVER_MEMBERS
-from daemon.api.jobs import JOB_GET, JOB_PLAN
+from daemon.api.jobs import JOB_GET, JOB_PLAN, JOB_VALIDATE
 from daemon.api.volumes import VOLUME_LIST
 from daemon.cli.compose.mount_data import node_with
 from daemon.cli.ports import features
@@ -33,6 +33,7 @@ from daemon.model.errors import (
 )
 from daemon.model.job import IMAGE_REVISION, Job, Task, TaskGroup
 from daemon.model.resources import Network
+from plugins.images import UPLOAD_SCHEME
 
 _ADMISSION_S = 30.0
 
@@ -81,8 +82,9 @@ def require_admission(session: Session, job: Job, check_index: int | None = None
             JOB_PLAN, job=job, only_diff=True, namespace=job.namespace, timeout_s=_ADMISSION_S
         )
     except PermissionDenied as error:
-        # a token may have register-job without plan-job; then only the submission can tell
+        # a token may have register-job without plan-job
         if error.details.get("capability") == "plan-job":
+            _require_valid(session, job)
             return
         raise
     except InvalidInput as error:
@@ -93,6 +95,17 @@ def require_admission(session: Session, job: Job, check_index: int | None = None
         raise InvalidInput(f"the project is refused (each service is a group):{listed}") from None
     if conflict := index_conflict(job.id, check_index, answer.job_modify_index):
         raise conflict
+
+
+def _require_valid(session: Session, job: Job) -> None:
+    """Without read-job either, only the submission can tell. Raises: InvalidInput."""
+    # unlike a plan, a validation refuses an upload that the build has yet to make
+    if any(task.pinnable_image.startswith(UPLOAD_SCHEME) for task in job.tasks):
+        return
+    with suppress(PermissionDenied):
+        answer = session.call(JOB_VALIDATE, job=job, namespace=job.namespace, timeout_s=_ADMISSION_S)
+        if answer.validation_errors:
+            raise InvalidInput(f"job {job.id!r} was refused: {'; '.join(answer.validation_errors)}")
 
 
 def with_images_of(marked: Job, job: Job) -> Job:

@@ -4,6 +4,7 @@ from daemon.api.allocs import ALLOC_RESTART, AllocRestartRequest
 from daemon.api.templates import EncryptedEnvResponse
 from daemon.model.errors import NotLeader
 from daemon.model.job import Task
+from daemon.model.policies import RestartPolicy
 from tests.support.nodekit import Server, call_node, make_job, running, until
 
 VALUE = "two\nlines, ${NOMAD_TASK_NAME} and ü"
@@ -47,3 +48,15 @@ async def test_a_server_without_a_leader_may_send_them(data_dir, tmp_path):
     async with running(data_dir, server, raw_exec=True):
         server.place(recorder(file))
         await has_started(file, 1)
+
+
+async def test_the_quote_of_a_failure_has_no_value(data_dir):
+    server = WithValues()
+    config = {"command": "/bin/sh", "args": ["-c", 'echo "refused: $A" >&2; exit 1']}
+    policy = RestartPolicy(attempts=0, mode="fail")
+    task = Task(
+        name="t", driver="raw_exec", config=config, encrypted_env=("A", "EMPTY"), restart_policy=policy
+    )
+    async with running(data_dir, server, raw_exec=True):
+        reported = repr(await server.status(server.place(make_job(task)), "failed"))
+    assert "refused: [secret]" in reported and "lines," not in reported

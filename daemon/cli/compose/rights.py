@@ -1,0 +1,127 @@
+"""Names all the rights that a token lacks for a Compose project at once, before anything is built or created."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Collection, Iterator
+from functools import cache, partial
+from typing import NamedTuple
+
+from daemon.api.acl import ACL_CHECK
+from daemon.cli.apply.resources import HostVolume, Secrets, needed
+from daemon.cli.compose.mount_data import asks_about_data
+from daemon.cli.session import Session
+from daemon.cli.text import clean
+from daemon.compose.storage import Needs
+from daemon.model.capabilities import KIND_OF, words_for
+from daemon.model.errors import PermissionDenied, Unavailable
+from daemon.model.job import Job
+
+
+class Right(NamedTuple):
+    """`name`: of the volume or variable that the capability is about; "": it is about the job's namespace."""
+
+    capability: str
+    name: str = ""
+
+
+def require_rights(session: Session, job: Job, needs: Needs, *, follows: bool = True) -> None:
+    """`follows`: the command will follow the deployment.
+
+    Raises: PermissionDenied, with the missing ones as the detail `capabilities`.
+    """
+    has = cache(partial(_has, session, job.namespace))
+    try:
+        if has(Right("cluster:manage")):
+            return
+    except (PermissionDenied, Unavailable):
+        # the servers will not say, so each step reports its own refusal
+        return
+    purposes: dict[Right, str] = {}
+    for right, purpose in _needed_rights(session, job, needs, has, follows=follows):
+        purposes.setdefault(right, purpose)
+    missing = [right for right in purposes if not has(right)]
+    if not missing:
+        return
+    lines = [
+        f'this token cannot run the project "{job.id}" in the namespace "{job.namespace}", because it lacks:',
+        *(f"  {_in_words(right)}, to {purposes[right]}" for right in missing),
+        "A policy with these rules grants all that this run needs (`encamp help teams`):",
+        *(f"  {line}" for line in _policy(job.namespace, purposes)),
+    ]
+    raise PermissionDenied("\n".join(map(clean, lines)), capabilities=[right.capability for right in missing])
+
+
+def _has(session: Session, namespace: str, right: Right) -> bool:
+    answer = session.call(ACL_CHECK, operation=right.capability, name=right.name, namespace=namespace)
+    return all(verdict.allowed for verdict in answer.verdicts)
+
+
+def _needed_rights(
+    session: Session, job: Job, needs: Needs, has: Callable[[Right], bool], *, follows: bool
+) -> Iterator[tuple[Right, str]]:
+    """Each with its purpose. What exists unchanged needs no right to write it."""
+    yield Right("register-job"), "submit the job"
+    if follows:
+        yield Right("read-job"), "follow its deployment"
+    for group in job.task_groups:
+        for request in group.volumes.values():
+            yield Right(request.mount_capability, request.source), "mount it"
+    if asks_about_data(job, needs):
+        yield Right("host-volume-create"), "check that the update hides no data"
+    for resource in needed(job, needs):
+        if isinstance(resource, Secrets):
+            read = Right("read-variables", resource.key.name)
+            write = Right("write-variables", resource.key.name)
+            yield read, "compare its secrets"
+            if has(write) or not has(read) or resource.compare(session).action:
+                yield write, "store its secrets"
+        elif isinstance(resource, HostVolume) and resource.spec is not None:
+            yield from _volume_rights(session, resource, needs, has)
+
+
+def _volume_rights(
+    session: Session, volume: HostVolume, needs: Needs, has: Callable[[Right], bool]
+) -> Iterator[tuple[Right, str]]:
+    read = Right("host-volume-read")
+    yield read, "find its volumes"
+    name = volume.key.name
+    if name == needs.place.volume:
+        writes = {Right("host-volume-register"): "register its folder as a volume"}
+    else:
+        writes = {Right("host-volume-create"): "create its volumes"}
+    if volume.upload:
+        writes[Right("host-volume-import")] = "fill a volume with its files"
+    if all(map(has, writes)) or (volume.compare(session).action if has(read) else name not in needs.existing):
+        yield from writes.items()
+
+
+def _word(right: Right) -> str:
+    """The word of a policy that grants the least besides."""
+    return right.capability if KIND_OF[right.capability] != "variables" else words_for(right.capability)[0]
+
+
+def _in_words(right: Right) -> str:
+    kind = {"host_volume": "volume", "variables": "variable"}.get(KIND_OF[right.capability])
+    return f'{_word(right)} for the {kind} "{right.name}"' if kind else right.capability
+
+
+def _policy(namespace: str, rights: Collection[Right]) -> Iterator[str]:
+    """It has the granted rights too: only the closest rule counts, so a new one may hide a pattern."""
+
+    def words_by_name(kind: str) -> dict[str, str]:
+        words: dict[str, list[str]] = {}
+        for right in rights:
+            if KIND_OF[right.capability] == kind:
+                words.setdefault(right.name, []).append(_word(right))
+        return {name: f"capabilities = {json.dumps(listed)}" for name, listed in words.items()}
+
+    yield f"namespace {json.dumps(namespace)} {{"
+    yield f"  {words_by_name('namespace')['']}"
+    if paths := words_by_name("variables"):
+        yield "  variables {"
+        yield from (f"    path {json.dumps(path)} {{ {words} }}" for path, words in paths.items())
+        yield "  }"
+    yield "}"
+    for volume, words in words_by_name("host_volume").items():
+        yield f"host_volume {json.dumps(volume)} {{ {words} }}"
