@@ -35,6 +35,7 @@ def test_the_first_volume_of_a_running_project_is_created_on_its_node(agent, enc
     allocs = running(node_id="left", desired_status="stop"), running(node_id="home")
     agent.on(api.ALLOC_LIST, api.AllocListResponse(allocations=allocs))
     agent.on(api.IMAGE_HOSTS, api.ImageHostsResponse())
+    agent.on(api.ACL_CHECK, api.CheckResponse())
     agent.on(api.JOB_VALIDATE, api.JobValidateResponse())
     agent.on(api.FEATURES, api.Features())
     agent.on(api.JOB_GET, api.JobResponse(job=make_job()))

@@ -262,6 +262,8 @@ async def requests_of_teams(kit: Kit) -> dict[str, api.Write]:
             intention=Intention(source_name="a", destination_name="b")
         ),
         "Intention.Delete": api.IntentionDeleteRequest(source="a", destination="b"),
+        "Registry.Login": api.RegistryLoginRequest(registry="registry.test", username="a", password="b"),
+        "Registry.Logout": api.RegistryLogoutRequest(registry="registry.test"),
         "Quota.UpsertQuotaSpec": api.QuotaPutRequest(quota=quota(cpu=1)),
         "Quota.DeleteQuotaSpec": api.NameWrite(name="team"),
         "Vault.Grant": api.VaultGrantRequest(policy="team", path="pki/issue/web", names=("web",)),
