@@ -6,7 +6,7 @@ new version of the job, and replaces the task. So each version has its own value
 automatic revert brings them back. A value belongs to one job, and the ids in a submitted job are ignored.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
@@ -45,28 +45,13 @@ def value_keys(versions: Iterable[Job]) -> set[str]:
     return {
         value_key(job.namespace, job.id, value_id)
         for job in versions
-        for group in job.task_groups
-        for task in group.tasks
+        for task in job.tasks
         for value_id in task.encrypted_ids.values()
     }
 
 
 def has_encrypted_env(job: Job) -> bool:
-    return any(task.encrypted_env or task.encrypted_ids for group in job.task_groups for task in group.tasks)
-
-
-def namesake(job: Job | None, group: TaskGroup, task: Task) -> Task | None:
-    """The same task in another version of its job."""
-    other = job.group(group.name) if job is not None else None
-    return other.task(task.name) if other is not None else None
-
-
-def with_tasks(job: Job, change: Callable[[TaskGroup, Task], Task]) -> Job:
-    """The job with a change in each of its tasks."""
-    groups = (
-        replace(group, tasks=tuple(change(group, task) for task in group.tasks)) for group in job.task_groups
-    )
-    return replace(job, task_groups=tuple(groups))
+    return any(task.encrypted_env or task.encrypted_ids for task in job.tasks)
 
 
 def value_problems(enclosure: Enclosure) -> Iterator[str]:
@@ -104,7 +89,7 @@ def with_values_of(earlier: Job, present: Job) -> Job:
     has_present_clear_values = edition_of(present) < RELEASES_EDITION
 
     def updated(group: TaskGroup, task: Task) -> Task:
-        now = namesake(present, group, task)
+        now = present.task(group.name, task.name)
         if now is None:
             return task
         env = dict(task.env)
@@ -119,9 +104,9 @@ def with_values_of(earlier: Job, present: Job) -> Job:
                 env[name] = now.env[name]
         return replace(task, env=env, encrypted_env=tuple(sorted(ids)), encrypted_ids=ids)
 
-    return with_tasks(earlier, updated)
+    return earlier.with_tasks(updated)
 
 
 def encrypted_names(job: Job) -> list[tuple[str, ...]]:
     """Those of each task."""
-    return [task.encrypted_env for group in job.task_groups for task in group.tasks]
+    return [task.encrypted_env for task in job.tasks]

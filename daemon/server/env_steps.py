@@ -6,14 +6,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from daemon.model.encrypted_env import (
-    has_encrypted_env,
-    namesake,
-    value_keys,
-    value_problems,
-    with_tasks,
-    with_values_of,
-)
+from daemon.model.encrypted_env import has_encrypted_env, value_keys, value_problems, with_values_of
 from daemon.model.enums import DeploymentStatus
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.job_kinds import is_parent
@@ -45,15 +38,17 @@ def assign_ids(submission: Submission) -> Job:
 
     def with_ids(group: TaskGroup, task: Task) -> Task:
         values = enclosed.get((group.name, task.name), {})
-        current = namesake(submission.current, group, task)
-        former = [earlier for version in versions if (earlier := namesake(version, group, task)) is not None]
+        current = versions[0].task(group.name, task.name) if versions else None
+        former = [
+            earlier for version in versions if (earlier := version.task(group.name, task.name)) is not None
+        ]
         names = tuple(sorted(set(task.encrypted_env)))
         ids = {
             name: value_id for name in names if (value_id := id_of(name, values.get(name), current, former))
         }
         return replace(task, encrypted_env=names, encrypted_ids=ids)
 
-    return with_tasks(job, with_ids)
+    return job.with_tasks(with_ids)
 
 
 def _may_compare(submission: Submission) -> bool:

@@ -29,10 +29,10 @@ def same_release(one: Job, other: Job) -> bool:
 
 
 def last_releases(versions: Iterable[Job]) -> list[Job]:
-    """The newest stable versions that differ in more than their counts. `versions`: newest first."""
+    """The newest stable versions that differ in more than counts and encrypted values. `versions`: newest first."""
     releases: list[Job] = []
     for job in versions:
-        if job.stable and not job.stop and not any(same_release(job, newer) for newer in releases):
+        if job.stable and not job.stop and not any(_same_code(job, newer) for newer in releases):
             releases.append(job)
             if len(releases) == RELEASES_KEPT:
                 break
@@ -124,6 +124,16 @@ def repeated(version: Job, submit_time_ns: int, submitted_by: str = "") -> Job:
         reverts_to=reverts_to,
         submit_time_ns=submit_time_ns,
         submitted_by=submitted_by,
+    )
+
+
+def _same_code(one: Job, other: Job) -> bool:
+    """A rollback keeps the current values, so changed passwords must not push out the release that it would choose."""
+    return same_release(
+        *(
+            job.with_tasks(lambda _, task: replace(task, encrypted_env=(), encrypted_ids={}))
+            for job in (one, other)
+        )
     )
 
 

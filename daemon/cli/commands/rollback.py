@@ -14,6 +14,7 @@ from daemon.cli.submission import FOLLOW_S, follower_for
 from daemon.cli.text import clean, iso
 from daemon.cli.views.plan import diff_lines
 from daemon.cli.with_session import with_session
+from daemon.compose.hidden import hidden_in_history
 from daemon.model.enums import JobType
 
 
@@ -41,7 +42,8 @@ def rollback(session: Session, job: str, dry_run: bool, detach: bool, verbose: b
     console.progress(
         [clean(f'==> Job "{stub.id}" {verb} from version {plan.current_version} back to {about}')]
     )
-    console.progress(diff_lines(plan.diff, brief=True))
+    current = session.call(JOB_GET, id=stub.id, namespace=stub.namespace).job
+    console.progress(diff_lines(hidden_in_history(plan.diff, current, target), brief=True))
     if dry_run:
         if as_json:
             console.json(plan)

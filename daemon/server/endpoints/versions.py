@@ -65,7 +65,6 @@ class VersionEndpoints(AdmittingEndpoints):
         if source is not None and request.preserve_counts:
             source = source.recounted(written, again)
         evaluation = None if is_parent(again) else self._context.evaluation(again, Trigger.JOB_REGISTER)
-        source = state.job_source(job.namespace, job.id, version.version)
         if encrypted_names(again) != encrypted_names(version):
             # whoever submits that text again would lose variables that the revert has kept
             source = None

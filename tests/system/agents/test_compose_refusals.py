@@ -41,11 +41,11 @@ def project(agent, private_engine, tmp_path):
     return project
 
 
-def run_with(project, rules, *options):
+def run_with(project, rules, *options, command=("job", "run")):
     agent = project.agent
     agent.run("acl", "policy", "apply", "ci", "-", stdin=rules)
     token = agent.json("acl", "token", "create", "-policy", "ci", "-json")["SecretID"]
-    words = ("job", "run", "-token", token, "-namespace", "shop", *options, str(project.folder))
+    words = (*command, "-token", token, "-namespace", "shop", *options, str(project.folder))
     return agent.run(*words, check=False, limit_s=120)
 
 
@@ -72,9 +72,9 @@ def test_one_refusal_names_all_missing_rights_and_its_policy_is_enough(project):
 def test_the_policy_of_the_manual_lets_a_ci_system_deploy_a_project(project):
     page = (ROOT / "docs/manual/teams.md").read_text()
     [rules] = re.findall(r"(?s)`shop-ci.policy.hcl`:\n\n```hcl\n(.*?)```", page)
-    for key in ("1", "2"):
-        (project.folder / ".env").write_text(f"KEY={key}")
-        done = run_with(project, rules)
+    for number, command in enumerate([("deploy",), ("job", "run")]):
+        (project.folder / ".env").write_text(f"KEY={number}")
+        done = run_with(project, rules, command=command)
         assert done.returncode == 0, done.stdout + done.stderr
     project.agent.run("job", "stop", "-namespace", "shop", "-purge", "shop-blog")
 

@@ -176,6 +176,26 @@ async def test_a_revert_after_a_failed_release_takes_the_values_before_that(clus
     assert await cluster.values() == {"A": "rotated"}
 
 
+async def rollback_target(kit):
+    return (await kit.call(api.JOB_ROLLBACK_PLAN, api.IdQuery(id="web"))).job.version
+
+
+async def test_a_rollback_finds_the_earlier_code_after_many_changed_values(cluster, kit):
+    await cluster.release(project({"A": "first"}, env={"CODE": "1"}))
+    for number in range(VERSIONS_KEPT + 2):
+        await kit.beat(cluster.node)
+        await cluster.release(project({"A": str(number)}, env={"CODE": "2"}))
+    await kit.call(api.SYSTEM_GC, api.SYSTEM_GC.request())
+    assert await rollback_target(kit) == 0
+
+
+async def test_a_rollback_of_a_failed_change_of_values_keeps_the_code(cluster, kit):
+    await cluster.release(project({"A": "good"}, env={"CODE": "1"}))
+    await cluster.release(project({"A": "good"}, env={"CODE": "2"}))
+    await cluster.release(project({"A": "bad"}, env={"CODE": "2"}), healthy=False)
+    assert await rollback_target(kit) == 1
+
+
 async def test_a_stopped_job_starts_with_the_values_that_it_had(cluster, kit):
     await cluster.release(project({"A": "first"}))
     await cluster.release(project({"A": "last"}), healthy=False)
