@@ -285,7 +285,7 @@ class JobWhyResponse(Answer, frozen=True, kw_only=True):
     #: without output.
     failures: tuple[Failure, ...] = ()
     next_launch_ns: int = 0
-    #: what waits for the disruption budget or a first response, and advice. Only the leader knows them.
+    #: what waits for a migration, the disruption budget or a first response, and advice. Only the leader knows all.
     waits: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
 

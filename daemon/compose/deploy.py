@@ -85,7 +85,25 @@ def update(out: Writer, members: list[Service], count: int, *, once: bool, obsta
             "healthy_deadline": format_duration(limit_ns),
             "progress_deadline": format_duration(2 * limit_ns),
         }
+    values |= _timeout(service, once=once)
     out.mapping("update", values, service.at(where if config else "healthcheck"))
+
+
+def _timeout(service: Service, *, once: bool) -> dict[str, str]:
+    """The keys that fail a deployment when its migration has run for `x-encamp.timeout`."""
+    where = "x-encamp.timeout"
+    timeout_ns = service.get(where)
+    if timeout_ns is None:
+        return {}
+    if not once:
+        service.error(where, "timeout is for a service that runs once", "give its healthcheck a start_period")
+    elif timeout_ns < NS_PER_S:
+        service.error(where, "timeout must be at least 1s", "leave it out to wait without limit")
+    return {
+        "min_healthy_time": "0s",
+        "healthy_deadline": format_duration(timeout_ns),
+        "progress_deadline": "0s",
+    }
 
 
 def _patience_ns(service: Service) -> int:

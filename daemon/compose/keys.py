@@ -167,6 +167,7 @@ SERVICE: dict[str, Form] = {
     "extends": keyed({"service": f.text, "file": f.path}, lambda value, _: {"service": f.text(value)}),
     "x-encamp": keyed(
         {**forms(f.flag, "once stateless"), "actions": named(f.words), "route": each_of(_ROUTE, or_one=True)}
+        | {"timeout": f.duration}
     ),
 }
 _BACKUP = keyed(forms(f.text, "target cron time_zone") | {"keep": named(f.integer)})

@@ -17,6 +17,7 @@ from daemon.model.alloc import Allocation
 from daemon.model.completion import did_its_work, stays_complete
 from daemon.model.enums import ClientStatus, JobStatus, JobType
 from daemon.model.job import Job, TaskGroup
+from daemon.model.migrations import is_unfinished
 from daemon.scheduler.reconcile.once import without_outdated
 from daemon.scheduler.reconcile.run_limits import is_rescheduled
 from daemon.state.state import State
@@ -81,21 +82,28 @@ def unmet(
     return None if len(ready) >= needed else Unmet(f"{len(ready)} of {needed} {condition}")
 
 
-def _incomplete(state: State, job: Job, group: TaskGroup, allocs: Sequence[Allocation]) -> Unmet | None:
+def counted_runs(state: State, job: Job, group: TaskGroup, allocs: Sequence[Allocation]) -> list[Allocation]:
+    """Of a group that ends: the newest allocation of each name, or of each node in a sysbatch job, if it counts."""
+
     def is_changed(alloc: Allocation) -> bool:
         if alloc.job_spec_index == job.job_modify_index:
             return False
         old = state.job_version(job.namespace, job.id, alloc.job_version)
-        return not group.once or is_destructive(old, job, group.name)
+        return not group.once or is_unfinished(alloc) or is_destructive(old, job, group.name)
 
-    # the newest allocation of each name, or in a sysbatch job of each node
     everywhere = job.type is JobType.SYSBATCH
     newest = {
         alloc.node_id if everywhere else alloc.name: alloc
         for alloc in (without_outdated(allocs, is_changed) if group.once else sorted(allocs, key=_age))
         # after the count was lowered, the allocations that stay may have any numbers
         if not is_changed(alloc) and (everywhere or alloc.index < group.count or not alloc.server_terminal)
-    }.values()
+    }
+    return list(newest.values())
+
+
+def _incomplete(state: State, job: Job, group: TaskGroup, allocs: Sequence[Allocation]) -> Unmet | None:
+    everywhere = job.type is JobType.SYSBATCH
+    newest = counted_runs(state, job, group, allocs)
     done = sum(map(_is_done, newest))
     needed = max(1, len(newest)) if everywhere else group.count
     if done >= needed:
@@ -105,6 +113,8 @@ def _incomplete(state: State, job: Job, group: TaskGroup, allocs: Sequence[Alloc
         if has_failed and not is_rescheduled(group, alloc):
             return Unmet(f"its allocation {alloc.id[:8]} has failed", is_final=True)
         is_drained = alloc.desired_transition.migrate_disable_placement and alloc.client_terminal
+        if is_drained and group.once and not _is_done(alloc):
+            return Unmet(f"its allocation {alloc.id[:8]} was stopped", is_final=True)
         if is_drained and not _is_done(alloc):
             return Unmet(f"a drain or shutdown has cut off its allocation {alloc.id[:8]}", is_final=True)
     if job.status == JobStatus.DEAD:

@@ -8,7 +8,9 @@ from functools import partial
 from typing import NamedTuple
 
 from daemon.dependencies.conditions import Unmet, unmet
+from daemon.dependencies.migrations import awaited_migration
 from daemon.dependencies.reverts import was_done_before
+from daemon.health.migrations import Migration, running_migrations
 from daemon.jobspec.rules.dependencies import Vertex, targets
 from daemon.model.alloc import Allocation
 from daemon.model.dependency import Dependency
@@ -44,6 +46,7 @@ class Gates:
         self._now_ns = now_ns
         self._find = partial(state.job, namespace)
         self._allocs: dict[str, dict[str, list[Allocation]]] = {}
+        self._migrations: dict[str, list[Migration]] = {}
         self._known: dict[Vertex, Gate | None] = {}
 
     def of(self, job: Job, group: TaskGroup) -> Gate | None:
@@ -79,11 +82,21 @@ class Gates:
             for dependency in job.dependencies(group)
             for gate in self._unmet(job, dependency, has_begun=bool(allocs))
         ]
+        if (migration := self._awaited_migration(job, group)) is not None:
+            link = f"{migration.title} is still running; {migration.stop_command} ends it"
+            gates.insert(0, Gate((link,), (job.id, migration.group.name)))
         if not gates:
             return None
         worst = max(gates, key=lambda gate: (gate.has_timed_out, gate.is_final))
         deadline_ns = min((gate.deadline_ns for gate in gates if gate.deadline_ns), default=0)
         return worst._replace(deadline_ns=deadline_ns)
+
+    def _awaited_migration(self, job: Job, group: TaskGroup) -> Migration | None:
+        if job.id not in self._migrations:
+            self._migrations[job.id] = running_migrations(self._state, job, self._now_ns)
+        return awaited_migration(
+            self._state, job, group, self._allocs_of(job, group), self._migrations[job.id]
+        )
 
     def _with_timeout(self, gate: Gate, dependency: Dependency, since_ns: int) -> Gate:
         if not dependency.timeout_ns:

@@ -23,6 +23,7 @@ from msgspec.structs import replace
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
 from daemon.dependencies.gates import holds
+from daemon.dependencies.migrations import sparing_migrations
 from daemon.dependencies.reverts import without_repeats
 from daemon.evaluation.availability import with_availability
 from daemon.evaluation.blocked import BlockedEvals
@@ -403,8 +404,9 @@ class EvaluationService:
         )
         if self._state.feature_level >= NodeRestart.since:
             flight.presumed_lost = presumed_lost(item)
-        if item.job is not None and item.job.has_dependencies:
+        if item.job is not None and item.job.may_wait:
             item = replace(item, holds=holds(self._state, item.job, now_ns))
+        item = sparing_migrations(self._state, item)
         if item.job is not None:
             job = without_repeats(self._state, item.job)
             if job is not item.job:

@@ -174,6 +174,8 @@ def _matters(alloc: Allocation) -> bool:
         return alloc.away_since_ns > 0 and not alloc.server_terminal
     if not (alloc.server_terminal and alloc.client_terminal):
         return True
+    if alloc.desired_transition.migrate_disable_placement:
+        return True  # a migration that a user has stopped keeps its place
     return alloc.client_status in (ClientStatus.FAILED, ClientStatus.LOST) or alloc.awaits_volume
 
 

@@ -17,6 +17,7 @@ from daemon.model.disruption import Availability, Grant, GroupAvailability
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.health import slowest_rules
 from daemon.model.job import Job, TaskGroup
+from daemon.model.migrations import has_healthy_deadline
 from daemon.model.policies import MigrateStrategy, UpdateStrategy
 from daemon.model.route_changes import successor_groups
 from daemon.model.service import Health
@@ -225,6 +226,8 @@ class Assessor:
         """Whether an instance that does not serve may simply be slow."""
         if condition.phase is Phase.FAILING or alloc.id in self._hanging:
             return False
+        if self._group.once and not has_healthy_deadline(self._group):
+            return True
         return self._now_ns < condition.since_ns + self._rules.healthy_deadline_ns
 
     def _spec(self, alloc: Allocation) -> TaskGroup:

@@ -12,12 +12,14 @@ from daemon.health.availability import Assessor, Purpose
 from daemon.health.conditions import absence_deadline_ns, gap_deadline_ns
 from daemon.health.deadlines import Deadlines
 from daemon.health.doubts import why_in_doubt
+from daemon.health.migrations import running_migrations
 from daemon.health.vacancies import SETTLE_NS, waits_for_volume
 from daemon.model import absence
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.completion import stays_complete
 from daemon.model.condition import Condition, Phase
+from daemon.model.deployment import Deployment
 from daemon.model.disruption import Availability
 from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, JobType
 from daemon.model.job import Job, TaskGroup
@@ -217,7 +219,18 @@ class GroupCensus:
         if not has_work and not (deployment is not None and deployment.active):
             limit_ns = SETTLE_NS
         since_ns = max([self._job.submit_time_ns, *(alloc.modify_time_ns for alloc in vacated)])
+        if deployment is not None and is_current and deployment.active and self._job.has_migrations:
+            since_ns = max(since_ns, self._migrated_until_ns(deployment))
         return not self._deadlines.has_passed(since_ns + limit_ns)
+
+    def _migrated_until_ns(self, deployment: Deployment) -> int:
+        """The wait for a migration has no deadline, and an alert of its own. 0: the group does not wait."""
+        progress = deployment.task_groups.get(self._group.name)
+        if progress is None or not progress.waiting:
+            return 0
+        if running_migrations(self._state, self._job, self._deadlines.now_ns):
+            return self._deadlines.now_ns
+        return deployment.modify_time_ns
 
     def _whole(self, outline: Allocation) -> Allocation:
         return self._state.alloc(outline.id) or outline

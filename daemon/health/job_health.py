@@ -18,6 +18,7 @@ from daemon.health.conditions import condition_of
 from daemon.health.connectivity import blocked_ports, upstream_problem
 from daemon.health.crash_loops import FAILURES, PERIOD_MINUTES, looping_instances
 from daemon.health.deadlines import Deadlines
+from daemon.health.migrations import running_migrations
 from daemon.model.absence import start_limit_ns
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
@@ -34,6 +35,7 @@ from daemon.model.enums import (
 from daemon.model.failure import Failure
 from daemon.model.job import Job
 from daemon.model.job_kinds import is_parent, is_system
+from daemon.model.migrations import LONG_MIGRATION_NS
 from daemon.model.severity import SEVERITY_OF, Severity
 from daemon.model.summary import GroupSummary
 from daemon.model.wording import many
@@ -63,6 +65,8 @@ class Assessment(NamedTuple):
     failing: tuple[str, ...] = ()
     #: nothing is wrong but that the deployment has failed.
     is_only_deployment: bool = False
+    #: a migration has been running for so long that somebody should look at it.
+    has_long_migration: bool = False
 
     @property
     def severity(self) -> Severity:
@@ -114,6 +118,10 @@ def _of_service(state: State, job: Job, deadlines: Deadlines, trusts_counters: b
         expected=sum(max(0, each.wanted - each.available) - each.missing for each in counted),
         is_down=any(each.is_down for each in counted),
         failing=tuple(alloc.id for each in counted for alloc in each.failing[:_NAMED_MAX]),
+        has_long_migration=any(
+            deadlines.has_passed(migration.alloc.create_time_ns + LONG_MIGRATION_NS)
+            for migration in running_migrations(state, job, deadlines.now_ns)
+        ),
     )
     totals = totals_of(state, job)
     crashes = _crashes(state, job, deadlines)

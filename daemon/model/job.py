@@ -562,6 +562,16 @@ class Job(Wire, frozen=True, kw_only=True):
         return bool(self.depends_on) or any(group.depends_on for group in self.task_groups)
 
     @property
+    def has_migrations(self) -> bool:
+        """True when any group runs once."""
+        return any(group.once for group in self.task_groups)
+
+    @property
+    def may_wait(self) -> bool:
+        """True when a group may have to wait, for its dependencies or for the migration of an earlier version."""
+        return self.has_dependencies or self.has_migrations
+
+    @property
     def claims(self) -> list[Claim]:
         """The requests that its routes ask for."""
         return [

@@ -13,6 +13,8 @@ MINUTE = 60 * SECOND
 HOUR = 60 * MINUTE
 
 STOP_FIRST, START_FIRST = "stop-first", "start-first"
+#: the feature level of the rules for migrations, and for releases on probation.
+RELEASES_SINCE = 6
 
 
 #: the properties of a node that constraints, affinities and spreads can name, besides `attr.*` and `meta.*`.
@@ -71,6 +73,9 @@ class UpdateStrategy(Wire, frozen=True, kw_only=True):
     canary: int = 0
     #: not in Nomad.
     order: str = STOP_FIRST
+    #: not in Nomad, for a group with `once`: its file sets a deadline to the default value. Not in `newer`: older
+    #: agents apply every deadline anyway, and the servers store it only from RELEASES_SINCE on.
+    has_written_deadline: bool = False
 
 
 class MigrateStrategy(Wire, frozen=True, kw_only=True):

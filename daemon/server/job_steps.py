@@ -14,6 +14,7 @@ from daemon.model.defaults import canonicalize
 from daemon.model.errors import InvalidInput
 from daemon.model.job import SUBMITTER_SINCE, Job, TaskGroup
 from daemon.model.job_kinds import is_parent
+from daemon.model.policies import RELEASES_SINCE
 from daemon.server.places import marked, refusal
 from daemon.server.submission import Submission
 from daemon.state.apply.jobs import changed_kind
@@ -71,9 +72,18 @@ def keep_stored_fields(submission: Submission) -> Job:
 
 
 def drop_fields_of_newer_levels(submission: Submission) -> Job:
+    job = submission.job
+    if submission.state.feature_level < RELEASES_SINCE:
+        job = replace(job, task_groups=tuple(map(_without_written_deadline, job.task_groups)))
     if submission.state.feature_level >= _NOMAD_ONLY_SINCE:
-        return submission.job
-    return without_nomad_only(submission.job)
+        return job
+    return without_nomad_only(job)
+
+
+def _without_written_deadline(group: TaskGroup) -> TaskGroup:
+    if group.update is None or not group.update.has_written_deadline:
+        return group
+    return replace(group, update=replace(group.update, has_written_deadline=False))
 
 
 def preserve_resources(submission: Submission) -> Job:

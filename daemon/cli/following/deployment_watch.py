@@ -27,6 +27,8 @@ class DeploymentWatch(Struct):
     version: int
     until_healthy: bool = False
     verbose: bool = False
+    #: the names of the groups with `once`.
+    migrations: frozenset[str] = frozenset()
     _said: str = ""
     _stood: dict[str, tuple[int, int]] = field(default_factory=dict)
 
@@ -84,10 +86,22 @@ class DeploymentWatch(Struct):
             f'Job "{self.job_id}": the deployment of version {self.version} {how}',
             (
                 clean(deployment.status_description),
+                *self._running_on(allocs),
                 *why_bad(allocs, self.version, deployment.status_description),
                 f"`encamp deployment status {id_}` and `encamp job status {shlex.quote(self.job_id)}` show more.",
             ),
         )
+
+    def _running_on(self, allocs: Sequence[Allocation]) -> list[str]:
+        """The end of a deployment does not end its migrations."""
+        return [
+            f'The migration "{clean(alloc.task_group)}" keeps running, and the next deployment waits for it; '
+            f"`encamp alloc stop {alloc.id[:8]}` ends it."
+            for alloc in allocs
+            if alloc.task_group in self.migrations
+            and alloc.job_version >= self.version
+            and not alloc.terminal
+        ]
 
     def _promotable(self, deployment: Deployment) -> Verdict:
         count = sum(group.desired_canaries for group in deployment.task_groups.values())

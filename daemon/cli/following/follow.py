@@ -177,7 +177,7 @@ class Follower:
 
     def _dependencies(self, job: Job) -> list[GroupWhy]:
         """Say what groups have begun to wait for. Returns the state of all groups, if the job has dependencies."""
-        groups = list(self.fetch(JOB_WHY, id=job.id).groups) if job.has_dependencies else []
+        groups = list(self.fetch(JOB_WHY, id=job.id).groups) if job.may_wait else []
         before, self._waiting = (
             self._waiting,
             {each.group: each.waits_for[0] for each in groups if each.waits_for},
@@ -209,7 +209,10 @@ class Follower:
         the index of the submission: results of earlier deployments of the same version do not count.
         """
         judge = HealthJudge(job, version, time.monotonic(), self._evaluated_ns)
-        deployment = DeploymentWatch(job.id, version, until_healthy=until_healthy, verbose=self._verbose)
+        migrations = frozenset(group.name for group in job.task_groups if group.once)
+        deployment = DeploymentWatch(
+            job.id, version, until_healthy=until_healthy, verbose=self._verbose, migrations=migrations
+        )
         checks = CheckWatch(job, version)
         confirmation = Confirmation(job)
 

@@ -24,6 +24,7 @@ from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, DesiredStatus, JobType
 from daemon.model.job import Job, TaskGroup
+from daemon.model.migrations import has_healthy_deadline
 from daemon.model.policies import UpdateStrategy
 
 #: extra seconds for a node to report the health of tasks that have been seen running for min_healthy_time.
@@ -108,6 +109,8 @@ class HealthJudge(Struct):
         ]
         lines: list[Line] = []
         for bad in filter(_unhealthy, current):
+            if self._may_run_on(bad):
+                continue
             if bad.task_group not in ruled:
                 return [], _unhealthy_verdict(self.job, bad)
             lines += self._news(bad, ruled[bad.task_group])
@@ -154,6 +157,11 @@ class HealthJudge(Struct):
                 f'Job "{self.job.id}" is not running: no node is eligible; it is placed when one joins',
             )
         return lines, self._success(current) if complete else None
+
+    def _may_run_on(self, alloc: Allocation) -> bool:
+        """Nodes before 0.6 call a running migration unhealthy, although it has no deadline."""
+        group = self.job.group(alloc.task_group)
+        return alloc.all_run and group is not None and not has_healthy_deadline(group)
 
     def _news(self, bad: Allocation, deadline_ns: int) -> list[Line]:
         """The problem of an allocation during a deployment; reported only once."""

@@ -22,7 +22,7 @@ from daemon.model.credentials import Identity
 from daemon.model.defaults import default_reschedule, default_restart
 from daemon.model.enums import JobType
 from daemon.model.job import CSIPluginConfig, Job
-from daemon.model.policies import DisconnectStrategy, ReschedulePolicy, RestartPolicy
+from daemon.model.policies import DisconnectStrategy, ReschedulePolicy, RestartPolicy, UpdateStrategy
 from daemon.model.vault import Vault
 
 SHORT_OPERATORS = ("version", "semver", "regexp", "set_contains", "set_contains_all", "set_contains_any")
@@ -129,10 +129,26 @@ class _JobBuilder(Builder):
             networks=group_networks(fields, self),
             restart_policy=self._restart(fields),
             reschedule_policy=self._reschedule(fields),
-            update=_merged(tables.UPDATE, self._job, fields),
+            update=self._update(fields),
             migrate=_merged(tables.MIGRATE, self._job, fields),
             disconnect=self._disconnect(fields),
         )
+
+    def _update(self, group: Fields) -> UpdateStrategy | None:
+        """Only the deadlines that a file sets apply to a migration, and their values may be those of the defaults."""
+        update: UpdateStrategy | None = _merged(tables.UPDATE, self._job, group)
+        # the JSON of the API spells out every default
+        if update is None or not group.values.get("once") or self.reader.api:
+            return update
+        given = values_of(tables.UPDATE, self._job.one("update"), group.one("update"))
+        defaults = UpdateStrategy()
+        if given.get("healthy_deadline_ns", defaults.healthy_deadline_ns) != defaults.healthy_deadline_ns:
+            return update
+        is_default_written = (
+            "healthy_deadline_ns" in given
+            or given.get("progress_deadline_ns") == defaults.progress_deadline_ns
+        )
+        return replace(update, has_written_deadline=True) if is_default_written else update
 
     def _restart(self, *layers: Fields) -> RestartPolicy:
         given = values_of(tables.RESTART, *(each.one("restart") for each in layers))

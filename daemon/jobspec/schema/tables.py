@@ -157,7 +157,9 @@ UPDATE = job_block("update", UpdateStrategy, IN_PLACE,
         "What makes an allocation healthy: `checks` (its tasks run and its checks pass), `task_states` (its tasks "
         "run) or `manual`.", ALLOWED),
     Key("min_healthy_time", "How long an allocation must pass the health check before it counts as healthy.", ALLOWED),
-    Key("healthy_deadline", "The time after which an allocation that is not healthy counts as unhealthy.", ALLOWED),
+    Key("healthy_deadline",
+        "The time after which an allocation that is not healthy counts as unhealthy. The default does not limit a "
+        "group with `once` while it runs.", ALLOWED),
     Key("progress_deadline",
         "The deployment fails if no allocation becomes healthy for this long; with 0, at the first unhealthy one.",
         ALLOWED),
@@ -167,6 +169,7 @@ UPDATE = job_block("update", UpdateStrategy, IN_PLACE,
         "How many allocations of the new version start beside the old ones and wait for promotion; in system jobs, a "
         "percentage of the nodes.", ALLOWED),
     _ORDER,
+    Key("has_written_deadline", "", ALLOWED, hidden=True, own=True),
 )
 MIGRATE = job_block("migrate", MigrateStrategy, IN_PLACE,
     "How quickly the allocations of a service leave a node in a drain or a rebalance.",

@@ -38,6 +38,7 @@ from daemon.node.runner.health import has_completed, healthy_since_ns, why_not
 from daemon.node.runner.records import ENDING, After, AllocPhase, AllocRecord, Phase, Round, TaskRecord
 from daemon.node.runner.specs import SIDECARS, AllocSpec, Role
 from daemon.node.runner.task_core import TaskCore
+from plugins.durations import format_duration
 
 _SHUTDOWN = "The machine shuts down, or `encamp node leave` was run on it"
 _PAUSE = "It is paused for a backup, move or restore of its volume"
@@ -559,8 +560,13 @@ class AllocCore:
         return None if since_ns is None else max(since_ns, self._responded_at_ns)
 
     def _miss_deadline(self, now_ns: int) -> None:
+        health = self.spec.health
+        if health is None or (health.may_run_long and self.record.started):
+            return
         if self._may_become_healthy and self.record.healthy is None and not self.pauses:
             problem = self._checked.why_not or (_NO_RESPONSE if self.spec.awaits_response else "")
+            if health.must_complete:
+                problem = f"it is still running after {format_duration(health.deadline_ns)}"
             reason = f"Not healthy within healthy_deadline: {why_not(self.tasks.values(), problem)}"
             self._unhealthy(now_ns, reason)
             self._set_condition(message=reason)

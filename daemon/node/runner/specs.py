@@ -17,6 +17,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobType
 from daemon.model.health import health_rules
 from daemon.model.job import KILL_TIMEOUT_MAX_S, Job, Task, TaskGroup
+from daemon.model.migrations import has_healthy_deadline
 from daemon.model.policies import RestartPolicy
 from daemon.model.route import ROUTE_DELAY_NS
 
@@ -79,6 +80,8 @@ class HealthSpec(msgspec.Struct, frozen=True, kw_only=True):
     needs_checks: bool = False
     #: it is healthy when it has completed, and not while it runs.
     must_complete: bool = False
+    #: the deadline applies only until its tasks have started.
+    may_run_long: bool = False
     #: it is healthy in both cases.
     may_complete: bool = False
     #: clients expect it to run, so it fails if it completes before it was healthy.
@@ -211,6 +214,7 @@ def alloc_spec(
             deadline_ns=rules.healthy_deadline_ns,
             needs_checks=rules.health_check == "checks" and group.has_checks,
             must_complete=group.once,
+            may_run_long=not has_healthy_deadline(group),
             may_complete=group.may_complete,
             must_serve=group.may_complete and bool(alloc.deployment_id) and _has_clients(group),
         )

@@ -113,6 +113,7 @@ def classify(
     nodes: Mapping[str, NodeView],
     *,
     batch: bool,
+    once: bool = False,
     disconnect: DisconnectStrategy | None = None,
     now_ns: int = 0,
     eval_id: str = "",
@@ -120,6 +121,7 @@ def classify(
     """Sort the allocations.
 
     A stopped allocation of a batch job counts as done if it had finished its work, or if a drain forced it to end.
+    So does one of a group with `once` that a user has stopped.
     """
     sets = Sets()
     pools = {
@@ -133,7 +135,7 @@ def classify(
     for alloc in allocs:
         if alloc.server_terminal:
             drained = alloc.desired_transition.migrate_disable_placement
-            done = batch and (drained or did_its_work(alloc))
+            done = (batch and (drained or did_its_work(alloc))) or (once and drained)
             (sets.untainted if done else sets.ignored).append(alloc)
         elif alloc.client_terminal and alloc.desired_transition.migrate and _canary(alloc):
             sets.migrate.append(alloc)

@@ -169,6 +169,13 @@ class Deployments:
             return []
         return [alloc for alloc in allocs if alloc.deployment_id == self.retried_id and alloc.is_healthy]
 
+    def adopted(self, group: TaskGroup, allocs: Iterable[Allocation]) -> list[Allocation]:
+        """The running migrations, which join a retry that begins with this pass, so that it hears of their end."""
+        if not group.once or not self.retried_id or self.current is not None or self.job is None:
+            return []
+        spec_index = self.job.job_modify_index
+        return [alloc for alloc in allocs if not alloc.terminal and alloc.job_spec_index == spec_index]
+
     def _change(self, deployment: Deployment, status: DeploymentStatus, why: str) -> None:
         if deployment.active:
             self.changes.append(

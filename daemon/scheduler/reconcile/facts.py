@@ -71,9 +71,21 @@ class JobFacts:
 
     def _may_start_again(self, alloc: Allocation) -> bool:
         """Whether an allocation that has ended is replaced at once, with the newest spec."""
+        if self.is_migration(alloc):
+            return self.is_of_earlier_attempt(alloc)
         if alloc.client_status == ClientStatus.FAILED and self.has_unproven_update(alloc):
             return False
         return self.changed(alloc) or self.begins_anew(alloc)
+
+    def is_migration(self, alloc: Allocation) -> bool:
+        group = self.job.group(alloc.task_group)
+        return group is not None and group.once
+
+    def is_of_earlier_attempt(self, alloc: Allocation) -> bool:
+        """True when it is of an older version, or the job was submitted again after its deployment had failed."""
+        current = self.deployments.current
+        is_of_other = alloc.deployment_id not in ("", current.id if current is not None else "")
+        return self.outdated(alloc) or (bool(self.deployments.retried_id) and is_of_other)
 
     def gets_new_checks(self, alloc: Allocation) -> bool:
         """True when even an update in place could make the allocation unavailable."""
@@ -85,6 +97,8 @@ class JobFacts:
 
     def begins_anew(self, alloc: Allocation) -> bool:
         """True when it failed or was unhealthy in a deployment that is retried, and its node can be reached."""
+        if not alloc.client_terminal and self.is_migration(alloc):
+            return False  # the retry adopts it, because it may be in the middle of its work
         away = not alloc.client_terminal and self.on_lost_node(alloc)
         return not away and self.deployments.begins_anew(alloc)
 

@@ -18,7 +18,7 @@ from daemon.model.disruption import Disruption
 from daemon.model.enums import ClientStatus
 from daemon.model.job import Job, TaskGroup
 from daemon.model.stops import StopReason
-from daemon.scheduler.reconcile import canaries, overlap
+from daemon.scheduler.reconcile import canaries, once, overlap
 from daemon.scheduler.reconcile.away import set_apart
 from daemon.scheduler.reconcile.classify import Sets, classify, stuck_on_lost_nodes
 from daemon.scheduler.reconcile.decision import GroupDecision, Replace, Stop
@@ -26,7 +26,6 @@ from daemon.scheduler.reconcile.facts import GroupFacts, JobFacts
 from daemon.scheduler.reconcile.failures import Ended
 from daemon.scheduler.reconcile.fatal import hold_back
 from daemon.scheduler.reconcile.handover import Handover
-from daemon.scheduler.reconcile.once import without_outdated
 from daemon.scheduler.reconcile.reconnect import settle
 from daemon.scheduler.reconcile.surplus import stop_surplus
 from daemon.state.job_versions import newest_stable
@@ -69,12 +68,13 @@ class GroupPass(GroupFacts):
         if job.batch:
             self.allocs = [alloc for alloc in self.allocs if not (alloc.terminal and job.outdated(alloc))]
         elif group.once:
-            self.allocs = without_outdated(self.allocs, job.changed)
+            self.allocs = once.that_count(self, self.allocs)
         self.allocs, waiting = overlap.resolve(self, self.allocs)
         sets = self.sets = classify(
             self.allocs,
             job.nodes,
             batch=job.batch,
+            once=group.once,
             disconnect=group.disconnect,
             now_ns=job.input.now_ns,
             eval_id=job.input.evaluation.id,
@@ -100,6 +100,7 @@ class GroupPass(GroupFacts):
         decision.replacements.extend(_rescheduled(alloc, alloc.index, canary=True) for alloc in again)
         self._migrations()
         added = self._fill(hold=away.hold)
+        decision.in_place += job.deployments.adopted(group, sets.untainted)
         if not (added or destructive or decision.in_place):
             decision.in_place = job.deployments.healthy_too_late(group.name, sets.untainted)
         total = added + len(decision.in_place) + len(destructive)
@@ -192,7 +193,7 @@ class GroupPass(GroupFacts):
                 # its node cannot be told now; it is compared again when the node is back.
                 decision.ignored += 1
                 decision.held += 1
-            elif job.changed(alloc) or not job.serves(alloc, self.group):
+            elif job.changed(alloc) or not (self.group.once or job.serves(alloc, self.group)):
                 destructive.append(alloc)
             else:
                 decision.in_place.append(alloc)

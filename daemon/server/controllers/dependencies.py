@@ -47,7 +47,7 @@ class DependencyController(Controller):
     def reset(self) -> None:
         """Check every job that has dependencies."""
         self._waiters.clear()
-        self._due = {job.key: _IMMEDIATELY for job in self._context.state.jobs() if job.has_dependencies}
+        self._due = {job.key: _IMMEDIATELY for job in self._context.state.jobs() if job.may_wait}
 
     def subscriptions(self) -> list[Subscription]:
         return [on_every_entry(self._observe)]

@@ -82,7 +82,7 @@ class AllocEndpoints(Endpoints):
 
     @handles(api.ALLOC_STOP)
     async def stop(self, request: api.AllocStopRequest, call: Call) -> api.EvalIdResponse:
-        """Stop an allocation; the scheduler replaces it."""
+        """Stop an allocation; the scheduler replaces it, unless it is a migration."""
         alloc: Allocation = call.target
         job = self._context.state.job(alloc.namespace, alloc.job_id)
         if job is None:
@@ -94,10 +94,14 @@ class AllocEndpoints(Endpoints):
         can_record_user = self._context.state.feature_level >= DesiredTransition.newer["by_user"]
         now_ns = self._context.clock.now_ns()
         uses_reschedule_policy = request.reschedule and job.type == JobType.BATCH
+        is_out_of_attempts = uses_reschedule_policy and not has_attempt(job, alloc, now_ns)
+        version = self._context.state.job_version(*job.key, alloc.job_version) or job
+        group = version.group(alloc.task_group)
+        is_running_migration = group is not None and group.once and not alloc.terminal
         transition = DesiredTransition(
             migrate=True,
             reschedule=uses_reschedule_policy,
-            migrate_disable_placement=uses_reschedule_policy and not has_attempt(job, alloc, now_ns),
+            migrate_disable_placement=is_out_of_attempts or is_running_migration,
             no_shutdown_delay=request.no_shutdown_delay,
             by_user=can_record_user,
         )

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import msgspec
 
+from daemon.dependencies.migrations import sparing_migrations
 from daemon.dependencies.reverts import without_repeats
 from daemon.fleet.view import eval_input
 from daemon.model.deployment import Deployment, is_to_retry
@@ -64,7 +65,7 @@ class DryRunner:
             allocs=tuple(resubmitted(planned, each) for each in item.allocs),
             deployment=_deployment_after_submission(item.deployment, stored, planned),
         )
-        attempt = await self._leader().evaluation.dry_run(limited(item))
+        attempt = await self._leader().evaluation.dry_run(limited(sparing_migrations(state, item)))
         failed = attempt.evaluation.failed_tg_allocs
         return attempt, explained(self._context.state, planned, failed)
 

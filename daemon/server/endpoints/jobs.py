@@ -313,7 +313,7 @@ class JobEndpoints:
         if call.target.claims and self._context.is_leader():
             routes = Status(self._context.state, self._leader().routes, self._context.clock.wall_ns())
             answer = with_routes(answer, routes.of_job(call.target))
-            answer = replace(answer, waits=tuple(routes.awaited_responses(call.target)))
+            answer = replace(answer, waits=(*answer.waits, *routes.awaited_responses(call.target)))
         with suppress(NotLeader):
             answer = self._with_waits_and_notes(answer, call.target)
         return await with_proxies(answer, self._context.state, call.target, self._to_node)

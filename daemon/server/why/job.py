@@ -7,17 +7,19 @@ something that was placed does not run. This module puts both into plain words, 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from msgspec.structs import replace
 
 from daemon.api.jobs import GroupWhy, JobWhyResponse
 from daemon.api.output import without_output
+from daemon.dependencies.conditions import counted_runs
 from daemon.dependencies.gates import Gates
 from daemon.dependencies.reverts import without_repeats
 from daemon.health.batch import overdue_launch
 from daemon.health.deadlines import Deadlines
 from daemon.health.job_health import Assessment, assess, failures_of, revert_notice, stuck_launch
+from daemon.health.migrations import running_migrations
 from daemon.model.alloc import Allocation
 from daemon.model.enums import (
     ClientStatus,
@@ -29,9 +31,10 @@ from daemon.model.enums import (
     JobType,
 )
 from daemon.model.evaluation import Evaluation
-from daemon.model.job import Job, TaskGroup
+from daemon.model.job import COMPOSE_META, Job, TaskGroup
 from daemon.model.job_kinds import is_parent, is_system
 from daemon.model.metrics import AllocMetric
+from daemon.model.migrations import was_stopped
 from daemon.model.older.conditions import latest_crash
 from daemon.model.tasks import REQUESTED, EventType, TaskState
 from daemon.model.wording import many
@@ -100,6 +103,7 @@ def why(
         status=job.status.value,
         health=assessment.health.value,
         failures=failures_of(state, job.key, now_ns, quotes=False),
+        waits=tuple(_migration_lines(state, job, now_ns)),
     )
     if is_parent(job) and not job.stop:
         return _of_parent(state, job, answer, now_ns, current)
@@ -123,7 +127,7 @@ def why(
             if group.connects and group.count and job.status != JobStatus.DEAD:
                 found = replace(found, lines=(*found.lines, *upstream_lines(state, job.namespace, group)))
         groups.append(found)
-    if with_chains and job.has_dependencies and not job.stop:
+    if with_chains and job.may_wait and not job.stop:
         groups = with_dependencies(
             state,
             job,
@@ -153,11 +157,19 @@ def why(
     )
 
 
+def _migration_lines(state: State, job: Job, now_ns: int) -> Iterator[str]:
+    for migration in running_migrations(state, job, now_ns):
+        yield (
+            f"Allocation {migration.alloc.id[:8]} runs {migration.title}. Deployments wait for it, and only "
+            f"{migration.stop_command} or `encamp job stop` ends it early."
+        )
+
+
 def _cut_off(job: Job, allocs: list[Allocation]) -> str:
     """A further sentence about batch work that a drain has ended, or ""."""
     current = (each for each in allocs if each.job_version == job.version and not each.next_allocation)
     ended = next((each for each in current if each.desired_transition.migrate_disable_placement), None)
-    if ended is None:
+    if ended is None or job.type is JobType.SERVICE:
         return ""
     return f" The drain or shutdown of node {ended.node_name} has cut off {ended.name}."
 
@@ -228,6 +240,14 @@ def _overlap_lines(live: list[Allocation]) -> list[str]:
     ]
 
 
+def _stopped_migration_lines(runs: list[Allocation]) -> list[str]:
+    return [
+        f"{alloc.name} ({alloc.id[:8]}) was stopped before it had completed; the next deployment runs it again"
+        for alloc in runs
+        if was_stopped(alloc)
+    ]
+
+
 def _headline(job: Job, groups: list[GroupWhy], found: Assessment, *, behind: bool) -> str:
     bad = [group for group in groups if group.lines]
     if not bad:
@@ -280,8 +300,9 @@ def _group(
     mine = [alloc for alloc in allocs if alloc.task_group == group.name]
     live = [alloc for alloc in mine if not alloc.terminal]
     running = [alloc for alloc in live if alloc.all_run]
+    runs = counted_runs(state, job, group, mine) if group.once else mine
     done = [
-        alloc for alloc in mine if alloc.client_status == ClientStatus.COMPLETE and not alloc.server_terminal
+        alloc for alloc in runs if alloc.client_status == ClientStatus.COMPLETE and not alloc.server_terminal
     ]
     metric = None if job.stop else _latest_metric(evals, group.name)
     # a system job has an evaluation for each full node, about which those of other nodes say nothing
@@ -299,6 +320,7 @@ def _group(
         lines.extend(_allocation_lines(job, group, mine, due))
         lines.extend(_without_space(state, live))
         lines.extend(_overlap_lines(live))
+        lines.extend(_stopped_migration_lines(runs) if group.once else ())
         lines.extend(_failed_evaluation_lines(evals, metric))
         lines.extend(limit_lines(job, group, mine))
     desired = group.count if not is_system(job) else len(live) + len(done) + len(lacking)
@@ -464,7 +486,14 @@ def _next(job: Job, group: TaskGroup, alloc: Allocation, due: dict[str, str]) ->
         return f"; it will be replaced {due[alloc.id]}"
     policy = group.reschedule_policy
     if policy is None or (not policy.unlimited and policy.attempts == 0):
-        return "; the reschedule policy allows no replacement"
+        if group.once:
+            return "; the next deployment runs it again"
+        # a Compose file has no such policy, but `restart`
+        return (
+            "; it is not started again"
+            if COMPOSE_META in job.meta
+            else "; the reschedule policy allows no replacement"
+        )
     return "" if job.type == JobType.SERVICE else "; its reschedule attempts are used up"
 
 

@@ -25,6 +25,10 @@ from daemon.model.service import Health
 from daemon.model.wording import many
 from daemon.scheduler.reconcile.run_limits import finished_and_active
 from daemon.server.controllers.deployments.fail_fast import cause_of
+from daemon.server.controllers.deployments.migrations import (
+    with_migrations_deadlines,
+    without_unlimited_migrations,
+)
 from daemon.server.controllers.deployments.rules import finished
 from daemon.server.controllers.mass_loss.rules import losses, release_times
 from daemon.state.state import State
@@ -92,9 +96,12 @@ def with_deployment(
             "Run the job again to retry, change it, or use `encamp job revert`."
         )
         return replace(found, lines=(*found.lines, line))
+    if job.has_migrations:
+        deployment = with_migrations_deadlines(state, deployment, job, now_ns)
+        group = deployment.task_groups[found.group]
     unhealthy = [
         f"{alloc.name} ({alloc.id[:8]}) is unhealthy: {cause}"
-        for alloc in allocs
+        for alloc in without_unlimited_migrations(state, job, allocs, now_ns)
         if (alloc.deployment_id, alloc.task_group) == (deployment.id, found.group)
         and not alloc.terminal
         and alloc.deployment_status is not None

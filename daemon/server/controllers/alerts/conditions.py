@@ -10,12 +10,15 @@ from typing import Any
 from daemon.health.batch import START_NS, overdue_launch
 from daemon.health.deadlines import Deadlines
 from daemon.health.job_health import Assessment, reverted_deployment, stuck_launch
+from daemon.health.migrations import Migration, running_migrations
 from daemon.model.alert import Alert
 from daemon.model.deployment import Deployment
 from daemon.model.enums import DeploymentStatus, JobHealth, JobPhase
 from daemon.model.job import Job
 from daemon.model.job_kinds import is_parent
 from daemon.model.launch import Launches
+from daemon.model.migrations import LONG_MIGRATION_NS
+from daemon.model.policies import MINUTE
 from daemon.model.severity import Severity
 from daemon.model.variable import APPLY_RECORDS
 from daemon.model.wording import size
@@ -29,13 +32,15 @@ Healths = Mapping[tuple[str, str], Assessment]
 def of_jobs(state: State, healths: Healths, now_ns: int) -> Iterator[Alert]:
     """The alerts about all jobs: their lasting conditions, and their latest events."""
     for key, assessment in healths.items():
+        if assessment.has_long_migration:
+            yield from _of_migrations(state, key, now_ns)
         if assessment.severity.is_problem or assessment.phase is JobPhase.REVERTED:
             job = state.job(*key)
             if job is not None and not is_parent(job):
                 yield from _of_job(state, job, assessment)
         elif assessment.phase is JobPhase.DEPLOYING:
             deployment = state.latest_deployment(*key)
-            if _has_waited_long(deployment, now_ns):
+            if _has_waited_long(deployment, now_ns) and not _migrations(state, key, now_ns):
                 yield _about(key, "job/{}/waiting", "the deployment of {} is still waiting for a dependency")
     for row in state.table("launches").values():
         job = state.job(row.namespace, row.job_id)
@@ -65,6 +70,27 @@ def _has_waited_long(deployment: Deployment | None, now_ns: int) -> bool:
     return any(
         now_ns > deployment.modify_time_ns + max(group.progress_deadline_ns, START_NS) for group in waiting
     )
+
+
+def _migrations(state: State, key: tuple[str, str], now_ns: int) -> list[Migration]:
+    job = state.job(*key)
+    return running_migrations(state, job, now_ns) if job is not None else []
+
+
+def _of_migrations(state: State, key: tuple[str, str], now_ns: int) -> Iterator[Alert]:
+    """The alert about the job's oldest running migration."""
+    for migration in _migrations(state, key, now_ns)[:1]:
+        alloc = migration.alloc
+        yield _about(
+            key,
+            "job/{}/migration",
+            f"a migration of {{}} has been running for over {LONG_MIGRATION_NS // MINUTE} minutes",
+            since_ns=state.calendar.day_ns(alloc.create_time_ns + LONG_MIGRATION_NS),
+            details=(
+                f"Deployments wait for {migration.title}. `encamp alloc logs {alloc.id[:8]}` shows its output.",
+                f"If it hangs, {migration.stop_command} ends it, and may leave its work half done.",
+            ),
+        )
 
 
 def _of_job(state: State, job: Job, assessment: Assessment) -> Iterator[Alert]:

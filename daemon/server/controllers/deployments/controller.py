@@ -25,6 +25,10 @@ from daemon.model.errors import EncampError
 from daemon.model.evaluation import Evaluation
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
+from daemon.server.controllers.deployments.migrations import (
+    with_migrations_deadlines,
+    without_unlimited_migrations,
+)
 from daemon.server.controllers.deployments.rules import (
     Effect,
     Fail,
@@ -122,7 +126,12 @@ class DeploymentController(Controller):
             row = self._context.state.deployment(alloc.deployment_id)
             if row is None or not row.active:
                 continue
-            if alloc.client_status == ClientStatus.FAILED or self._restarts_may_revert(row, alloc):
+            was_stopped = alloc.client_terminal and alloc.desired_transition.migrate_disable_placement
+            if (
+                alloc.client_status == ClientStatus.FAILED
+                or was_stopped
+                or self._restarts_may_revert(row, alloc)
+            ):
                 self._failed.add(row.id)
                 self._check_soon(row.id)
 
@@ -149,6 +158,9 @@ class DeploymentController(Controller):
         self._inherited.remove(row.id)
         state = self._context.state
         key = (row.namespace, row.job_id)
+        job = state.job_version(*key, row.job_version)
+        if job is not None and job.has_migrations:
+            self._failed.add(row.id)  # one may have been stopped
         failed = ClientStatus.FAILED
         progress_index = 0
         for status, health, task_states, index in state.alloc_reports(key):
@@ -184,11 +196,20 @@ class DeploymentController(Controller):
             row = self._context.state.deployment(deployment_id)
             if row is None or not row.active:
                 continue
-            row = self._with_handovers(row)
+            row = self._with_extensions(row)
             if is_due(row, now_ns):
                 yield row
             else:
                 self._watch_deadline(row)
+
+    def _with_extensions(self, row: Deployment) -> Deployment:
+        """The deployment with the deadlines that really apply."""
+        state = self._context.state
+        now_ns = self._context.clock.now_ns()
+        job = state.job_version(row.namespace, row.job_id, row.job_version) if is_due(row, now_ns) else None
+        if job is not None and job.has_migrations:
+            row = with_migrations_deadlines(state, row, job, now_ns)
+        return self._with_handovers(row)
 
     def _with_handovers(self, row: Deployment) -> Deployment:
         """An overdue deployment with later deadlines for the groups that wait to hand over their routes."""
@@ -263,7 +284,7 @@ class DeploymentController(Controller):
                 continue
             if current.id in self._inherited:
                 self._take_over(current)
-            match self._judge(self._with_handovers(current)):
+            match self._judge(self._with_extensions(current)):
                 case Fail(description, revert):
                     await self._fail(current, description, revert)
                 case Promote():
@@ -301,6 +322,8 @@ class DeploymentController(Controller):
             mine = state.allocs_by_job(row.namespace, row.job_id)
             allocs = [alloc for alloc in mine if alloc.deployment_id == row.id]
         job = state.job_version(row.namespace, row.job_id, row.job_version)
+        if allocs and job is not None:
+            allocs = without_unlimited_migrations(state, job, allocs, self._context.clock.now_ns())
         effect = judge(row, job, allocs, self._context.clock.now_ns())
         if isinstance(effect, Promote):
             effect = hanging_canary(row, state.hanging_allocs) or effect

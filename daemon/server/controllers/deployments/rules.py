@@ -27,8 +27,9 @@ from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import ClientStatus, DeploymentStatus, JobType
 from daemon.model.job import Job
 from daemon.model.route_changes import successor_groups
-from daemon.scheduler.reconcile.reschedule import due_at_ns
+from daemon.scheduler.reconcile.reschedule import due_at_ns, enabled
 from daemon.server.controllers.deployments.fail_fast import hopeless_allocs, why_unhealthy
+from daemon.server.controllers.deployments.migrations import stopped_migration
 
 
 @dataclass(frozen=True)
@@ -60,7 +61,8 @@ def judge(row: Deployment, job: Job | None, allocs: Iterable[Allocation], now_ns
         return None
     mine = list(allocs)
     failed = (
-        _unreplaceable_failure(row, job, mine)
+        _stopped_migration(row, job, mine)
+        or _unreplaceable_failure(row, job, mine)
         or _fails_fast(row, job, mine)
         or _cannot_complete(row, job, mine)
         or _deadline_failure(row, job, mine, now_ns)
@@ -128,6 +130,22 @@ def _needs_replacement(alloc: Allocation) -> bool:
     return _in_trouble(alloc) and not (asked.reschedule or asked.force_reschedule)
 
 
+def _stopped_migration(row: Deployment, job: Job | None, allocs: list[Allocation]) -> Fail | None:
+    alloc = stopped_migration(job, allocs) if job is not None else None
+    if alloc is None or alloc.task_group not in row.task_groups:
+        return None
+    words = f"group {alloc.task_group!r}: allocation {alloc.id[:8]} was stopped before it had completed"
+    return Fail(words, row.task_groups[alloc.task_group].auto_revert)
+
+
+def _no_replacement(job: Job | None, alloc: Allocation) -> str:
+    """The end of a sentence about it. A policy that allows nothing may stand for Compose's `restart: no`."""
+    group = job.group(alloc.task_group) if job is not None else None
+    if group is not None and group.reschedule_policy is not None and enabled(group.reschedule_policy):
+        return "its reschedule policy allows no further replacement"
+    return "is not started again"
+
+
 def _unreplaceable_failure(row: Deployment, job: Job | None, allocs: list[Allocation]) -> Fail | None:
     """The failure for an unhealthy allocation that cannot be replaced, or whose group has no progress deadline."""
     for alloc in allocs:
@@ -137,15 +155,23 @@ def _unreplaceable_failure(row: Deployment, job: Job | None, allocs: list[Alloca
         what = (
             f"group {alloc.task_group!r}: allocation {alloc.id[:8]} is unhealthy{why_unhealthy(job, [alloc])}"
         )
+        spec = job.group(alloc.task_group) if job is not None else None
+        policy = spec.reschedule_policy if spec is not None else None
+        is_last_attempt = policy is None or due_at_ns(alloc, policy) is None
+        if spec is not None and spec.once and (is_last_attempt or not group.progress_deadline_ns):
+            return Fail(_unfinished_migration(job, alloc), group.auto_revert)
         if not group.progress_deadline_ns:
             return Fail(f"{what}, and progress_deadline is 0", group.auto_revert)
         if alloc.desired_transition.reschedule:
             continue
-        spec = job.group(alloc.task_group) if job is not None else None
-        policy = spec.reschedule_policy if spec is not None else None
-        if policy is None or due_at_ns(alloc, policy) is None:
-            return Fail(f"{what}, and its reschedule policy allows no further replacement", group.auto_revert)
+        if is_last_attempt:
+            return Fail(f"{what}, and {_no_replacement(job, alloc)}", group.auto_revert)
     return None
+
+
+def _unfinished_migration(job: Job | None, alloc: Allocation) -> str:
+    ending = "has failed" if alloc.client_terminal else "has not completed in time, and is left running"
+    return f"group {alloc.task_group!r}: allocation {alloc.id[:8]} {ending}{why_unhealthy(job, [alloc])}"
 
 
 def _fails_fast(row: Deployment, job: Job | None, allocs: list[Allocation]) -> Fail | None:
@@ -185,7 +211,7 @@ def _cannot_complete(row: Deployment, job: Job | None, allocs: list[Allocation])
     alloc = failed[0]
     words = (
         f"group {alloc.task_group!r}: allocation {alloc.id[:8]} has failed{why_unhealthy(job, [alloc])}, "
-        "and its reschedule policy allows no further replacement"
+        f"and {_no_replacement(job, alloc)}"
     )
     return Fail(words, any(row.task_groups[name].auto_revert for name in counts))
 
