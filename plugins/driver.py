@@ -421,6 +421,10 @@ class Driver(ABC):
         """Why the health check of the task's image does not pass; "" if it does, or if there is none."""
         return ""
 
+    async def is_image_unhealthy(self, task_id: str) -> bool:
+        """Whether the health check of the task's image has used up its start period and its retries."""
+        return False
+
     async def exec(
         self, task_id: str, argv: list[str], *, tty: bool, io: ExecIO, env: dict[str, str] | None = None
     ) -> ExitResult:

@@ -7,8 +7,9 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from daemon.compose.edition import META, Edition
-from daemon.compose.storage import OF_THE_SYSTEM, Needs
+from daemon.compose.storage import Needs
 from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.local_data import OF_THE_SYSTEM
 from daemon.model.seeds import mount_blocks, writable_copies
 from daemon.model.volume import MOUNTED_AT_MAX, anonymous_name
 from plugins.docker_driver.mounts import anonymous_folder

@@ -165,11 +165,12 @@ def _overlap_obstacle(members: list[Service], storages: list[Storage], network: 
     """Why an old and a new container cannot run at the same time; "": they can."""
     if members[0].edition == 1:
         return "the project has edition 1"
-    if any(each.volumes or each.has_writable_mounts for each in storages):
+    may_share_data = members[0].edition >= RELEASES_EDITION
+    if any(each.volumes or each.has_writable_mounts for each in storages) and not may_share_data:
         return "two containers would share a volume or a writable host path"
     if network.mode == "host" or (network.has_static_ports and not network.spread):
         return "two containers would need the same port of the node"
-    if not all(each.get("x-encamp.stateless") for each in members):
+    if not (may_share_data or all(each.get("x-encamp.stateless") for each in members)):
         return "the image may keep data in a VOLUME; if it does not, set `x-encamp: {stateless: true}`"
     return ""
 

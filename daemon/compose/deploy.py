@@ -9,6 +9,7 @@ from daemon.compose.service import Service
 from daemon.compose.writer import Writer
 from daemon.jobspec.source import Range
 from daemon.model.base import NS_PER_S
+from daemon.model.editions import RELEASES_EDITION
 from daemon.model.policies import START_FIRST, STOP_FIRST
 from plugins.durations import format_duration
 
@@ -24,6 +25,8 @@ _TARGETS = {
 #: what the default `interval` and `retries` of a health check allow, and a limit for files that mean "for ever".
 _DEFAULT_RETRYING_NS = 90 * NS_PER_S
 _RETRYING_MAX_NS = 24 * 3600 * NS_PER_S
+#: how long a release may still fail after its deployment.
+_PROBATION = "2m"
 
 
 def constraint(
@@ -74,8 +77,8 @@ def update(out: Writer, members: list[Service], count: int, *, once: bool, obsta
             values["order"] = START_FIRST
     if "parallelism" in config:
         values["max_parallel"] = config["parallelism"] or max(count, 1)
-    if config.get("failure_action") == "rollback":
-        values["auto_revert"] = True
+    values |= _start_order(members, config, is_start_first="order" in values)
+    values |= _on_failure(service, config.get("failure_action"), once=once)
     if watched_ns := max(config.get("delay", 0), config.get("monitor", 0)):
         values["min_healthy_time"] = format_duration(watched_ns)
     needed_ns = watched_ns + sum(_patience_ns(member) for member in members if not once)
@@ -87,6 +90,30 @@ def update(out: Writer, members: list[Service], count: int, *, once: bool, obsta
         }
     values |= _timeout(service, once=once)
     out.mapping("update", values, service.at(where if config else "healthcheck"))
+
+
+def _start_order(members: list[Service], config: dict[str, Any], *, is_start_first: bool) -> dict[str, bool]:
+    """In edition 3, a routed service starts its replacement first where the servers find that safe."""
+    if members[0].edition < RELEASES_EDITION:
+        return {}
+    if is_start_first:
+        return {"share_data": True}
+    is_routed = any(member.get("x-encamp.route") for member in members)
+    return {"prefer_start_first": True} if is_routed and "order" not in config else {}
+
+
+def _on_failure(service: Service, action: str | None, *, once: bool) -> dict[str, Any]:
+    """The keys that say when a release has failed, and what follows."""
+    is_release = service.edition >= RELEASES_EDITION
+    values: dict[str, Any] = {}
+    # the services that wait for a migration have not changed when it fails
+    if action == "rollback" or (is_release and action is None and not once):
+        values["auto_revert"] = True
+    if is_release or (action == "rollback" and service.edition > 1 and service.has_probation and not once):
+        values["probation"] = _PROBATION
+    if is_release and action != "rollback":
+        values["protect_data"] = True
+    return values
 
 
 def _timeout(service: Service, *, once: bool) -> dict[str, str]:

@@ -87,6 +87,8 @@ class Edition(NamedTuple):
     has_private_ports: bool = True
     #: the job may use what feature level 5 has brought.
     is_current: bool = True
+    #: all agents know the keys of the `update` block that feature level 6 has brought.
+    has_probation: bool = True
     registered: Mapping[str, Registered] = MappingProxyType({})
     mounted_at: Mapping[str, tuple[str, ...]] = MappingProxyType({})
     find_node: FindNode = _no_node
@@ -151,6 +153,7 @@ def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic], de
             has_private_ports=deployed.has_private_ports,
             # a constraint keeps the newest edition off older nodes
             is_current=deployed.common_level >= SEEDS_SINCE or number >= RELEASES_EDITION,
+            has_probation=deployed.common_level >= RELEASES_SINCE or number >= RELEASES_EDITION,
             registered=deployed.registered,
             mounted_at=deployed.mounted_at,
             find_node=deployed.find_node,

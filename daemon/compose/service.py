@@ -17,6 +17,7 @@ class Service:
     def __init__(self, project: Project, name: str, found: list[Diagnostic], edition: Edition) -> None:
         self.edition = edition.number
         self.is_current = edition.is_current
+        self.has_probation = edition.has_probation
         self.project = project
         self.name = name
         self.value = project.section("services")[name]

@@ -26,13 +26,9 @@ from daemon.jobspec.diagnostics import DiagnosticError, nearest
 from daemon.model.disruption import BUDGET_SINCE
 from daemon.model.enclosure import TaskValues
 from daemon.model.job import Job, JobSource, Task
+from daemon.model.local_data import OF_THE_SYSTEM
 from daemon.model.seeds import mount_blocks, sent_digests, verbatim
 from daemon.model.volume import BackupPolicy
-
-#: host paths that every node has, and that hold no data of a project.
-OF_THE_SYSTEM = re.compile(
-    r"/(dev|proc|sys|run|var/run|lib/modules|etc/localtime|etc/timezone)(/.*)?|.*\.sock"
-)
 
 
 @dataclass

@@ -10,11 +10,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from daemon.dependencies.reverts import was_done_before
 from daemon.health.availability import Assessor, Purpose, handing_over
 from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
 from daemon.model.completion import did_its_work, stays_complete
+from daemon.model.disruption import Availability
 from daemon.model.enums import ClientStatus, JobStatus, JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.migrations import is_unfinished
@@ -67,19 +70,38 @@ def unmet(
         needed = min(needed, group.count) if job.type is JobType.SERVICE else needed
     # after a failed deployment, the older version is what there is
     ready = running
+    untouched = _untouched(state, job, group, running)
     if is_own and (deployment is None or deployment.active):
         # the update of an old instance may wait for the very group that asks
         ready = [*current, *handing_over(state, job, group, running)]
+        ready = list({alloc.id: alloc for alloc in (*ready, *untouched)}.values())
     if condition == "healthy":
         judged = deployment.id if deployment is not None and rollout is not None and not group.once else None
         assessor = Assessor(state, job, group, Purpose.UPDATE, now_ns)
+        proven = {alloc.id for alloc in untouched if assessor.of(alloc) is Availability.AVAILABLE}
         ready = [
             alloc
             for alloc in ready
-            if assessor.satisfies_dependants(alloc, needs_verdict=alloc.deployment_id == judged)
+            if assessor.satisfies_dependants(
+                alloc, needs_verdict=alloc.deployment_id == judged and alloc.id not in proven
+            )
         ]
     ready = [*ready, *(alloc for alloc in allocs if stays_complete(group, alloc))]
     return None if len(ready) >= needed else Unmet(f"{len(ready)} of {needed} {condition}")
+
+
+def _untouched(state: State, job: Job, group: TaskGroup, running: list[Allocation]) -> list[Allocation]:
+    """The allocations of the previous version, if that was stable and this one leaves the group as it is."""
+    previous = state.job_version(*job.key, job.version - 1)
+    if previous is None or not previous.stable or (old := previous.group(group.name)) is None:
+        return []
+    if replace(old, count=group.count) != group or is_destructive(previous, job, group.name):
+        return []
+    return [
+        alloc
+        for alloc in running
+        if alloc.job_version >= previous.version and alloc.create_index < job.job_modify_index
+    ]
 
 
 def counted_runs(state: State, job: Job, group: TaskGroup, allocs: Sequence[Allocation]) -> list[Allocation]:

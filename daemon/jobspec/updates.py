@@ -17,7 +17,7 @@ from daemon.jobspec.schema import tables
 from daemon.jobspec.schema.blocks import BlockDef, Child, Key, Update
 from daemon.model.enums import JobType
 from daemon.model.job import Job, Task, TaskGroup
-from daemon.model.policies import START_FIRST
+from daemon.model.start_order import starts_first
 
 
 def is_destructive(old_job: Job | None, new_job: Job, group_name: str) -> bool:
@@ -67,7 +67,7 @@ def relies_on_surge(job: Job, group: TaskGroup) -> bool:
     rules = group.update
     if rules is None or job.type is not JobType.SERVICE:
         return False
-    return rules.max_parallel >= group.count and (rules.canary > 0 or rules.order == START_FIRST)
+    return rules.max_parallel >= group.count and (rules.canary > 0 or starts_first(group))
 
 
 def replaces_task(old_job: Job, new_job: Job, group_name: str, task_name: str) -> bool:

@@ -72,6 +72,16 @@ class Crash(Wire, frozen=True, kw_only=True):
         return self.restarted_at_ns + CRASH_SETTLE_NS if self.restarted_at_ns else NEVER_NS
 
 
+class Trial(Wire, frozen=True, kw_only=True):
+    """What speaks against an instance of a group with a `probation`, since it has joined this deployment."""
+
+    deployment_id: str = ""
+    #: those that its program has caused, and not its driver.
+    crashes: int = 0
+    #: one line about a check that has used up its start period and its retries, and still fails.
+    failed_check: str = ""
+
+
 class Condition(Wire, frozen=True, kw_only=True, array_like=True):
     """Every allocation has one, so it is stored without field names. A new field goes at the end."""
 
@@ -91,6 +101,8 @@ class Condition(Wire, frozen=True, kw_only=True, array_like=True):
     stop: StopRecord | None = None
     #: one line about the cause, for people.
     message: str = ""
+    #: None: nothing speaks against it, or its group has no probation.
+    trial: Trial | None = None
 
     @property
     def explanation(self) -> str:

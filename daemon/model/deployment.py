@@ -7,7 +7,7 @@ from daemon.model.base import Wire
 from daemon.model.enums import DeploymentStatus
 from daemon.model.job import Job
 
-#: a deployment with one of these statuses does not change any more.
+#: a deployment with one of these statuses does not change any more, unless it fails on probation.
 TERMINAL = frozenset({DeploymentStatus.SUCCESSFUL, DeploymentStatus.FAILED, DeploymentStatus.CANCELLED})
 
 
@@ -19,7 +19,7 @@ PROMOTES_ITSELF = "in progress; once healthy, its canaries are promoted automati
 class GroupDeployment(Wire, frozen=True, kw_only=True):
     """State of the deployment of one group."""
 
-    newer: ClassVar[dict[str, int]] = {"waiting": 3}
+    newer: ClassVar[dict[str, int]] = {"waiting": 3, "probation_ns": 6}
 
     auto_revert: bool = False
     auto_promote: bool = False
@@ -35,12 +35,22 @@ class GroupDeployment(Wire, frozen=True, kw_only=True):
     unhealthy_allocs: int = 0
     #: not in Nomad: the group waits for its `depends_on`, and has no deadline meanwhile.
     waiting: bool = False
+    #: not in Nomad; as in the `update` block.
+    probation_ns: int = 0
+
+
+class KeptData(Wire, frozen=True, kw_only=True):
+    """Data on which a new image of a group has started: a volume, or else a host path."""
+
+    group: str
+    volume: str = ""
+    path: str = ""
 
 
 class Deployment(Wire, frozen=True, kw_only=True):
     """The update of a job to one version. Versions that need no deployment have none."""
 
-    newer: ClassVar[dict[str, int]] = {"scaled_groups": 5}
+    newer: ClassVar[dict[str, int]] = {"scaled_groups": 5, "probation_until_ns": 6, "kept_data": 6}
 
     id: str
     namespace: str = "default"
@@ -58,6 +68,10 @@ class Deployment(Wire, frozen=True, kw_only=True):
     retries: str = ""
     #: not in Nomad: the groups that were scaled after it began. They grow with the stable version.
     scaled_groups: tuple[str, ...] = ()
+    #: not in Nomad: until then, it may still fail although it has succeeded.
+    probation_until_ns: int = 0
+    #: not in Nomad: it has failed, and was not reverted for the sake of this data. None of its allocations is stopped.
+    kept_data: tuple[KeptData, ...] = ()
     eval_priority: int = 50
     create_index: int = 0
     modify_index: int = 0
@@ -68,6 +82,18 @@ class Deployment(Wire, frozen=True, kw_only=True):
     def active(self) -> bool:
         """True while the deployment may still change."""
         return self.status not in TERMINAL
+
+    @property
+    def has_probation(self) -> bool:
+        return any(group.probation_ns for group in self.task_groups.values())
+
+    def is_on_probation(self, now_ns: int) -> bool:
+        """True when it has succeeded, and may still fail."""
+        return self.status == DeploymentStatus.SUCCESSFUL and now_ns < self.probation_until_ns
+
+    @property
+    def placed_allocs(self) -> int:
+        return sum(group.placed_allocs for group in self.task_groups.values())
 
     @property
     def needs_promotion(self) -> bool:

@@ -3,9 +3,16 @@
 from __future__ import annotations
 
 import posixpath
+import re
 from collections.abc import Iterator
 
 from daemon.model.job import Task, TaskGroup, VolumeRequest
+from daemon.model.seeds import mount_blocks
+
+#: host paths that every node has, and that hold no data of a project.
+OF_THE_SYSTEM = re.compile(
+    r"/(dev|proc|sys|run|var/run|lib/modules|etc/localtime|etc/timezone)(/.*)?|.*\.sock"
+)
 
 
 def has_local_data(group: TaskGroup) -> bool:
@@ -30,6 +37,37 @@ def exclusive_data(group: TaskGroup) -> str:
 def writable_mounts(group: TaskGroup) -> list[str]:
     """The host paths and named volumes of its containers."""
     return [source for task in group.tasks for source, is_read_only in _mounts(task) if not is_read_only]
+
+
+def written_volumes(group: TaskGroup, task: Task) -> list[str]:
+    """The names of the group's volumes to which the task may write."""
+    requests = (group.volumes.get(mount.volume) for mount in task.volume_mounts if not mount.read_only)
+    return [request.source or request.name for request in requests if request and not request.read_only]
+
+
+def written_host_paths(task: Task) -> list[str]:
+    """The host paths and engine's volumes in which a container may keep data."""
+    writable = (source for source, is_read_only in _mounts(task) if not is_read_only)
+    return [source for source in writable if not OF_THE_SYSTEM.fullmatch(source)]
+
+
+def anonymous_paths(group: TaskGroup, task: Task) -> list[str]:
+    """Where a container has anonymous volumes that outlast it. Only a pin tells those of its image."""
+    if not group.keep_anonymous_volumes:
+        return []
+    blocks = mount_blocks(task)
+    unnamed = (
+        block for block in blocks if block.get("type", "volume") == "volume" and not block.get("source")
+    )
+    targets = [
+        *(str(block.get("target")) for block in blocks),
+        *(mount.destination for mount in task.volume_mounts),
+        *(f"{text}:".split(":")[1] for text in task.config.get("volumes", ())),
+    ]
+    mounted = set(map(posixpath.normpath, targets))
+    declared = task.image_pin.volumes if task.image_pin is not None else ()
+    of_image = (path for path in declared if posixpath.normpath(path) not in mounted)
+    return [*(str(block.get("target")) for block in unnamed), *of_image]
 
 
 def _is_shared(volume: VolumeRequest) -> bool:

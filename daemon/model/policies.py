@@ -13,8 +13,6 @@ MINUTE = 60 * SECOND
 HOUR = 60 * MINUTE
 
 STOP_FIRST, START_FIRST = "stop-first", "start-first"
-#: the feature level of the rules for migrations, and for releases on probation.
-RELEASES_SINCE = 6
 
 
 #: the properties of a node that constraints, affinities and spreads can name, besides `attr.*` and `meta.*`.
@@ -60,7 +58,9 @@ class Spread(Wire, frozen=True, kw_only=True):
 class UpdateStrategy(Wire, frozen=True, kw_only=True):
     """How a changed group is rolled out. `max_parallel` 0 means that there is no update block."""
 
-    newer: ClassVar[dict[str, int]] = {"order": 4}
+    newer: ClassVar[dict[str, int]] = {"order": 4} | dict.fromkeys(
+        ("prefer_start_first", "share_data", "probation_ns", "protect_data"), 6
+    )
 
     stagger_ns: int = 30 * SECOND
     max_parallel: int = 1
@@ -74,8 +74,16 @@ class UpdateStrategy(Wire, frozen=True, kw_only=True):
     #: not in Nomad.
     order: str = STOP_FIRST
     #: not in Nomad, for a group with `once`: its file sets a deadline to the default value. Not in `newer`: older
-    #: agents apply every deadline anyway, and the servers store it only from RELEASES_SINCE on.
+    #: agents apply every deadline anyway, and the servers store it only from level 6 on.
     has_written_deadline: bool = False
+    #: not in Nomad; see daemon/model/start_order.py.
+    prefer_start_first: bool = False
+    #: not in Nomad: start-first is allowed although both allocations write the same data.
+    share_data: bool = False
+    #: not in Nomad: crashes and checks fail the deployment at once, and until so long after its success.
+    probation_ns: int = 0
+    #: not in Nomad: the job is not reverted automatically once a new image has started on the group's data.
+    protect_data: bool = False
 
 
 class MigrateStrategy(Wire, frozen=True, kw_only=True):

@@ -153,6 +153,6 @@ shape(AllocMetric, never_null=("nodes_available",),
       constants={"Scores": None, "ResourcesExhausted": None}, finish=_metric)
 shape(Evaluation, times=("wait_until_ns",), omit_empty=True,
       constants={"NodeModifyIndex": 0, "PlanAnnotations": None})
-shape(Deployment, constants={"IsMultiregion": False})
+shape(Deployment, constants={"IsMultiregion": False}, times=("probation_until_ns",))
 shape(GroupDeployment, times=("require_progress_by_ns",))
 # fmt: on

@@ -11,10 +11,10 @@ from daemon.jobspec.round_trip import keep_stored_defaults, with_own_fields, wit
 from daemon.jobspec.updates import deferred_changes
 from daemon.jobspec.validate import JOB_COUNT_MAX, PRIORITY_MAX, validate_job
 from daemon.model.defaults import canonicalize
+from daemon.model.editions import RELEASES_SINCE
 from daemon.model.errors import InvalidInput
 from daemon.model.job import SUBMITTER_SINCE, Job, TaskGroup
 from daemon.model.job_kinds import is_parent
-from daemon.model.policies import RELEASES_SINCE
 from daemon.server.places import marked, refusal
 from daemon.server.submission import Submission
 from daemon.state.apply.jobs import changed_kind

@@ -29,6 +29,7 @@ from daemon.server.controllers.base import Controller
 from daemon.server.controllers.csi.controller import CSIController
 from daemon.server.controllers.dependencies import DependencyController
 from daemon.server.controllers.deployments.controller import DeploymentController
+from daemon.server.controllers.deployments.probation_controller import ProbationController
 from daemon.server.controllers.disruptions.controller import BudgetController
 from daemon.server.controllers.disruptions.grants import Grants
 from daemon.server.controllers.disruptions.waits import Waits
@@ -147,6 +148,7 @@ class Leader:
         self._add(DrainController(self._context, self.waits))
         self._add(BudgetController(self._context, self.waits))
         self._add(DeploymentController(self._context))
+        self._add(ProbationController(self._context))
         self._add(DependencyController(self._context))
 
     def _add_housekeeping(self, config: ServerConfig, regions: RegionRouter, tokens: TokenStore) -> None:

@@ -38,7 +38,7 @@ MOMENTS: dict[type[msgspec.Struct], tuple[str, ...]] = {
     Allocation: ("away_since_ns", "create_time_ns", "modify_time_ns"),
     Condition: ("since_ns", "started_at_ns", "running_since_ns"),
     Crash: ("restarted_at_ns",),
-    Deployment: ("create_time_ns", "modify_time_ns"),
+    Deployment: ("probation_until_ns", "create_time_ns", "modify_time_ns"),
     DrainMetadata: ("started_at_ns", "updated_at_ns"),
     DrainStrategy: ("started_at_ns", "force_deadline_ns"),
     EnrolledKey: ("enrolled_at_ns", "revoked_at_ns"),

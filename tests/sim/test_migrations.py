@@ -120,6 +120,9 @@ async def test_an_unfinished_migration_runs_again_in_the_next_deployment(user, e
     await asyncio.sleep(60)
     assert (await stack.status(), stack.running("migrate"), stack.running("web")) == ("failed", [], ["1"])
     assert "reschedule" not in str(await stack.why())
+    assert ("has failed" if ending == "fails" else "was stopped") in (
+        await stack.deployment()
+    ).status_description
     assert (await stack.why()).groups[1].missing == 1, "the run of version 0 does not count as complete"
     await stack.deploy("2", **repair)
     assert stack.running("web") == ["2"]

@@ -18,6 +18,7 @@ from daemon.cli.text import clean, short
 from daemon.model.alloc import Allocation
 from daemon.model.deployment import Deployment
 from daemon.model.enums import DeploymentStatus
+from daemon.model.kept_data import choices
 
 
 class DeploymentWatch(Struct):
@@ -29,6 +30,7 @@ class DeploymentWatch(Struct):
     verbose: bool = False
     #: the names of the groups with `once`.
     migrations: frozenset[str] = frozenset()
+    is_compose: bool = False
     _said: str = ""
     _stood: dict[str, tuple[int, int]] = field(default_factory=dict)
 
@@ -88,6 +90,7 @@ class DeploymentWatch(Struct):
                 clean(deployment.status_description),
                 *self._running_on(allocs),
                 *why_bad(allocs, self.version, deployment.status_description),
+                *map(clean, choices(deployment, is_compose=self.is_compose)),
                 f"`encamp deployment status {id_}` and `encamp job status {shlex.quote(self.job_id)}` show more.",
             ),
         )

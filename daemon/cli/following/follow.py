@@ -36,9 +36,10 @@ from daemon.cli.text import clean, iso, many, short, span
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.deployment import Deployment
-from daemon.model.enums import ClientStatus
+from daemon.model.enums import ClientStatus, DeploymentStatus
 from daemon.model.errors import DeadlineExceeded, EncampError, NotFound, NotLeader, Unavailable
-from daemon.model.job import Job
+from daemon.model.evaluation import Evaluation
+from daemon.model.job import COMPOSE_META, Job
 
 A = TypeVar("A")
 POLL_S = 1.0
@@ -54,6 +55,8 @@ DEPLOYMENT_S = 24 * 3600.0
 _WAITS_S = 10.0
 _WAITING_JOBS_MAX = 5
 _REASONS_MAX = 10
+#: how long the servers may need to fail a release that has no room.
+_ROOM_VERDICT_S = 3.0
 
 
 class Follower:
@@ -144,7 +147,9 @@ class Follower:
             self._evaluated_ns = each.create_time_ns
             if each.failed_tg_allocs or each.status == "blocked":
                 count = many(len(each.failed_tg_allocs), "group")
-                return Verdict(Outcome.BLOCKED, f"{count} could not be placed completely")
+                return self._failure_for_room(each) or Verdict(
+                    Outcome.BLOCKED, f"{count} could not be placed completely"
+                )
             if each.status != "complete":
                 about = f": {each.status_description}" if each.status_description else ""
                 return Verdict(
@@ -159,6 +164,20 @@ class Follower:
             if not each.next_eval:
                 return Verdict(Outcome.PLACED, f'Evaluation "{short(each.id)}" is complete')
             eval_id = each.next_eval
+
+    def _failure_for_room(self, evaluation: Evaluation) -> Verdict | None:
+        """The servers fail a release on probation at once if its new instances do not fit beside the old ones."""
+        if not evaluation.deployment_id:
+            return None
+        until = time.monotonic() + _ROOM_VERDICT_S
+        self._index = 0
+        while time.monotonic() < until:
+            row = self.changed(DEPLOYMENT_GET, id=evaluation.deployment_id).deployment
+            if row is None or not row.has_probation or not row.job_version:
+                return None
+            if row.status is DeploymentStatus.FAILED:
+                return DeploymentWatch(row.job_id, row.job_version).step(row)[1]
+        return None
 
     def _until(self, job_id: str, step: Callable[[], Verdict | None], limit_s: float) -> Verdict | None:
         """Refresh and call `step` until there is a verdict. Returns None after `limit_s`."""
@@ -211,7 +230,12 @@ class Follower:
         judge = HealthJudge(job, version, time.monotonic(), self._evaluated_ns)
         migrations = frozenset(group.name for group in job.task_groups if group.once)
         deployment = DeploymentWatch(
-            job.id, version, until_healthy=until_healthy, verbose=self._verbose, migrations=migrations
+            job.id,
+            version,
+            until_healthy=until_healthy,
+            verbose=self._verbose,
+            migrations=migrations,
+            is_compose=COMPOSE_META in job.meta,
         )
         checks = CheckWatch(job, version)
         confirmation = Confirmation(job)
@@ -237,7 +261,8 @@ class Follower:
             self.report_budget_waits([(self._namespace, job.id)])
             ruled = deployment.ruled(row)
             lines, verdict = judge.step(time.monotonic(), self.allocs, ruled=ruled, waiting=self._waiting)
-            self.say([*news, *lines, *self._poll(checks)])
+            # the allocations of a deployment that has ended may have joined the next version
+            self.say([*news, *(lines if ended is None else ()), *self._poll(checks)])
             if (
                 ended is None
                 and verdict is not None

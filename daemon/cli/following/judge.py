@@ -126,16 +126,7 @@ class HealthJudge(Struct):
                 complete = complete and all(each.client_terminal for each in mine)
                 continue
             if group.may_complete:
-                # what has completed is not updated to a version that a scaling or a revert has made
-                earlier = (
-                    each
-                    for each in allocs
-                    if each.task_group == group.name and each.job_version < self.version
-                )
-                wanted -= sum(
-                    each.client_status == ClientStatus.COMPLETE and not each.server_terminal
-                    for each in earlier
-                )
+                wanted -= self._completed_earlier(group, allocs)
             if group.name in ruled:
                 # the deployment counts only the nodes' health reports
                 healthy = sum(_said(each) is True for each in mine)
@@ -145,7 +136,8 @@ class HealthJudge(Struct):
             if healthy != progress.healthy:
                 progress.healthy, progress.since_s = healthy, now_s
                 word = "complete" if group.once else "healthy"
-                lines.append(Line(f'Group "{clean(group.name)}": {healthy} of {wanted} {word}'))
+                if healthy >= wanted or not self._is_untouched(group, mine):
+                    lines.append(Line(f'Group "{clean(group.name)}": {healthy} of {wanted} {word}'))
             if healthy < wanted:
                 complete = False
                 limit_s = update_of(self.job, group).healthy_deadline_ns / NS_PER_S
@@ -157,6 +149,20 @@ class HealthJudge(Struct):
                 f'Job "{self.job.id}" is not running: no node is eligible; it is placed when one joins',
             )
         return lines, self._success(current) if complete else None
+
+    def _completed_earlier(self, group: TaskGroup, allocs: Sequence[Allocation]) -> int:
+        """What has completed is not updated to a version that a scaling or a revert has made."""
+        earlier = (
+            alloc for alloc in allocs if alloc.task_group == group.name and alloc.job_version < self.version
+        )
+        return sum(
+            alloc.client_status == ClientStatus.COMPLETE and not alloc.server_terminal for alloc in earlier
+        )
+
+    def _is_untouched(self, group: TaskGroup, allocs: Sequence[Allocation]) -> bool:
+        """Whether the group has only kept its allocations, whose node has yet to repeat that they are healthy."""
+        kept = [alloc for alloc in allocs if alloc.create_index < self.job.job_modify_index and alloc.all_run]
+        return len(kept) >= group.count and not any(map(_unhealthy, kept))
 
     def _may_run_on(self, alloc: Allocation) -> bool:
         """Nodes before 0.6 call a running migration unhealthy, although it has no deadline."""
@@ -170,7 +176,9 @@ class HealthJudge(Struct):
         self._told.add(bad.id)
         where = f'Allocation "{bad.id[:8]}" of group "{clean(bad.task_group)}"'
         details = last_words(bad)
-        if deadline_ns:
+        group = self.job.group(bad.task_group)
+        # the failure of a migration usually ends the deployment in a moment
+        if deadline_ns and not (group is not None and group.once):
             details.append(
                 f"The deployment waits for a healthy allocation until {iso(deadline_ns)} (progress_deadline)."
             )
@@ -243,6 +251,11 @@ def _unhealthy(alloc: Allocation) -> bool:
     return alloc.client_status == ClientStatus.FAILED or (_said(alloc) is False and not alloc.client_terminal)
 
 
+def _has_crashed_on_probation(alloc: Allocation) -> bool:
+    trial = alloc.condition.trial if alloc.condition is not None else None
+    return trial is not None and trial.crashes > 0
+
+
 def _ailment(alloc: Allocation) -> str:
     if alloc.client_status == ClientStatus.FAILED:
         return "has failed"
@@ -259,7 +272,11 @@ def why_bad(allocs: Iterable[Allocation], version: int, known: str) -> list[str]
     `known`: as for `last_words`.
     """
     mine = [each for each in allocs if each.job_version == version]
-    bad = [each for each in mine if _unhealthy(each) or (_said(each) is None and _restarts(each))]
+    bad = [
+        each
+        for each in mine
+        if _unhealthy(each) or (_said(each) is None and _restarts(each)) or _has_crashed_on_probation(each)
+    ]
     if not bad:
         return []
     newest = max(bad, key=lambda each: each.create_index)

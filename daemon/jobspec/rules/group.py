@@ -11,6 +11,7 @@ from daemon.jobspec.rules.policies import (
     check_disconnect,
     check_migrate,
     check_order,
+    check_release,
     check_reschedule,
     check_restart,
     check_update,
@@ -154,6 +155,7 @@ def _check_policies(job: Job, group: TaskGroup, report: Report) -> None:
         inner = report.below("update")
         check_update(group.update, job.type, inner)
         check_order(job, group, group.update, inner)
+        check_release(job, group.update, inner)
         is_count_set_by_region = not group.count and job.multiregion is not None
         has_fixed_count = job.type is JobType.SERVICE and not is_count_set_by_region and not group.target
         if has_fixed_count and group.update.max_parallel > max(group.count, 1):

@@ -148,7 +148,8 @@ def check_order(job: Job, group: TaskGroup, rules: UpdateStrategy | MigrateStrat
     advice = f'set order = "{STOP_FIRST}" in group "{group.name}"'
     if job.type is not JobType.SERVICE or group.once:
         report.error("order", "start-first is only for the long-running groups of service jobs", advice)
-    if data := exclusive_data(group):
+    may_share_data = isinstance(rules, UpdateStrategy) and rules.share_data
+    if (data := exclusive_data(group)) and not may_share_data:
         advice += ", or use only volumes that are read-only or have a multi-writer access_mode"
         report.error("order", f"with start-first, two allocations would use {data} at the same time", advice)
     if isinstance(rules, UpdateStrategy):
@@ -161,6 +162,19 @@ def check_order(job: Job, group: TaskGroup, rules: UpdateStrategy | MigrateStrat
                 f"with start-first, an update needs another node on which port {static[0].value} is free"
             )
             (report.error if job.colocate else report.warn)("order", message, "use a dynamic port")
+
+
+def check_release(job: Job, update: UpdateStrategy, report: Report) -> None:
+    """Check the keys that say how a release is judged and rolled back."""
+    report.need(update.probation_ns >= 0, "probation", "probation cannot be negative")
+    if update.probation_ns and (job.type is not JobType.SERVICE or job.multiregion is not None):
+        report.error("probation", "probation is only for service jobs in one region", "remove it")
+    if update.protect_data and not update.probation_ns:
+        report.error("protect_data", "protect_data needs a probation", 'probation = "2m"')
+    if update.prefer_start_first and job.type is not JobType.SERVICE:
+        report.error("prefer_start_first", "start-first is only for service jobs", "remove it")
+    if update.share_data and update.order != START_FIRST:
+        report.warn("share_data", "share_data has no effect without start-first", f'order = "{START_FIRST}"')
 
 
 def check_disconnect(disconnect: DisconnectStrategy, job_type: JobType, report: Report) -> None:

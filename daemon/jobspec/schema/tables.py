@@ -169,6 +169,17 @@ UPDATE = job_block("update", UpdateStrategy, IN_PLACE,
         "How many allocations of the new version start beside the old ones and wait for promotion; in system jobs, a "
         "percentage of the nodes.", ALLOWED),
     _ORDER,
+    Key("prefer_start_first",
+        "Use `start-first` if neither the old nor the new allocation has a static port, a device, or data that it "
+        "writes.", ALLOWED, own=True),
+    Key("share_data", "Allow `start-first` although both allocations write to the same volumes or host paths.",
+        ALLOWED, own=True),
+    Key("probation",
+        "A changed group fails the deployment when an instance has crashed three times, or a check has used up its "
+        "retries, until this long after the deployment has succeeded.", ALLOWED, default="none", own=True),
+    Key("protect_data",
+        "With `probation`: no `auto_revert` happens after a new image has started on the group's data.",
+        ALLOWED, own=True),
     Key("has_written_deadline", "", ALLOWED, hidden=True, own=True),
 )
 MIGRATE = job_block("migrate", MigrateStrategy, IN_PLACE,

@@ -121,6 +121,10 @@ class RemoteDriver:
         """Why the health check of a task's image does not pass."""
         return await self._host.call(self._driver.image_health(task_id))
 
+    async def is_image_unhealthy(self, task_id: str) -> bool:
+        """Whether the health check of a task's image has used up its chances."""
+        return await self._host.call(self._driver.is_image_unhealthy(task_id))
+
     async def exec(
         self, task_id: str, argv: list[str], *, tty: bool, io: ExecIO, env: dict[str, str] | None = None
     ) -> ExitResult:

@@ -24,7 +24,7 @@ from daemon.model.stops import StopReason, StopRecord
 from daemon.model.tasks import EventType, TaskEvent
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
-from daemon.node.runner.condition import next_condition
+from daemon.node.runner.condition import next_condition, with_trial
 from daemon.node.runner.effects import (
     AwaitPredecessor,
     CancelTimer,
@@ -101,6 +101,10 @@ class AllocCore:
 
     def _state_condition(self, now_ns: int) -> None:
         condition = next_condition(self.spec, self.record, self.tasks.values(), self._checked.why_not, now_ns)
+        if condition is not None:
+            condition = with_trial(
+                condition, self.spec, self.record, self.tasks.values(), self._checked.exhausted
+            )
         if condition is not self.record.condition:
             self._set(condition=condition)
 
@@ -131,6 +135,7 @@ class AllocCore:
             )
         if spec.deployment_id != self.record.deployment_id:
             self._set(deployment_id=spec.deployment_id, healthy=None, healthy_at_ns=0, health_deadline_ns=0)
+            self._set(earlier_crashes=sum(task.record.own_crashes for task in self.tasks.values()))
             self.healthy_timer_ns = 0
             if self.record.phase == AllocPhase.RUNNING:
                 effects += self._set_deadlines(now_ns)

@@ -11,12 +11,14 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from daemon.model.condition import Cause, Condition, Crash, Phase
+from daemon.model.condition import Cause, Condition, Crash, Phase, Trial
 from daemon.node.runner.records import ENDING, After, AllocPhase, AllocRecord
 from daemon.node.runner.specs import SIDECARS, AllocSpec, Role
 from daemon.node.runner.task_core import TaskCore
 
 _LAUNCH_CAUSES = frozenset({Cause.LAUNCH, Cause.MISSING_INPUT})
+#: with these, its tasks run, and a check may be what keeps it from being ready.
+_WHILE_CHECKED = frozenset({Cause.CHECK, Cause.UNROUTED_CHECK, Cause.NO_RESPONSE})
 
 
 class _Status(NamedTuple):
@@ -55,6 +57,23 @@ def next_condition(
     if condition.phase is Phase.READY and (condition.stop or condition.started_at_ns):
         condition = replace(condition, stop=None, started_at_ns=0)
     return condition
+
+
+def with_trial(
+    condition: Condition,
+    spec: AllocSpec,
+    record: AllocRecord,
+    tasks: Collection[TaskCore],
+    exhausted_check: str,
+) -> Condition:
+    """The condition with what speaks against the instance's release; itself if that has not changed."""
+    trial = None
+    if spec.has_probation:
+        crashes = sum(task.record.own_crashes for task in tasks) - record.earlier_crashes
+        failed_check = exhausted_check if condition.cause in _WHILE_CHECKED else ""
+        if crashes or failed_check:
+            trial = Trial(deployment_id=record.deployment_id, crashes=crashes, failed_check=failed_check)
+    return condition if trial == condition.trial else replace(condition, trial=trial)
 
 
 def _first_condition(record: AllocRecord, tasks: Collection[TaskCore], now_ns: int) -> Condition:

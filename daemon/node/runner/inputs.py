@@ -270,6 +270,8 @@ class Checked(Input, frozen=True, kw_only=True):
     main_passes: bool = False
     #: the checks that have only timed out. A change of these must reach the servers too.
     inconclusive: frozenset[str] = frozenset()
+    #: describes a check that has used up its start period and its retries.
+    exhausted: str = ""
 
 
 class CheckFailed(Input, frozen=True, kw_only=True):

@@ -91,6 +91,8 @@ class TaskRecord(Wire, frozen=True, kw_only=True):
     oom_kills: int = 0
     #: the latest one.
     crash: Crash | None = None
+    #: how many of its crashes were not the fault of its driver.
+    own_crashes: int = 0
     #: its launch waits for a variable, a service or a secret.
     lacks_input: bool = False
 
@@ -146,6 +148,8 @@ class AllocRecord(Wire, frozen=True, kw_only=True):
     healthy_at_ns: int = 0
     health_deadline_ns: int = 0
     deployment_id: str = ""
+    #: the `own_crashes` that its tasks had when it joined that deployment.
+    earlier_crashes: int = 0
     #: when the group's shutdown delay ends (in DELAYING).
     delay_until_ns: int = 0
     #: why the tasks are killed: an event for each task that still lives, and a text for the kill event.

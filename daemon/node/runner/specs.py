@@ -102,6 +102,8 @@ class AllocSpec(msgspec.Struct, frozen=True, kw_only=True):
     #: 0: no limit; otherwise counted from the moment when the node received the allocation.
     max_run_ns: int = 0
     has_checks: bool = False
+    #: its condition says what speaks against its release.
+    has_probation: bool = False
     #: it is not ready before it has responded to an ingress node.
     awaits_response: bool = False
     #: how long a restart on purpose may keep it away.
@@ -230,6 +232,7 @@ def alloc_spec(
         shares_routes=bool(group.routed) and (group.count > 1 or job.type is JobType.SYSTEM),
         max_run_ns=group.max_run_duration_ns,
         has_checks=group.has_checks,
+        has_probation=group.update is not None and group.update.probation_ns > 0 and not group.once,
         awaits_response=alloc.awaits_probe and group.needs_first_response,
         absence_limit_ns=absence_limit_ns(group),
         health=health,

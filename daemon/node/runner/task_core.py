@@ -383,7 +383,9 @@ class TaskCore:
             is_repeated=is_repeated,
             is_out_of_restarts=verdict.is_throttled or (verdict.failed and is_repeated),
         )
-        self._set(crash=crash)
+        # an engine that has died fails every start, and says that it may recover
+        is_own = not result.error if isinstance(input, i.Exited) else not input.recoverable
+        self._set(crash=crash, own_crashes=self.record.own_crashes + is_own)
 
     def _apply_verdict(self, verdict: Verdict, now_ns: int) -> None:
         if verdict.restart:

@@ -49,6 +49,33 @@ class RestartCounter:
         return True
 
 
+@dataclass(slots=True)
+class _Chances:
+    """Counts the failures of one check as Docker does: warnings too, but none while its task may still be starting."""
+
+    began_ns: int
+    has_passed: bool = False
+    failures: int = 0
+    #: describes the failure that has used up the last chance; "": there are some left.
+    exhausted: str = ""
+
+    def record(self, check: Check, result: Result, description: str, now_ns: int) -> None:
+        passes = _is_good(check, result.status) or check.may_fail
+        self.has_passed |= passes
+        if passes or result.blames_driver:
+            self.failures = 0
+            self.exhausted = ""
+            return
+        is_starting = result.is_premature or now_ns < self.began_ns + check.start_period_ns
+        if is_starting and not self.has_passed:
+            return
+        self.failures += 1
+        # an engine has made its own retries, but a single failure may be that of a container which has just ended
+        retries = 2 if check.from_image else max(1, check.failures_before_critical)
+        if self.failures >= retries and not self.exhausted:
+            self.exhausted = description
+
+
 _WORST_FIRST = (Health.FAILING, Health.PENDING, Health.WARNING, Health.UNCHECKED, Health.PASSING)
 
 
@@ -59,6 +86,7 @@ class _CheckState:
     spec: ServiceCheck
     status: Health
     restarts: RestartCounter
+    chances: _Chances
     result: Result | None = None
     at_ns: int = 0
     streak: int = 0
@@ -99,7 +127,9 @@ class Checks:
             untried = Health.UNCHECKED if check_id in listed else Health.PENDING
             status = Health(self._before.pop(check_id, untried))
             since_ns = now_ns if _is_good(each.check, status) else 0
-            self._states[check_id] = _CheckState(each, status, RestartCounter(now_ns), good_since_ns=since_ns)
+            self._states[check_id] = _CheckState(
+                each, status, RestartCounter(now_ns), _Chances(now_ns), good_since_ns=since_ns
+            )
 
     def record(self, check_id: str, result: Result, now_ns: int) -> CheckFailed | None:
         """Record a result. Returns the input for the core if tasks must restart."""
@@ -113,6 +143,7 @@ class Checks:
             return None
         same = state.result is not None and state.result.status == status
         state.result, state.at_ns, state.streak = result, now_ns, state.streak + 1 if same else 1
+        state.chances.record(check, result, _describe(state), now_ns)
         needed = check.failures_before_critical if status == Health.FAILING else check.success_before_passing
         if status != state.status and state.streak >= needed:
             is_first = state.status in (Health.PENDING, Health.UNCHECKED)
@@ -151,6 +182,17 @@ class Checks:
             for check_id, state in self._states.items()
             if state.status == Health.FAILING and state.result is not None and not state.has_failed
         )
+
+    @property
+    def exhausted(self) -> str:
+        """Describes a check that has used up its chances. A start may take as long as its most patient check allows."""
+        states = self._states.values()
+        if any(state.result is not None and state.result.blames_driver for state in states):
+            return ""
+        unproven = [state.chances for state in states if not state.chances.has_passed]
+        may_still_start = not all(chances.exhausted for chances in unproven)
+        counted = (state.chances for state in states if state.chances.has_passed or not may_still_start)
+        return next((chances.exhausted for chances in counted if chances.exhausted), "")
 
     def is_suspected(self, checks: Collection[ServiceCheck]) -> bool:
         """Whether only such checks keep an instance from being usable."""

@@ -58,6 +58,8 @@ class Result(msgspec.Struct, frozen=True, kw_only=True):
     is_inconclusive: bool = False
     #: the fault is with the supervisor or the engine, so a restart of the task would not help.
     blames_driver: bool = False
+    #: the engine runs the check, and has not given up on it yet.
+    is_premature: bool = False
 
     @property
     def status(self) -> Health:

@@ -46,7 +46,8 @@ async def run_script(find_task: FindTask, expand: Expand, probe: Probe) -> Resul
         async with asyncio.timeout(probe.timeout_s):
             if not probe.argv:
                 problem = await driver.image_health(task_id)
-                return Result(good=not problem, output=problem[-OUTPUT_MAX:])
+                is_premature = bool(problem) and not await driver.is_image_unhealthy(task_id)
+                return Result(good=not problem, output=problem[-OUTPUT_MAX:], is_premature=is_premature)
             ended = await driver.exec(task_id, expand(probe.task, probe.argv), tty=False, io=io)
     except TimeoutError:
         if not await _responds(driver):

@@ -47,6 +47,8 @@ class DeploymentLimits(msgspec.Struct):
     retried_id: str = ""
     #: the group's count was changed after the deployment began.
     is_scaled: bool = False
+    #: it has failed, and its allocations may be in the middle of converting data.
+    keeps_data: bool = False
 
     @property
     def canarying(self) -> bool:
@@ -170,8 +172,9 @@ class Deployments:
         return [alloc for alloc in allocs if alloc.deployment_id == self.retried_id and alloc.is_healthy]
 
     def adopted(self, group: TaskGroup, allocs: Iterable[Allocation]) -> list[Allocation]:
-        """The running migrations, which join a retry that begins with this pass, so that it hears of their end."""
-        if not group.once or not self.retried_id or self.current is not None or self.job is None:
+        """Running migrations, and instances with a probation, join a retry that begins now, so that it judges them."""
+        is_judged_again = group.once or (group.update is not None and group.update.probation_ns > 0)
+        if not is_judged_again or not self.retried_id or self.current is not None or self.job is None:
             return []
         spec_index = self.job.job_modify_index
         return [alloc for alloc in allocs if not alloc.terminal and alloc.job_spec_index == spec_index]
@@ -201,6 +204,7 @@ class Deployments:
             is_scaled=group.name in current.scaled_groups,
             paused=current.status == DeploymentStatus.PAUSED,
             failed=current.status == DeploymentStatus.FAILED,
+            keeps_data=bool(current.kept_data),
         )
 
     def begin(
@@ -224,6 +228,7 @@ class Deployments:
             progress_deadline_ns=strategy.progress_deadline_ns,
             desired_canaries=deployment.first_canaries,
             desired_total=total,
+            probation_ns=strategy.probation_ns,
         )
 
     def member(self, name: str, new_id: str) -> str:

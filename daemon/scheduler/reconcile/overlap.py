@@ -78,7 +78,7 @@ def _is_given_up(at: GroupFacts, old: Allocation, new: Allocation) -> bool:
         return True
     if new.client_status == ClientStatus.COMPLETE and not at.group.may_complete:
         return True
-    if deployment.failed and new.deployment_id == deployment.deployment_id:
+    if deployment.failed and new.deployment_id == deployment.deployment_id and not deployment.keeps_data:
         return True
     return not old.is_leaving and (job.changed(new) or not job.outdated(old))
 
@@ -99,8 +99,9 @@ def _ordered(at: GroupFacts, request: Replace, waiting: dict[str, Allocation]) -
     old = request.previous
     if old.id in waiting:
         return replace(request, overlaps=old.overlaps)
-    rules = at.group.update if request.reason is StopReason.UPDATE else at.group.migrate
-    if rules is None or rules.order != START_FIRST or not request.tied:
+    moves_first = at.group.migrate is not None and at.group.migrate.order == START_FIRST
+    starts_first = at.pacing.starts_first if request.reason is StopReason.UPDATE else moves_first
+    if not starts_first or not request.tied:
         return request
     # one that is unhealthy in a retried deployment serves nobody
     if old.client_status != ClientStatus.RUNNING or _must_stop(at, old) or at.job.begins_anew(old):

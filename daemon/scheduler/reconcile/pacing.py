@@ -8,6 +8,7 @@ job again when the availability has changed. If the input has no availability fo
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import cached_property
 
 from daemon.health.budget import Budget
 from daemon.model.alloc import Allocation
@@ -16,6 +17,7 @@ from daemon.model.health import migrate_rules
 from daemon.model.job import TaskGroup
 from daemon.model.plan import EvalInput
 from daemon.model.policies import START_FIRST
+from daemon.model.start_order import starts_first
 from daemon.scheduler.reconcile.decision import GroupDecision
 
 
@@ -35,6 +37,18 @@ class Pacing:
     @property
     def paces_updates(self) -> bool:
         return self._updates is not None
+
+    @cached_property
+    def starts_first(self) -> bool:
+        """Whether its updates start the replacement first."""
+        name = self._group.name
+        running = {
+            alloc.job_version
+            for alloc in self._input.allocs
+            if alloc.task_group == name and not alloc.terminal
+        }
+        older = (version.group(name) for version in self._input.old_jobs if version.version in running)
+        return starts_first(self._group, filter(None, older))
 
     def status(self, alloc: Allocation) -> Availability | None:
         """None if it is not known."""
@@ -67,7 +81,7 @@ class Pacing:
             return outdated[:limit]
         self._give_up_unproven(budget, outdated)
         wanted = budget.ordered(outdated)[:limit]
-        if self._group.update is not None and self._group.update.order == START_FIRST and not in_place:
+        if self.starts_first and not in_place:
             return wanted
         chosen = self._reserve(budget, wanted, self._max_parallel)
         if len(chosen) < len(wanted):

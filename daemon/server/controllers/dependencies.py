@@ -13,15 +13,17 @@ from collections.abc import Sequence
 from daemon.dependencies.gates import Gates, gives_up
 from daemon.jobspec.rules.dependencies import cycle, cycle_text
 from daemon.model.base import NS_PER_S
-from daemon.model.deployment import Deployment, DeploymentChange
-from daemon.model.enums import DeploymentStatus, EvalStatus, Trigger
+from daemon.model.deployment import Deployment
+from daemon.model.enums import EvalStatus, Trigger
 from daemon.model.job import Job
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
+from daemon.server.controllers.deployments.rollback import failure_command
+from daemon.server.controllers.deployments.rules import Fail
 from daemon.server.controllers.subscriptions import Subscription, on_every_entry
 from daemon.server.submission import Submission
 from daemon.state.changes import Changes
-from daemon.state.commands import DeploymentStatusUpdate, DeploymentWait, EvalsUpsert
+from daemon.state.commands import DeploymentWait, EvalsUpsert
 
 JobKey = tuple[str, str]
 #: the longest time between two checks of a job that waits. Some causes, such as a node's status, name no job.
@@ -131,15 +133,10 @@ class DependencyController(Controller):
         self, job: Job, deployment: Deployment, group: str, causes: Sequence[str], now_ns: int
     ) -> None:
         """Fail a deployment, because a dependency of this group has timed out."""
-        change = DeploymentChange(
-            deployment_id=deployment.id,
-            status=DeploymentStatus.FAILED,
-            status_description=f"group {group!r}: {'; '.join(causes)}",
-        )
+        fail = Fail(f"group {group!r}: {'; '.join(causes)}", deployment.task_groups[group].auto_revert, group)
         evaluation = self._context.evaluation(job, Trigger.DEPLOYMENT_WATCHER, deployment_id=deployment.id)
-        revert = deployment.task_groups[group].auto_revert
         await self._context.propose(
-            DeploymentStatusUpdate(time_ns=now_ns, change=change, revert=revert, evaluation=evaluation)
+            failure_command(self._context.state, deployment, fail, evaluation, now_ns)
         )
 
 

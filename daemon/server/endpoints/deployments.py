@@ -6,10 +6,13 @@ from daemon.api import catalog as api
 from daemon.health.regressions import failing_canaries
 from daemon.model.deployment import Deployment, DeploymentChange, words_of
 from daemon.model.enums import DeploymentStatus
-from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.rpc.dispatch import Call, handles
+from daemon.server.controllers.deployments.rollback import failure_command
+from daemon.server.controllers.deployments.rules import Fail
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import blocking, check_namespace, find, in_list, listed, namespace_of, page_by_age
+from daemon.state.apply.deployments import BY_HAND
 from daemon.state.changes import DeploymentChanged
 from daemon.state.commands import (
     Command,
@@ -151,18 +154,7 @@ class DeploymentEndpoints(Endpoints):
     @handles(api.DEPLOYMENT_FAIL)
     async def fail(self, request: api.DeploymentFailRequest, call: Call) -> api.DeploymentUpdateResponse:
         """End a deployment as failed."""
-        row: Deployment = call.target
-        change = DeploymentChange(
-            deployment_id=row.id, status=DeploymentStatus.FAILED, status_description=FAILED
-        )
-        return await self._propose(
-            DeploymentStatusUpdate(
-                time_ns=self._context.clock.now_ns(),
-                change=change,
-                revert=_reverts(row),
-                evaluation=self._context.deployment_evaluation(row),
-            )
-        )
+        return await self._fail(call.target, FAILED)
 
     @handles(api.DEPLOYMENT_HEALTH)
     async def health(self, request: api.DeploymentHealthRequest, call: Call) -> api.DeploymentUpdateResponse:
@@ -171,6 +163,8 @@ class DeploymentEndpoints(Endpoints):
         both = set(request.healthy_allocation_ids) & set(request.unhealthy_allocation_ids)
         if both or not (request.healthy_allocation_ids or request.unhealthy_allocation_ids):
             raise InvalidInput("name at least one allocation, each as healthy or as unhealthy, not both")
+        if request.unhealthy_allocation_ids and row.has_probation:
+            return await self._fail_release(row, request)
         return await self._propose(
             DeploymentHealth(
                 time_ns=self._context.clock.now_ns(),
@@ -183,6 +177,28 @@ class DeploymentEndpoints(Endpoints):
         )
 
     # ---- helpers ----
+
+    async def _fail(self, row: Deployment, description: str) -> api.DeploymentUpdateResponse:
+        context = self._context
+        fail = Fail(description, _reverts(row))
+        return await self._propose(
+            failure_command(
+                context.state, row, fail, context.deployment_evaluation(row), context.clock.now_ns()
+            )
+        )
+
+    async def _fail_release(
+        self, row: Deployment, request: api.DeploymentHealthRequest
+    ) -> api.DeploymentUpdateResponse:
+        """The entry that stores health would revert the job without regard to its probation and its data."""
+        for alloc_id in (*request.healthy_allocation_ids, *request.unhealthy_allocation_ids):
+            alloc = self._context.state.alloc(alloc_id)
+            if alloc is None or alloc.deployment_id != row.id:
+                raise NotFound(
+                    f"deployment {row.id} has no allocation {alloc_id}; nothing was changed",
+                    deployment_id=row.id,
+                )
+        return await self._fail(row, BY_HAND)
 
     async def _propose(self, command: Command) -> api.DeploymentUpdateResponse:
         changes = await self._context.propose(command)

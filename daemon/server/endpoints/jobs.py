@@ -326,4 +326,4 @@ class JobEndpoints:
             f'The spread of group "{group}" is not met. {REPAIR_ADVICE}'
             for group in leader.rebalance.unmet_spreads(job, leader.evaluation.tracker.fleet)
         )
-        return replace(answer, waits=(*waits, *answer.waits), notes=tuple(notes))
+        return replace(answer, waits=(*waits, *answer.waits), notes=(*answer.notes, *notes))

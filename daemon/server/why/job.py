@@ -33,6 +33,7 @@ from daemon.model.enums import (
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import COMPOSE_META, Job, TaskGroup
 from daemon.model.job_kinds import is_parent, is_system
+from daemon.model.kept_data import choices
 from daemon.model.metrics import AllocMetric
 from daemon.model.migrations import was_stopped
 from daemon.model.older.conditions import latest_crash
@@ -136,13 +137,13 @@ def why(
             now_ns,
             lambda other: why(state, other, now_ns, with_chains=False, quotes=quotes),
         )
+    answer = replace(answer, groups=tuple(groups), blocked_eval=blocked.id if blocked is not None else "")
     queued = queued_reason(state, job)
     deployment = current_deployment(state, job)
     if deployment is not None and not deployment.active:
         headline = f"the deployment of version {job.version} failed. Cause: {deployment.status_description}."
-        return replace(
-            answer, headline=headline, groups=tuple(groups), blocked_eval=blocked.id if blocked else ""
-        )
+        notes = tuple(choices(deployment, is_compose=COMPOSE_META in job.meta))
+        return replace(answer, headline=headline, notes=notes)
     headline = _of_rollout(state, job) or revert_notice(state, job)
     if headline and assessment.problem:
         headline = f"{assessment.problem}; {headline}"
@@ -152,8 +153,6 @@ def why(
         answer,
         ok=not (job.stop or queued or assessment.problem) and all(not group.lines for group in groups),
         headline=headline + (_cut_off(job, allocs) if assessment.severity.is_problem else ""),
-        groups=tuple(groups),
-        blocked_eval=blocked.id if blocked is not None else "",
     )
 
 

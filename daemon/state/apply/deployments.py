@@ -2,12 +2,14 @@
 
 Theory: one entry makes a complete change. In particular, the entry that fails a deployment also reverts its job to the
 newest stable version, so that no crash can come between the two. A deployment that has ended does not change any more,
-and a promotion is never undone.
+unless it fails on probation, and a promotion is never undone.
 
 Not here: counters and deadlines that follow from allocations (`deployment_counts`); when to do what (the watcher).
 """
 
 from __future__ import annotations
+
+from math import inf
 
 from msgspec.structs import replace
 
@@ -24,7 +26,7 @@ from daemon.state.apply.jobs import add_version
 from daemon.state.apply.tags import set_stable
 from daemon.state.changes import DeploymentChanged
 from daemon.state.commands import DeploymentHealth, DeploymentPromote, DeploymentStatusUpdate
-from daemon.state.commands.deployments import DeploymentWait
+from daemon.state.commands.deployments import DeploymentWait, ReleaseFail
 from daemon.state.job_versions import newest_stable, repeated, same_spec, with_current_counts
 from daemon.state.routes import Routes, with_restrictions
 
@@ -97,6 +99,32 @@ def apply_status(draft: Draft, command: DeploymentStatusUpdate) -> None:
     if command.revert and change.status == DeploymentStatus.FAILED:
         words, reverted = _revert(draft, row, words)
     _set_status(draft, row, change.status, words)
+    _answer(draft, row, command.evaluation, reverted)
+
+
+@applies(ReleaseFail)
+def apply_release_fail(draft: Draft, command: ReleaseFail) -> None:
+    """Fail a release. Neither it nor a version that the revert skips is stable afterwards."""
+    row = draft.tables.deployments.get(command.deployment_id)
+    if row is None or not row.is_on_probation(draft.time_ns):
+        row = _open(draft, command.deployment_id)
+    if row is None:
+        return
+    if row.placed_allocs != command.placed_allocs:
+        draft.changes.result = Conflict(
+            f"deployment {row.id} has just placed an allocation; try again", deployment_id=row.id
+        )
+        return
+    key = (row.namespace, row.job_id)
+    set_stable(draft, key, row.job_version, False)
+    words, reverted = command.description, -1
+    if command.reverts_to >= 0:
+        words, reverted = _revert(draft, row, words, up_to=command.reverts_to)
+    if reverted >= 0:
+        for version in draft.tables.old_versions.get(key) or ():
+            if version.version > reverted:
+                set_stable(draft, key, version.version, False)
+    _set_status(draft, replace(row, kept_data=command.kept_data), DeploymentStatus.FAILED, words)
     _answer(draft, row, command.evaluation, reverted)
 
 
@@ -236,16 +264,20 @@ def _set_status(draft: Draft, row: Deployment, status: DeploymentStatus, words: 
         row = restarted(row, draft.time_ns)
     elif status == DeploymentStatus.SUCCESSFUL:
         set_stable(draft, (row.namespace, row.job_id), row.job_version, True)
+        if row.has_probation:
+            probation_ns = max(group.probation_ns for group in row.task_groups.values())
+            row = replace(row, probation_until_ns=draft.time_ns + probation_ns)
     draft.put_deployment(replace(row, status=status, status_description=words))
 
 
-def _revert(draft: Draft, row: Deployment, words: str) -> tuple[str, int]:
-    """Revert the job to the newest stable version. Returns the description, and the version or -1."""
+def _revert(draft: Draft, row: Deployment, words: str, *, up_to: float = inf) -> tuple[str, int]:
+    """Revert the job to the newest stable version up to that one. Returns the description, and the version or -1."""
     key = (row.namespace, row.job_id)
     job = draft.tables.jobs.get(key)
     if job is None or job.stop or job.version != row.job_version:
         return f"{words}; the job has changed since, and is not reverted", -1
-    stable = newest_stable(draft.tables.old_versions.get(key) or ())
+    old_versions = draft.tables.old_versions.get(key) or ()
+    stable = newest_stable(tuple(version for version in old_versions if version.version <= up_to))
     if stable is None:
         return f"{words}; there is no stable version to revert to", -1
     if why := hidden_data(job, stable):

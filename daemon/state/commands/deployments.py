@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from daemon.model.deployment import DeploymentChange
+from daemon.model.deployment import DeploymentChange, KeptData
 from daemon.model.evaluation import Evaluation
 from daemon.model.rollout import Phase, Rollout
 from daemon.state.commands.base import Command
@@ -46,6 +46,21 @@ class DeploymentWait(Command, frozen=True, kw_only=True):
 
     deployment_id: str
     groups: tuple[str, ...] = ()
+
+
+class ReleaseFail(Command, frozen=True, kw_only=True):
+    """Fail a deployment that has a probation, also after its success, and revert its job in the same entry."""
+
+    since: ClassVar[int] = 6
+
+    deployment_id: str
+    #: as the leader has seen them. A further placement may have put data at risk, so the entry is then refused.
+    placed_allocs: int = 0
+    description: str = ""
+    #: the version to return to; -1: the job stays as it is.
+    reverts_to: int = -1
+    kept_data: tuple[KeptData, ...] = ()
+    evaluation: Evaluation | None = None
 
 
 class RolloutStage(Command, frozen=True, kw_only=True):

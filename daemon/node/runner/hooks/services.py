@@ -251,6 +251,7 @@ class ServiceHook:
             cause=self._cause(),
             main_passes=passes,
             inconclusive=self.checks.inconclusive,
+            exhausted=self.checks.exhausted,
         )
         if checked != self._reported:
             self._reported = checked

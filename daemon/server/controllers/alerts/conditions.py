@@ -14,8 +14,9 @@ from daemon.health.migrations import Migration, running_migrations
 from daemon.model.alert import Alert
 from daemon.model.deployment import Deployment
 from daemon.model.enums import DeploymentStatus, JobHealth, JobPhase
-from daemon.model.job import Job
+from daemon.model.job import COMPOSE_META, Job
 from daemon.model.job_kinds import is_parent
+from daemon.model.kept_data import choices
 from daemon.model.launch import Launches
 from daemon.model.migrations import LONG_MIGRATION_NS
 from daemon.model.policies import MINUTE
@@ -108,7 +109,14 @@ def _of_job(state: State, job: Job, assessment: Assessment) -> Iterator[Alert]:
         if is_revert:
             text += f", which was the revert to version {job.reverts_to}"
         since_ns = state.calendar.day_ns(deployment.modify_time_ns)
-        yield _about(job.key, "deployment/{}", text, since_ns=since_ns, critical=is_revert)
+        details: tuple[str, ...] = ()
+        if deployment.kept_data:
+            text += ", and was not rolled back, because it may have converted data"
+            details = (
+                deployment.status_description,
+                *choices(deployment, is_compose=COMPOSE_META in job.meta),
+            )
+        yield _about(job.key, "deployment/{}", text, since_ns=since_ns, critical=is_revert, details=details)
     elif job.reverts_to >= 0 and (failed := reverted_deployment(state, job)) is not None:
         text = f"{{}} was reverted to version {job.reverts_to}, because version {failed.job_version} failed"
         at_ns = state.calendar.day_ns(failed.modify_time_ns)

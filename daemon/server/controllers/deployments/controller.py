@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from daemon.health.regressions import regressions
 from daemon.model.alloc import Allocation, DesiredTransition
-from daemon.model.deployment import Deployment, DeploymentChange
+from daemon.model.deployment import Deployment
 from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, Trigger
 from daemon.model.errors import EncampError
 from daemon.model.evaluation import Evaluation
@@ -29,6 +29,7 @@ from daemon.server.controllers.deployments.migrations import (
     with_migrations_deadlines,
     without_unlimited_migrations,
 )
+from daemon.server.controllers.deployments.rollback import failure_command
 from daemon.server.controllers.deployments.rules import (
     Effect,
     Fail,
@@ -50,7 +51,6 @@ from daemon.state.commands import (
     AllocTransition,
     Command,
     DeploymentPromote,
-    DeploymentStatusUpdate,
     EvalsUpsert,
 )
 from daemon.state.job_versions import newest_stable
@@ -285,8 +285,8 @@ class DeploymentController(Controller):
             if current.id in self._inherited:
                 self._take_over(current)
             match self._judge(self._with_extensions(current)):
-                case Fail(description, revert):
-                    await self._fail(current, description, revert)
+                case Fail() as fail:
+                    await self._fail(current, fail)
                 case Promote():
                     await self._propose(
                         current.id,
@@ -345,16 +345,13 @@ class DeploymentController(Controller):
         self._soon.add(row.id)
         return lasting_regression(row, found, clock.mono_s() - since_s)
 
-    async def _fail(self, row: Deployment, description: str, revert: bool) -> None:
-        change = DeploymentChange(
-            deployment_id=row.id, status=DeploymentStatus.FAILED, status_description=description
+    async def _fail(self, row: Deployment, fail: Fail) -> None:
+        context = self._context
+        log.warning(
+            "deployment %s of job %s/%s fails: %s", row.id, row.namespace, row.job_id, fail.description
         )
-        log.warning("deployment %s of job %s/%s fails: %s", row.id, row.namespace, row.job_id, description)
-        command = DeploymentStatusUpdate(
-            time_ns=self._context.clock.now_ns(),
-            change=change,
-            revert=revert,
-            evaluation=self._context.deployment_evaluation(row),
+        command = failure_command(
+            context.state, row, fail, context.deployment_evaluation(row), context.clock.now_ns()
         )
         await self._propose(row.id, command, [row.id])
 

@@ -33,7 +33,11 @@ def hopeless_allocs(
         reverts = alloc.task_group in reverting_groups
         # the restarts of a healthy allocation may be older than the deployment, or the fault of its node
         was_healthy = alloc.deployment_status is not None and alloc.deployment_status.healthy
-        crash = _condition(job, alloc).crash if reverts and not was_healthy else None
+        crash = (
+            condition_in(job, alloc).crash
+            if reverts and not was_healthy and not _has_probation(job, alloc)
+            else None
+        )
         count = counts[failures[alloc.id]] if alloc.id in failures else 0
         if crash is not None and crash.is_out_of_restarts:
             task = f"task {crash.task!r} of allocation {alloc.id[:8]}"
@@ -42,9 +46,15 @@ def hopeless_allocs(
             yield alloc, f"{count} allocations failed in the same way: {cause_of(job, alloc)}"
 
 
+def _has_probation(job: Job, alloc: Allocation) -> bool:
+    """Then `probation.py` judges its crashes, and leaves out those for which its driver is to blame."""
+    group = job.group(alloc.task_group)
+    return group is not None and not group.once and group.update is not None and group.update.probation_ns > 0
+
+
 def _failure(job: Job, alloc: Allocation) -> tuple[object, ...]:
     """Equal for the allocations of one instance that have failed in the same way."""
-    condition = _condition(job, alloc)
+    condition = condition_in(job, alloc)
     if condition.cause is Cause.NONE or job.type is JobType.SYSTEM:
         return (alloc.id,)  # nothing is known, or its node may be to blame
     crash = condition.crash if condition.cause is Cause.CRASH else None
@@ -52,7 +62,7 @@ def _failure(job: Job, alloc: Allocation) -> tuple[object, ...]:
     return alloc.name, condition.cause, ending
 
 
-def _condition(job: Job | None, alloc: Allocation) -> Condition:
+def condition_in(job: Job | None, alloc: Allocation) -> Condition:
     if alloc.condition is not None:
         return alloc.condition
     group = job.group(alloc.task_group) if job is not None else None
@@ -61,7 +71,7 @@ def _condition(job: Job | None, alloc: Allocation) -> Condition:
 
 def cause_of(job: Job | None, alloc: Allocation) -> str:
     """Why an allocation has failed or is unhealthy; "": its node has given no reason."""
-    return _condition(job, alloc).explanation
+    return condition_in(job, alloc).explanation
 
 
 def why_unhealthy(job: Job | None, allocs: Iterable[Allocation]) -> str:

@@ -15,20 +15,20 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
 from daemon.health.regressions import Regression
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
-from daemon.model.condition import CRASH_SETTLE_NS
+from daemon.model.condition import CRASH_SETTLE_NS, Cause
 from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import ClientStatus, DeploymentStatus, JobType
-from daemon.model.job import Job
+from daemon.model.job import COMPOSE_META, Job
 from daemon.model.route_changes import successor_groups
-from daemon.scheduler.reconcile.reschedule import due_at_ns, enabled
-from daemon.server.controllers.deployments.fail_fast import hopeless_allocs, why_unhealthy
+from daemon.scheduler.reconcile.reschedule import due_at_ns
+from daemon.server.controllers.deployments.fail_fast import condition_in, hopeless_allocs, why_unhealthy
 from daemon.server.controllers.deployments.migrations import stopped_migration
 
 
@@ -38,6 +38,8 @@ class Fail:
 
     description: str
     revert: bool
+    #: the group that has failed, perhaps not by the fault of its version; "": nobody need ask whose fault it is.
+    group: str = field(default="", compare=False)
 
 
 @dataclass(frozen=True)
@@ -135,15 +137,14 @@ def _stopped_migration(row: Deployment, job: Job | None, allocs: list[Allocation
     if alloc is None or alloc.task_group not in row.task_groups:
         return None
     words = f"group {alloc.task_group!r}: allocation {alloc.id[:8]} was stopped before it had completed"
-    return Fail(words, row.task_groups[alloc.task_group].auto_revert)
+    return Fail(words, row.task_groups[alloc.task_group].auto_revert, alloc.task_group)
 
 
-def _no_replacement(job: Job | None, alloc: Allocation) -> str:
-    """The end of a sentence about it. A policy that allows nothing may stand for Compose's `restart: no`."""
-    group = job.group(alloc.task_group) if job is not None else None
-    if group is not None and group.reschedule_policy is not None and enabled(group.reschedule_policy):
-        return "its reschedule policy allows no further replacement"
-    return "is not started again"
+def _no_replacement(job: Job | None) -> str:
+    """The end of a sentence about an allocation. A Compose file has no reschedule policy, but `restart`."""
+    if job is not None and COMPOSE_META in job.meta:
+        return "is not started again"
+    return "its reschedule policy allows no further replacement"
 
 
 def _unreplaceable_failure(row: Deployment, job: Job | None, allocs: list[Allocation]) -> Fail | None:
@@ -159,18 +160,20 @@ def _unreplaceable_failure(row: Deployment, job: Job | None, allocs: list[Alloca
         policy = spec.reschedule_policy if spec is not None else None
         is_last_attempt = policy is None or due_at_ns(alloc, policy) is None
         if spec is not None and spec.once and (is_last_attempt or not group.progress_deadline_ns):
-            return Fail(_unfinished_migration(job, alloc), group.auto_revert)
+            return Fail(_unfinished_migration(job, alloc), group.auto_revert, alloc.task_group)
         if not group.progress_deadline_ns:
-            return Fail(f"{what}, and progress_deadline is 0", group.auto_revert)
+            return Fail(f"{what}, and progress_deadline is 0", group.auto_revert, alloc.task_group)
         if alloc.desired_transition.reschedule:
             continue
         if is_last_attempt:
-            return Fail(f"{what}, and {_no_replacement(job, alloc)}", group.auto_revert)
+            return Fail(f"{what}, and {_no_replacement(job)}", group.auto_revert, alloc.task_group)
     return None
 
 
 def _unfinished_migration(job: Job | None, alloc: Allocation) -> str:
-    ending = "has failed" if alloc.client_terminal else "has not completed in time, and is left running"
+    # its node calls it unhealthy a moment before it reports the failure
+    has_failed = alloc.client_terminal or condition_in(job, alloc).cause in (Cause.CRASH, Cause.SETUP)
+    ending = "has failed" if has_failed else "has not completed in time, and is left running"
     return f"group {alloc.task_group!r}: allocation {alloc.id[:8]} {ending}{why_unhealthy(job, [alloc])}"
 
 
@@ -181,7 +184,9 @@ def _fails_fast(row: Deployment, job: Job | None, allocs: list[Allocation]) -> F
     reverting_groups = {name for name, group in row.task_groups.items() if group.auto_revert}
     deployed = [alloc for alloc in allocs if alloc.task_group in row.task_groups]
     for alloc, why in hopeless_allocs(job, deployed, reverting_groups):
-        return Fail(f"group {alloc.task_group!r}: {why}", alloc.task_group in reverting_groups)
+        return Fail(
+            f"group {alloc.task_group!r}: {why}", alloc.task_group in reverting_groups, alloc.task_group
+        )
     return None
 
 
@@ -211,9 +216,9 @@ def _cannot_complete(row: Deployment, job: Job | None, allocs: list[Allocation])
     alloc = failed[0]
     words = (
         f"group {alloc.task_group!r}: allocation {alloc.id[:8]} has failed{why_unhealthy(job, [alloc])}, "
-        f"and {_no_replacement(job, alloc)}"
+        f"and {_no_replacement(job)}"
     )
-    return Fail(words, any(row.task_groups[name].auto_revert for name in counts))
+    return Fail(words, any(row.task_groups[name].auto_revert for name in counts), alloc.task_group)
 
 
 def _deadline_failure(row: Deployment, job: Job | None, allocs: list[Allocation], now_ns: int) -> Fail | None:
@@ -236,7 +241,7 @@ def _deadline_failure(row: Deployment, job: Job | None, allocs: list[Allocation]
         missing = f"{group.healthy_allocs} of {group.desired_total} allocations are healthy"
     words = f"group {name!r}: no progress within its progress_deadline of {seconds:g} s, {missing}"
     words += why_unhealthy(job, (alloc for alloc in allocs if alloc.task_group == name))
-    return Fail(words, any(group.auto_revert for group in late.values()))
+    return Fail(words, any(group.auto_revert for group in late.values()), name)
 
 
 def _owes_progress(group: GroupDeployment) -> bool:
@@ -284,7 +289,7 @@ def hanging_canary(row: Deployment, hanging: frozenset[str]) -> Fail | None:
     for name, group in row.task_groups.items():
         if found := hanging.intersection(group.placed_canaries):
             return Fail(
-                f"group {name!r}: the canary {min(found)[:8]} responds to no request", group.auto_revert
+                f"group {name!r}: the canary {min(found)[:8]} responds to no request", group.auto_revert, name
             )
     return None
 
@@ -300,5 +305,5 @@ def lasting_regression(row: Deployment, found: Iterable[Regression], waited_s: f
                 f"group {each.group!r}: allocation {each.alloc_id[:8]} is unavailable, and has not recovered "
                 f"within its healthy_deadline of {limit_s:g} s"
             )
-            return Fail(words, row.task_groups[each.group].auto_revert)
+            return Fail(words, row.task_groups[each.group].auto_revert, each.group)
     return None

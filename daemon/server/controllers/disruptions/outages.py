@@ -12,6 +12,7 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.local_data import has_local_data
 from daemon.model.policies import START_FIRST, UpdateStrategy
 from daemon.model.route_changes import handover_obstacle, successor_groups
+from daemon.model.start_order import overlap_obstacle, starts_first
 from daemon.server.submission import Submission
 from daemon.state.state import State
 
@@ -32,7 +33,7 @@ def update_outages(state: State, job: Job) -> Iterator[str]:
         group = job.running_group(old.name) if job.type is JobType.SERVICE else None
         if group is None or not is_destructive(before, job, group.name):
             continue
-        if reason := _update_outage(group):
+        if reason := _update_outage(group, old):
             yield f'group "{group.name}" will be unavailable during the update, because {reason}'
 
 
@@ -60,15 +61,19 @@ def _handover_warnings(before: Job, old: TaskGroup, job: Job) -> Iterator[str]:
             )
 
 
-def _update_outage(group: TaskGroup) -> str:
+def _update_outage(group: TaskGroup, old: TaskGroup) -> str:
     """Why an update stops all instances of the group at once, or ""."""
     rules = group.update or UpdateStrategy()
     if not rules.max_parallel:
         return "max_parallel = 0 replaces all instances at once"
-    if rules.order == START_FIRST or rules.canary or rules.max_parallel < group.count:
+    if starts_first(group, [old]) or rules.canary or rules.max_parallel < group.count:
         return ""
     if group.count > 1:
         return f"max_parallel = {rules.max_parallel} replaces all instances at once"
+    if rules.prefer_start_first:
+        return (
+            f"it has only one instance, which stops first: {overlap_obstacle(group) or overlap_obstacle(old)}"
+        )
     if has_local_data(group):
         return "it has only one instance"
     return 'it has only one instance; a second one, or update { order = "start-first" }, avoids that'

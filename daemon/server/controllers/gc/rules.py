@@ -302,7 +302,7 @@ def _stays_until_purged(job: Job) -> bool:
 
 
 def _may_delete_deployment(state: State, row: Deployment, now_ns: int, ages: Ages) -> bool:
-    if row.active or now_ns - row.modify_time_ns < ages.deployment_ns:
+    if row.active or row.is_on_probation(now_ns) or now_ns - row.modify_time_ns < ages.deployment_ns:
         return False
     job = state.job(row.namespace, row.job_id)
     is_current = job is not None and not job.stop and row.job_version == job.version

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from daemon.cli.following.judge import (
     GRACE_S,
@@ -210,3 +211,11 @@ def test_exit_codes(outcome: Outcome, code: int) -> None:
 def test_seconds_are_of_the_update_block() -> None:
     assert make_job().task_groups[0].update is not None
     assert make_job().task_groups[0].update.min_healthy_time_ns == 10 * S  # type: ignore[union-attr]
+
+
+def test_a_group_that_only_keeps_its_allocations_is_not_called_unhealthy() -> None:
+    job = replace(make_job(), job_modify_index=20)
+    name = job.task_groups[0].name
+    for create_index, is_counted in ((10, False), (30, True)):
+        lines, _ = HealthJudge(job, 0, 0.0).step(1.0, [running(create_index=create_index)], ruled={name: 0})
+        assert ("0 of 1 healthy" in str(lines)) is is_counted

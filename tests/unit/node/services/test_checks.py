@@ -233,3 +233,38 @@ def test_a_script_that_a_full_disk_keeps_from_starting_is_no_failure():
     checks = made(check)
     assert not restarts(checks, [GOOD, of_engine, of_engine]) and checks.health([check]) == Health.PASSING
     assert restarts(checks, [Result(good=False, output="touch: no space left on device")])
+
+
+ENGINE_AWAY = Result(good=False, is_inconclusive=True, blames_driver=True)
+ENGINE_WAITS = Result(good=False, is_premature=True)
+
+
+@pytest.mark.parametrize(
+    ("settings", "results", "exhausted_at_s"),
+    [
+        ({}, [BAD, WARNS, BAD], [3, 5]),
+        ({}, [WARNS, GOOD, WARNS, WARNS, GOOD], [7]),
+        ({"start_period_ns": 4 * SECOND}, [BAD] * 4, [7]),
+        ({"start_period_ns": 60 * SECOND}, [BAD, BAD, GOOD, BAD, BAD], [9]),
+        ({}, [BAD, ENGINE_AWAY, ENGINE_AWAY, BAD], []),
+        ({"on_update": "ignore_warnings"}, [WARNS] * 3, []),
+        ({"on_update": "ignore"}, [BAD] * 3, []),
+        ({"from_image": True}, [ENGINE_WAITS, ENGINE_WAITS, BAD, BAD], [7]),
+    ],
+)
+def test_a_check_uses_up_its_start_period_and_retries_as_in_docker(settings, results, exhausted_at_s):
+    checks = made(watched(failures_before_critical=2, **settings))
+    seen_s = []
+    for at_s, result in zip(range(1, 99, 2), results, strict=False):
+        checks.record("a", result, at_s * SECOND)
+        seen_s += [at_s] if checks.exhausted else []
+    assert seen_s == exhausted_at_s
+
+
+def test_a_start_may_take_as_long_as_its_most_patient_check_allows():
+    checks = made(watched("port"), watched("script", start_period_ns=300 * SECOND))
+    for check_id in ("port", "script"):
+        checks.record(check_id, BAD, 100 * SECOND)
+    assert not checks.exhausted
+    checks.record("script", GOOD, 200 * SECOND)
+    assert 'check "port"' in checks.exhausted

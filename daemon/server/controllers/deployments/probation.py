@@ -1,0 +1,211 @@
+"""Decides whether a release on probation has failed. Pure.
+
+Theory: the node of each instance counts its crashes in the deployment, and says when a check has used up its chances.
+That fails the release only if the release is to blame: it has changed the group, the node can observe the instance,
+and the unchanged groups on which it depends have been ready all along.
+
+Not here: what follows from a failure (rollback.py).
+"""
+
+from __future__ import annotations
+
+import signal
+from collections import Counter
+from functools import cached_property
+
+from daemon.health.conditions import condition_of
+from daemon.health.deadlines import Deadlines
+from daemon.health.doubts import why_in_doubt
+from daemon.jobspec.updates import changes_checks, is_destructive
+from daemon.model.alloc import Allocation
+from daemon.model.condition import Phase
+from daemon.model.deployment import Deployment
+from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus
+from daemon.model.job import Job, TaskGroup
+from daemon.model.start_order import starts_first
+from daemon.scheduler.explain.explain import explain_metric
+from daemon.scheduler.reconcile.reschedule import due_at_ns
+from daemon.server.controllers.deployments.rules import Fail
+from daemon.state.state import State
+
+#: so many crashes of one instance fail its release.
+CRASHES_MAX = 3
+
+
+class Release:
+    """A deployment that has a probation, at one moment. `job`: in the version that it deploys."""
+
+    def __init__(self, state: State, deployment: Deployment, job: Job, now_ns: int) -> None:
+        self._state = state
+        self._now_ns = now_ns
+        self.deployment = deployment
+        self.job = job
+
+    @cached_property
+    def fallback(self) -> Job | None:
+        """The version to return to: the newest stable one whose own probation is over, or else the oldest."""
+        versions = self._state.job_versions(*self.job.key)
+        stable = [old for old in versions if old.version < self.job.version and old.stable and not old.stop]
+        deployments = self._state.deployments_by_job(*self.job.key)
+        unproven = {other.job_version for other in deployments if other.is_on_probation(self._now_ns)}
+        proven = (old for old in stable if old.version not in unproven or old.reverts_to >= 0)
+        return next(proven, stable[-1] if stable else None)
+
+    @cached_property
+    def outlines(self) -> list[Allocation]:
+        """Of all allocations of the job."""
+        return list(self._state.alloc_outlines(*self.job.key))
+
+    def failure(self) -> Fail | None:
+        """None: nothing shows so far that it has failed."""
+        is_running = self.deployment.status is DeploymentStatus.RUNNING
+        if not (is_running or self.deployment.is_on_probation(self._now_ns)):
+            return None
+        for group in self.job.task_groups:
+            rules = group.update
+            if rules is None or not rules.probation_ns or group.once:
+                continue
+            problem = self._fault(group) or (self._lack_of_room(group) if is_running else "")
+            if problem:
+                return Fail(f"group {group.name!r}: {problem}", rules.auto_revert)
+        return None
+
+    def is_to_blame(self, name: str) -> bool:
+        """Whether the release may be the reason why this group fails now."""
+        group = self.job.group(name)
+        if group is None or not self._has_changed(group):
+            return False
+        for alloc in self._of(group):
+            if alloc.deployment_id != self.deployment.id or alloc.next_allocation:
+                continue
+            if alloc.client_status is ClientStatus.LOST or self._is_in_doubt(alloc, group):
+                return False
+        return all(self._is_ready(needed, self._now_ns) for needed in self._unchanged_dependencies(group))
+
+    # ---- crashes and checks ----
+
+    def _fault(self, group: TaskGroup) -> str:
+        """How an instance has shown that the release is broken; "": none has."""
+        troubled = [alloc for alloc in self._of(group) if self._has_trouble(alloc)]
+        if not troubled or not self._has_changed(group):
+            return ""
+        began_ns = self.deployment.create_time_ns
+        if not all(self._is_ready(needed, began_ns) for needed in self._unchanged_dependencies(group)):
+            return ""
+        observed = (
+            self._state.alloc(alloc.id) or alloc for alloc in troubled if not self._is_in_doubt(alloc, group)
+        )
+        crashes: Counter[str] = Counter()
+        for alloc in sorted(observed, key=lambda alloc: (alloc.create_index, alloc.name)):
+            condition = alloc.condition
+            assert condition is not None and condition.trial is not None
+            where = f"allocation {alloc.id[:8]}"
+            # a replacement continues the count of its instance
+            crashes[alloc.name] += condition.trial.crashes
+            ending = f" (task {condition.crash.task!r}: {condition.crash.message})" if condition.crash else ""
+            if crashes[alloc.name] >= CRASHES_MAX:
+                return f"{where} has crashed {crashes[alloc.name]} times{ending}"
+            if condition.trial.crashes and _stays_down(alloc, group):
+                return f"{where} has crashed{ending}, and is not started again"
+            if condition.trial.failed_check and condition.stop is None and not alloc.terminal:
+                return f"{where} is unhealthy: {condition.trial.failed_check}"
+        return ""
+
+    def _has_trouble(self, alloc: Allocation) -> bool:
+        """Whether it belongs to the release, and its node has something to report about that time."""
+        trial = alloc.condition.trial if alloc.condition is not None else None
+        if (
+            trial is None
+            or trial.deployment_id != alloc.deployment_id
+            or alloc.job_version != self.job.version
+        ):
+            return False
+        is_later_replacement = not alloc.deployment_id and alloc.create_index > self.deployment.create_index
+        return alloc.deployment_id == self.deployment.id or is_later_replacement
+
+    # ---- room ----
+
+    def _lack_of_room(self, group: TaskGroup) -> str:
+        """Why a replacement cannot start beside its old allocation; "": it can. A revert waits for room."""
+        if self.job.reverts_to >= 0:
+            return ""
+        for evaluation in self._state.evals_by_job(*self.job.key):
+            metric = evaluation.failed_tg_allocs.get(group.name)
+            is_current = evaluation.snapshot_index >= self.deployment.job_spec_modify_index
+            if metric is None or evaluation.status is not EvalStatus.BLOCKED or not is_current:
+                continue
+            replaced = self._replaced(group)
+            if (
+                (metric.nodes_exhausted or metric.quota_exhausted)
+                and replaced
+                and starts_first(group, replaced)
+            ):
+                reason = next(iter(explain_metric(self.job, metric)), "").rstrip(".")
+                return (
+                    f"there is no room to start a new instance beside the old one, which keeps serving ({reason}). "
+                    "Make room, or set its order to stop-first"
+                )
+        return ""
+
+    def _replaced(self, group: TaskGroup) -> list[TaskGroup]:
+        """The group in the older versions that still run."""
+        numbers = {alloc.job_version for alloc in self._of(group) if not alloc.terminal} - {self.job.version}
+        versions = filter(
+            None, (self._state.job_version(*self.job.key, number) for number in sorted(numbers))
+        )
+        return list(filter(None, (version.group(group.name) for version in versions)))
+
+    # ---- who is to blame ----
+
+    def _of(self, group: TaskGroup) -> list[Allocation]:
+        return self._by_group.get(group.name, [])
+
+    @cached_property
+    def _by_group(self) -> dict[str, list[Allocation]]:
+        by_group: dict[str, list[Allocation]] = {}
+        for alloc in self.outlines:
+            by_group.setdefault(alloc.task_group, []).append(alloc)
+        return by_group
+
+    def _has_changed(self, group: TaskGroup) -> bool:
+        return is_destructive(self.fallback, self.job, group.name) or changes_checks(
+            self.fallback, self.job, group.name
+        )
+
+    def _is_in_doubt(self, alloc: Allocation, group: TaskGroup) -> bool:
+        return bool(why_in_doubt(self._state, alloc, group, Deadlines(self._now_ns)))
+
+    def _unchanged_dependencies(self, group: TaskGroup) -> list[TaskGroup]:
+        """The long-running groups of the job that it needs, also through others, unless the release changes them."""
+        reached = {group.name: group}
+        pending = [group]
+        while pending:
+            for dependency in pending.pop().depends_on:
+                needed = (
+                    self.job.running_group(dependency.group) if dependency.job in ("", self.job.id) else None
+                )
+                if needed is not None and needed.name not in reached:
+                    reached[needed.name] = needed
+                    pending.append(needed)
+        services = (needed for needed in reached.values() if not (needed.once or needed.may_complete))
+        return [needed for needed in services if not self._has_changed(needed)]
+
+    def _is_ready(self, group: TaskGroup, since_ns: int) -> bool:
+        """Whether one of its instances has been ready from that time until now."""
+        for alloc in self._of(group):
+            if alloc.terminal or self._is_in_doubt(alloc, group):
+                continue
+            condition = condition_of(self._state, alloc, group)
+            if condition.phase is Phase.READY and condition.since_ns <= since_ns:
+                return True
+        return False
+
+
+def _stays_down(alloc: Allocation, group: TaskGroup) -> bool:
+    """Whether its program has failed for good. An engine that restarts ends it with one of those signals."""
+    crash = alloc.condition.crash if alloc.condition is not None else None
+    if crash is None or crash.signal in (signal.SIGTERM, signal.SIGKILL):
+        return False
+    if alloc.client_status is not ClientStatus.FAILED or alloc.server_terminal or alloc.next_allocation:
+        return False
+    return group.reschedule_policy is None or due_at_ns(alloc, group.reschedule_policy) is None

@@ -1,0 +1,110 @@
+"""Decides what follows when a deployment fails: whether its job is reverted, and to which version. Pure.
+
+Theory: without a probation, `auto_revert` alone decides. A release with one is reverted only if it is to blame. Nor is
+it reverted if a new image has started on protected data, which the old image may no longer be able to read.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from daemon.jobspec.updates import changes_pin
+from daemon.model.deployment import Deployment, DeploymentChange, KeptData
+from daemon.model.enums import DeploymentStatus
+from daemon.model.evaluation import Evaluation
+from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.kept_data import why_not_reverted
+from daemon.model.local_data import anonymous_paths, written_host_paths, written_volumes
+from daemon.model.volume import anonymous_name
+from daemon.server.controllers.deployments.probation import Release
+from daemon.server.controllers.deployments.rules import Fail
+from daemon.state.commands import Command, DeploymentStatusUpdate, ReleaseFail
+from daemon.state.state import State
+
+
+def failure_command(
+    state: State, deployment: Deployment, fail: Fail, evaluation: Evaluation | None, now_ns: int
+) -> Command:
+    """The log entry that fails a deployment."""
+    job = state.job_version(deployment.namespace, deployment.job_id, deployment.job_version)
+    if job is None or not deployment.has_probation:
+        change = DeploymentChange(
+            deployment_id=deployment.id, status=DeploymentStatus.FAILED, status_description=fail.description
+        )
+        return DeploymentStatusUpdate(
+            time_ns=now_ns, change=change, revert=fail.revert, evaluation=evaluation
+        )
+
+    release = Release(state, deployment, job, now_ns)
+    description = fail.description
+    kept_data: list[KeptData] = []
+    reverts_to = -1
+    if fail.revert:
+        if release.fallback is None:
+            description += "; there is no earlier version to return to"
+        elif fail.group and not release.is_to_blame(fail.group):
+            description += "; the job was not reverted, because this version is not the cause"
+        elif kept_data := _data_at_risk(state, release, release.fallback):
+            description += why_not_reverted(kept_data)
+        else:
+            reverts_to = release.fallback.version
+    return ReleaseFail(
+        time_ns=now_ns,
+        deployment_id=deployment.id,
+        placed_allocs=deployment.placed_allocs,
+        description=description,
+        reverts_to=reverts_to,
+        kept_data=tuple(kept_data),
+        evaluation=evaluation,
+    )
+
+
+def _data_at_risk(state: State, release: Release, fallback: Job) -> list[KeptData]:
+    """The protected data on which another image than that of `fallback` has been started."""
+    job = release.job
+    at_risk: list[KeptData] = []
+    unprotected: set[tuple[str, str]] = set()
+    for group in job.task_groups:
+        rules = group.update
+        if rules is not None and rules.protect_data:
+            at_risk += _converted_data(state, release, fallback, group)
+        elif rules is not None and rules.auto_revert:
+            # this group accepts a revert on its data, which therefore holds for all that share the data
+            own = (data for task in group.tasks for data in _data_of(job, group, task))
+            unprotected.update((data.volume, data.path) for data in own)
+    return [data for data in dict.fromkeys(at_risk) if (data.volume, data.path) not in unprotected]
+
+
+def _converted_data(state: State, release: Release, fallback: Job, group: TaskGroup) -> Iterator[KeptData]:
+    job = release.job
+    old_group = fallback.group(group.name)
+    numbers = {alloc.job_version for alloc in release.outlines if alloc.task_group == group.name}
+    placed = [state.job_version(*job.key, number) for number in sorted(numbers) if number > fallback.version]
+    for task in group.tasks:
+        old = old_group.task(task.name) if old_group is not None else None
+        if old_group is None or old is None or not _has_other_image(old, task):
+            continue
+        if any(_has_other_image(old, _task_in(version, group, task)) for version in placed):
+            yield from _data_of(job, group, task)
+
+
+def _task_in(version: Job | None, group: TaskGroup, task: Task) -> Task:
+    """The task as it was in another version; as it is now, if that is not known."""
+    other_group = version.group(group.name) if version is not None else None
+    other = other_group.task(task.name) if other_group is not None else None
+    return other or task
+
+
+def _has_other_image(old: Task, new: Task) -> bool:
+    if old.image_pin is not None and new.image_pin is not None:
+        return changes_pin(old, new)
+    return old.config.get("image") != new.config.get("image") or changes_pin(old, new)
+
+
+def _data_of(job: Job, group: TaskGroup, task: Task) -> Iterator[KeptData]:
+    for volume in written_volumes(group, task):
+        yield KeptData(group=group.name, volume=volume)
+    if anonymous_paths(group, task):
+        yield KeptData(group=group.name, volume=anonymous_name(job.id, group.name))
+    for path in written_host_paths(task):
+        yield KeptData(group=group.name, path=path)

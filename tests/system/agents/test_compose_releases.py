@@ -1,0 +1,190 @@
+"""Migrations and broken releases of Compose projects, on a real engine and behind a real route."""
+
+import json
+import shutil
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import pytest
+
+from tests.support.engine import api
+from tests.support.harness import wait_for
+from tests.support.images import BUSYBOX, busybox_tar, ensure_busybox, import_image
+from tests.support.meanwhile import Meanwhile
+from tests.support.own_network import HERE
+from tests.system.docs.test_compose_page import (
+    agent,
+    make_agent,
+    private_engine,
+    private_runtime_directory,
+    pytestmark,
+)
+
+__all__ = ["agent", "make_agent", "private_engine", "private_runtime_directory", "pytestmark"]
+
+HOST = "shop.example.com"
+SERVE = "httpd -f -h /w"
+AFTER_MIGRATION = {"migrate": {"condition": "service_completed_successfully"}}
+
+
+def service(script, **keys):
+    return {"image": BUSYBOX, "command": ["sh", "-c", script], "stop_signal": "SIGKILL", **keys}
+
+
+def web(word, program=f"exec {SERVE}", **keys):
+    routed = {"route": {"host": HOST, "port": 80, "tls": "none"}}
+    script = f"mkdir -p /w; echo {word} >/w/index.html; {program}"
+    return service(script, restart="unless-stopped", **{"x-encamp": routed} | keys)
+
+
+class Shop:
+    def __init__(self, agent, engine):
+        with closing(api(engine.endpoint)) as client:
+            ensure_busybox(client)
+        self.agent = agent
+        self._submissions = 0
+
+    def run(self, services, *options, edition=2):
+        self._submissions += 1
+        folder = self.agent.directory / f"checkout{self._submissions}"
+        folder.mkdir()
+        whole = {
+            "name": "shop",
+            "x-encamp": {"edition": edition},
+            "services": services,
+            "volumes": {"data": {}},
+        }
+        (folder / "compose.yaml").write_text(json.dumps(whole))
+        done = self.agent.run("job", "run", *options, str(folder / "compose.yaml"), limit_s=150, check=False)
+        print(done.stdout, done.stderr)
+        return done.returncode, done.stdout + done.stderr
+
+    def serve_routes(self):
+        if shutil.which("caddy") is None:
+            pytest.skip("needs Caddy")
+        self.agent.stop()
+        config = next(self.agent.directory.glob("*.hcl"))
+        config.write_text(config.read_text().replace("client {", "client {\ningress { enabled = true }", 1))
+        self.agent.start()
+        [node] = self.agent.json("node", "status", "-json")
+        self.agent.run("ingress", "approve", node["ID"])
+
+    def page(self):
+        return self.agent.fetch(f"--header 'Host: {HOST}' http://{HERE}/").strip()
+
+    def wait_for_revert(self):
+        def is_reverted():
+            return "was reverted" in self.agent.run("alerts", check=False).stdout
+
+        wait_for(
+            "the revert", is_reverted, 90, lambda: self.agent.run("job", "why", "shop", check=False).stdout
+        )
+
+
+class Visitor(Meanwhile):
+    pause_s = 0.1
+
+    def __init__(self, shop):
+        super().__init__()
+        self._shop = shop
+        self.pages = set()
+
+    def step(self):
+        self.pages.add(self._shop.page())
+
+
+@pytest.fixture
+def shop(agent, private_engine):
+    return Shop(agent, private_engine)
+
+
+def test_a_failed_migration_runs_again_and_a_running_one_is_awaited(shop):
+    def project(version, *, has_database=True):
+        migration = f"wget -qO- db || exit 1; echo begin {version} >>/data/log; "
+        migration += f"until test -e /data/go; do sleep 0.2; done; echo end {version} >>/data/log"
+        return {
+            "db": service(
+                f"mkdir /w; touch /w/index.html; exec {SERVE if has_database else 'sleep 9999'}",
+                restart="always",
+            ),
+            "migrate": service(
+                migration, volumes=["data:/data"], depends_on={"db": {"condition": "service_healthy"}}
+            ),
+            "app": service("exec sleep 9999", restart="always", depends_on=AFTER_MIGRATION),
+        }
+
+    exit_code, output = shop.run(project(1, has_database=False))
+    assert exit_code == 1 and "has failed (task 'migrate': Exit Code: 1)" in output
+    [volume] = shop.agent.json("volume", "list", "-json")
+    data = shop.agent.data_dir / volume["HostPath"]
+    with ThreadPoolExecutor(2) as commands:
+        first = commands.submit(shop.run, project(1))
+        wait_for("the first migration", (data / "log").exists, 60)
+        second = commands.submit(shop.run, project(2))
+        assert "keeps running" in first.result()[1]
+        wait_for(
+            "the wait", lambda: "is still running" in shop.agent.run("job", "why", "shop", check=False).stdout
+        )
+        (data / "go").touch()
+    exit_code, output = second.result()
+    assert exit_code == 0 and 'Group "db": 0 of 1' not in output
+    assert (data / "log").read_text().splitlines() == ["begin 1", "end 1", "begin 2", "end 2"]
+
+
+def test_edition_2_rolls_back_a_failing_healthcheck_and_a_crash_after_the_deployment(shop):
+    shop.serve_routes()
+    deploy = {"update_config": {"failure_action": "rollback"}}
+    healthcheck = {"test": "grep -q good /w/index.html", "interval": "2s", "retries": 2, "start_period": "3s"}
+    assert shop.run({"web": web("good", deploy=deploy, healthcheck=healthcheck)})[0] == 0
+    exit_code, output = shop.run(
+        {"web": web("bad", deploy=deploy, healthcheck=healthcheck)}, "-timeout", "60s"
+    )
+    assert exit_code == 1 and "reverting the job to version 0" in output
+    wait_for("the old page", lambda: shop.page() == "good", 60)
+    shop.run({"web": web("crashing", f"timeout 8 {SERVE}; exit 3", deploy=deploy)})
+    shop.wait_for_revert()
+    wait_for("the old page", lambda: shop.page() == "good", 60)
+
+
+@pytest.mark.parametrize("replicas", [1, pytest.param(2, marks=pytest.mark.long)])
+def test_edition_3_fails_no_request_in_an_update_or_a_broken_release(shop, replicas):
+    def release(word, *program):
+        deploy = {"replicas": replicas, "update_config": {"order": "start-first"}}
+        app = web(word, *program, deploy=deploy, depends_on=AFTER_MIGRATION)
+        return shop.run({"migrate": service(f"echo {word}"), "web": app}, edition=3)
+
+    shop.serve_routes()
+    assert release("one")[0] == 0
+    wait_for("the page", lambda: shop.page() == "one", 30)
+    with Visitor(shop) as visitor:
+        assert release("two")[0] == 0
+        exit_code, output = release("broken", "exit 3")
+        assert exit_code == 1 and "has crashed 3 times" in output
+        wait_for(
+            "the revert",
+            lambda: "successful" in shop.agent.run("job", "deployments", "-latest", "shop").stdout,
+            60,
+        )
+    assert visitor.pages == {"one", "two"}
+
+
+@pytest.mark.long
+def test_a_new_image_on_a_shared_volume_is_rolled_back_only_if_a_service_says_so(shop, private_engine):
+    with closing(api(private_engine.endpoint)) as client:
+        import_image(client, "shop:2", busybox_tar(), ["ENV RELEASE=2"])
+
+    def release(image, program, **web_keys):
+        shared = {"image": image, "restart": "always", "volumes": ["data:/media"]}
+        services = {
+            "web": service(program, **shared, **web_keys),
+            "worker": service("exec sleep 9999", **shared),
+        }
+        return shop.run(services, edition=3)
+
+    assert release(BUSYBOX, "exec sleep 9999")[0] == 0
+    exit_code, output = release("shop:2", "exit 3")
+    assert exit_code == 1 and 'the new image of "web" and "worker"' in output
+    for text in (output, shop.agent.run("alerts", check=False).stdout):
+        assert "`encamp rollback shop`" in text and "`encamp volume restore shop-data`" in text
+    _, output = release("shop:2", "exit 4", deploy={"update_config": {"failure_action": "rollback"}})
+    assert "reverting the job to version 0" in output

@@ -1,0 +1,102 @@
+"""What a Compose file means for the order of an update, and for a release that fails."""
+
+import pytest
+from msgspec.structs import replace
+
+from daemon.compose.edition import Deployed
+from daemon.jobspec.diagnostics import render
+from daemon.model.defaults import canonicalize
+from daemon.model.levels import newest_level
+from daemon.model.migrations import has_healthy_deadline
+from daemon.model.pins import ImagePin
+from daemon.model.policies import MINUTE
+from daemon.model.start_order import starts_first
+from tests.support.compose_projects import one, read
+
+ROUTED = "expose: [80]\nx-encamp: {route: app.example.com}\n"
+STATELESS = "expose: [80]\nx-encamp: {route: app.example.com, stateless: true}\n"
+PLAIN_IMAGE, WITH_VOLUME = ImagePin(), ImagePin(volumes=("/data",))
+
+
+def group_of(folder, keys, edition=3, common_level=6):
+    text = one(f"restart: always\n{keys}", f"volumes: {{data: }}\nx-encamp: {{edition: {edition}}}")
+    result = read(folder, text, lambda *_: Deployed(None, 6, common_level=common_level))
+    assert result.job is not None, render(result.diagnostics)
+    return canonicalize(result.job).task_groups[0]
+
+
+def pinned(group, pin):
+    return replace(group, tasks=tuple(replace(task, image_pin=pin) for task in group.tasks))
+
+
+def update_config(setting):
+    return f"deploy: {{update_config: {{{setting}}}}}\n"
+
+
+@pytest.mark.parametrize(
+    ("keys", "old_pin", "new_pin", "expected"),
+    [
+        (ROUTED, PLAIN_IMAGE, PLAIN_IMAGE, True),
+        (ROUTED + "volumes: ['data:/data:ro']", WITH_VOLUME, WITH_VOLUME, True),
+        (ROUTED + "tmpfs: /data", WITH_VOLUME, WITH_VOLUME, True),
+        (STATELESS, None, WITH_VOLUME, True),
+        (ROUTED + "volumes: ['data:/data']\n" + update_config("order: start-first"), None, None, True),
+        ("", PLAIN_IMAGE, PLAIN_IMAGE, False),
+        (ROUTED, WITH_VOLUME, PLAIN_IMAGE, False),
+        (ROUTED, PLAIN_IMAGE, WITH_VOLUME, False),
+        (ROUTED, None, PLAIN_IMAGE, False),
+        (ROUTED + "volumes: ['data:/data']", PLAIN_IMAGE, PLAIN_IMAGE, False),
+        (ROUTED + "volumes: ['/srv/data:/data']", PLAIN_IMAGE, PLAIN_IMAGE, False),
+        (ROUTED + "volumes: ['/data']", PLAIN_IMAGE, PLAIN_IMAGE, False),
+        (ROUTED + "devices: ['/dev/ttyUSB0']", PLAIN_IMAGE, PLAIN_IMAGE, False),
+        (ROUTED + "ports: ['8080:80']", PLAIN_IMAGE, PLAIN_IMAGE, False),
+        (
+            ROUTED + "ports: ['8080:80']\n" + update_config("order: start-first"),
+            PLAIN_IMAGE,
+            PLAIN_IMAGE,
+            False,
+        ),
+        (ROUTED + update_config("order: stop-first"), PLAIN_IMAGE, PLAIN_IMAGE, False),
+    ],
+)
+def test_which_services_of_edition_3_start_first(tmp_path, keys, old_pin, new_pin, expected):
+    group = group_of(tmp_path, keys)
+    assert starts_first(pinned(group, new_pin), [pinned(group, old_pin)]) is expected
+
+
+@pytest.mark.parametrize(
+    ("edition", "keys", "reverts", "protects_data"),
+    [
+        (3, "", True, True),
+        (3, update_config("failure_action: pause"), False, True),
+        (3, update_config("failure_action: rollback"), True, False),
+        (3, "x-encamp: {once: true}", False, True),
+        (2, update_config("failure_action: rollback"), True, False),
+    ],
+)
+def test_what_follows_a_failed_release(tmp_path, edition, keys, reverts, protects_data):
+    rules = group_of(tmp_path, keys, edition).update
+    assert (rules.probation_ns, rules.auto_revert, rules.protect_data) == (2 * MINUTE, reverts, protects_data)
+
+
+@pytest.mark.parametrize(
+    ("keys", "common_level"), [(ROUTED, 6), (update_config("failure_action: rollback"), 5)]
+)
+def test_older_nodes_can_run_edition_2(tmp_path, keys, common_level):
+    assert newest_level(group_of(tmp_path, keys, 2, common_level)) <= 5
+
+
+@pytest.mark.parametrize("edition", [1, 2, 3])
+def test_a_migration_has_a_deadline_only_with_a_timeout(tmp_path, edition):
+    assert not has_healthy_deadline(group_of(tmp_path, "x-encamp: {once: true}", edition))
+    limited = group_of(tmp_path, "x-encamp: {once: true, timeout: 5m}", edition)
+    assert has_healthy_deadline(limited) and limited.update.healthy_deadline_ns == 5 * MINUTE
+
+
+@pytest.mark.parametrize(
+    ("settings", "words"),
+    [("timeout: 5m", "a service that runs once"), ("once: true, timeout: 0s", "at least 1s")],
+)
+def test_a_wrong_timeout_is_refused(tmp_path, settings, words):
+    result = read(tmp_path, one(f"x-encamp: {{{settings}}}"))
+    assert result.job is None and words in render(result.diagnostics)
