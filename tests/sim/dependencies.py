@@ -5,9 +5,11 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.model.condition import Phase
 from daemon.model.dependency import Dependency
 from daemon.model.enums import EvalStatus
-from daemon.model.policies import ReschedulePolicy
+from daemon.model.policies import SECOND, ReschedulePolicy, UpdateStrategy
+from daemon.model.stops import StopReason
 from tests.sim.jobs import make_job
 
 _RELEASED = "a group with a dependency was placed"
@@ -40,7 +42,7 @@ def dependencies(cluster):
             groups = (
                 group(job, "db", random.choice(("same", mark))),
                 group(job, "migrate", mark, ends, once=True, depends_on=(Dependency(group="db"),)),
-                group(job, "web", mark, depends_on=(Dependency(group="migrate"),)),
+                group(job, "web", mark, depends_on=(Dependency(group="migrate"),), update=_on_probation(job)),
             )
         else:
             groups = (group(job, "client", mark, depends_on=(Dependency(job="plain-stack", group="web"),)),)
@@ -53,6 +55,11 @@ def dependencies(cluster):
     return (_RELEASED,)
 
 
+def _on_probation(job):
+    rules = job.task_groups[0].update or job.update or UpdateStrategy()
+    return replace(rules, probation_ns=20 * SECOND, prefer_start_first=True)
+
+
 class DependencyRules:
     """Looks at each entry once, and judges by what the processes on the machines have done."""
 
@@ -61,6 +68,7 @@ class DependencyRules:
 
     def check(self, state, changes):
         """No group is placed before the one that it depends on has run, or has completed the same work."""
+        self._check_migrations(state, changes)
         placed = [*changes.blocks, *(after for before, after in changes.allocs if before is None and after)]
         for each in placed:
             job = state.job_version(each.namespace, each.job_id, each.job_version)
@@ -72,6 +80,28 @@ class DependencyRules:
                     self.world.violated(
                         f"entry {changes.index}: {job.id}.{each.task_group} was placed too early"
                     )
+
+    def _check_migrations(self, state, changes):
+        """No update stops a migration that runs, and has never crashed."""
+        for before, after in changes.allocs:
+            if (
+                before is None
+                or after is None
+                or before.terminal
+                or after.stop_reason is not StopReason.UPDATE
+            ):
+                continue
+            job = state.job_version(before.namespace, before.job_id, before.job_version)
+            is_running = before.condition is not None and before.condition.phase is Phase.READY
+            if (
+                job is not None
+                and job.group(before.task_group).once
+                and is_running
+                and not before.condition.crash
+            ):
+                self.world.violated(
+                    f"entry {changes.index}: an update has stopped the migration {before.id[:8]}"
+                )
 
     def _is_met(self, job, dependency):
         tasks = self.world.started[dependency.job or job.id]
