@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+import hashlib
 
 import pytest
 from msgspec.structs import replace
@@ -33,7 +34,7 @@ def release(app, image, *, run_for="1000h", volumes=(), with_db=False, update=No
         task,
         config=task.config | {"run_for": run_for, "exit_code": 3},
         env=task.env | {"IMAGE": image},
-        image_pin=ImagePin(contents={"amd64": image}, volumes=volumes),
+        image_pin=ImagePin(contents={"amd64": hashlib.sha256(image.encode()).hexdigest()}, volumes=volumes),
     )
     [service] = group.services
     checks = tuple(
@@ -177,6 +178,19 @@ async def test_a_release_on_probation_is_not_the_one_to_return_to(user):
     await asyncio.sleep(50)
     assert images(user) == ["good"]
     await user.run_job(release(ONE, "worse", run_for="1s"))
+    await asyncio.sleep(50)
+    assert images(user) == ["good"]
+
+
+@thorough
+@story(ONE)
+async def test_the_version_to_return_to_outlasts_many_quick_releases(user):
+    await begin(user)
+    for number in range(8):
+        await user.run_job(release(ONE, f"quick {number}"))
+        await user.until_deployed()
+        await user.call(api.SYSTEM_GC, api.Write())
+    await user.run_job(release(ONE, "bad", run_for="1s"))
     await asyncio.sleep(50)
     assert images(user) == ["good"]
 

@@ -146,11 +146,18 @@ def test_edition_2_rolls_back_a_failing_healthcheck_and_a_crash_after_the_deploy
     wait_for("the old page", lambda: shop.page() == "good", 60)
 
 
-@pytest.mark.parametrize("replicas", [1, pytest.param(2, marks=pytest.mark.long)])
-def test_edition_3_fails_no_request_in_an_update_or_a_broken_release(shop, replicas):
+@pytest.mark.parametrize(
+    ("replicas", "volumes"),
+    [
+        (1, []),
+        pytest.param(2, [], marks=pytest.mark.long),
+        pytest.param(1, ["data:/media"], marks=pytest.mark.long),
+    ],
+)
+def test_edition_3_fails_no_request_in_an_update_or_a_broken_release(shop, replicas, volumes):
     def release(word, *program):
-        deploy = {"replicas": replicas, "update_config": {"order": "start-first"}}
-        app = web(word, *program, deploy=deploy, depends_on=AFTER_MIGRATION)
+        deploy = {"replicas": replicas, "update_config": {"order": "start-first"} if volumes else {}}
+        app = web(word, *program, deploy=deploy, volumes=volumes, depends_on=AFTER_MIGRATION)
         return shop.run({"migrate": service(f"echo {word}"), "web": app}, edition=3)
 
     shop.serve_routes()

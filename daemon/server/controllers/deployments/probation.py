@@ -26,6 +26,7 @@ from daemon.model.start_order import starts_first
 from daemon.scheduler.explain.explain import explain_metric
 from daemon.scheduler.reconcile.reschedule import due_at_ns
 from daemon.server.controllers.deployments.rules import Fail
+from daemon.state.fallback import fallback_version
 from daemon.state.state import State
 
 #: so many crashes of one instance fail its release.
@@ -43,13 +44,9 @@ class Release:
 
     @cached_property
     def fallback(self) -> Job | None:
-        """The version to return to: the newest stable one whose own probation is over, or else the oldest."""
-        versions = self._state.job_versions(*self.job.key)
-        stable = [old for old in versions if old.version < self.job.version and old.stable and not old.stop]
-        deployments = self._state.deployments_by_job(*self.job.key)
-        unproven = {other.job_version for other in deployments if other.is_on_probation(self._now_ns)}
-        proven = (old for old in stable if old.version not in unproven or old.reverts_to >= 0)
-        return next(proven, stable[-1] if stable else None)
+        """The version to return to."""
+        older = (old for old in self._state.job_versions(*self.job.key) if old.version < self.job.version)
+        return fallback_version(older, self._state.deployments_by_job(*self.job.key), self._now_ns)
 
     @cached_property
     def outlines(self) -> list[Allocation]:
