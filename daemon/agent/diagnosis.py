@@ -102,6 +102,7 @@ class ServerDiagnosis:
         """The clock is read last, because the caller compares it with the time of the response."""
         backups, closed = self._server.backups, await unreachable(request.listeners)
         common: api.Diagnosis = await self._common.diagnose(api.IdQuery(id=""), call)
+        blobs = self._server.blobs.running if self._server.blobs is not None else None
         return replace(
             common,
             unreachable=closed,
@@ -110,4 +111,6 @@ class ServerDiagnosis:
             writes_snapshots=backups is not None,
             newest_snapshot_ns=backups.newest_ns if backups else 0,
             snapshot_problem=backups.problem if backups else "",
+            lost_uploads=blobs.keeper.lost_uploads() if blobs and self._server.context.is_leader() else (),
+            upload_problem=blobs.keeper.problem() if blobs else "",
         )

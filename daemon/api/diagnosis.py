@@ -62,6 +62,10 @@ class Diagnosis(Answer, frozen=True, kw_only=True):
     writes_snapshots: bool = False
     newest_snapshot_ns: int = 0
     snapshot_problem: str = ""
+    #: only of the leader: the uploads that no server has completely, as `NAMESPACE/NAME (ID)`.
+    lost_uploads: tuple[str, ...] = ()
+    #: of a server: why it cannot copy blobs that another server has.
+    upload_problem: str = ""
     #: of a server: the settings that all servers must share, by their dotted keys.
     settings: dict[str, Any] = {}
 

@@ -87,6 +87,8 @@ class UploadUsage(Wire, frozen=True, kw_only=True):
 
 
 class UploadListResponse(Answer, frozen=True, kw_only=True):
+    """The uploaded images and folders, and how much of their limit the namespaces use."""
+
     uploads: tuple[UploadStub, ...] = ()
     usage: tuple[UploadUsage, ...] = ()
 
@@ -145,6 +147,17 @@ class ServerHoldBlobsResponse(Answer, frozen=True, kw_only=True):
     stored_bytes: int = 0
 
 
+class ServerBacklogRequest(Request, frozen=True, kw_only=True):
+    state_index: int = 0
+
+
+class ServerBacklogResponse(Answer, frozen=True, kw_only=True):
+    """The blobs that a server has yet to copy from the others."""
+
+    blobs: int = 0
+    size_bytes: int = 0
+
+
 _MAY_SUBMIT = InNamespace("register-job")
 
 # fmt: off
@@ -171,4 +184,7 @@ SERVER_WRITE_BLOBS = Operation(
     needs=Servers(), http=None)
 SERVER_HOLD_BLOBS = Operation(
     "Server.HoldBlobs", ServerHoldBlobsRequest, ServerHoldBlobsResponse, Kind.IDEMPOTENT, served_by="agent",
+    needs=Servers(), http=None)
+SERVER_BLOB_BACKLOG = Operation(
+    "Server.BlobBacklog", ServerBacklogRequest, ServerBacklogResponse, Kind.READ, served_by="agent",
     needs=Servers(), http=None)

@@ -390,6 +390,7 @@ _RULES: dict[str, Callable[[Facts], Found]] = {
     "Certificates": _certificates,
     "Settings": _settings,
     "Backups": storage_rules.state_backups,
+    "Uploads": storage_rules.uploads,
     "Drivers": _drivers,
     "Networks": _networks,
     "Routes": _routes,

@@ -89,6 +89,23 @@ def unavailable_volumes(facts: Facts) -> Found:
         )
 
 
+def uploads(facts: Facts) -> Found:
+    for agent in facts.agents:
+        if agent.said.lost_uploads:
+            yield (
+                "critical",
+                f"no server has all the data of these uploads: {some_names(agent.said.lost_uploads)}",
+                "Start the servers that are down. The leader restores what a backup target has. Otherwise upload "
+                "them again; `encamp image list` names their jobs.",
+            )
+        if agent.said.upload_problem:
+            yield (
+                "warning",
+                f"{agent.name} lacks its copy of an upload: {agent.said.upload_problem}",
+                "It tries again by itself. Until then, the upload survives fewer failures.",
+            )
+
+
 def state_backups(facts: Facts) -> Found:
     servers = [each for each in facts.agents if each.is_server]
     if newest_ns := max((each.said.newest_snapshot_ns for each in servers), default=0):

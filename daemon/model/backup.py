@@ -186,3 +186,8 @@ def location_of(base: str, folder: str) -> str:
 def state_folder(region: str) -> str:
     """The folder of the servers' repository. That of a volume has two dots, so they never collide."""
     return f"servers.{region}"
+
+
+def uploads_folder(region: str) -> str:
+    """The folder of the repository with the blobs of uploads."""
+    return f"uploads.{region}"

@@ -244,6 +244,16 @@ class Restic:
         """Store a snapshot with one file."""
         await self._run(_Run(stdin=file), "backup", "--stdin", "--stdin-filename", name, *_tag_options(tags))
 
+    async def back_up_files(self, folder: str, parent: str, tags: Iterable[str], *, exclude: str) -> None:
+        """Store a snapshot of a directory that only the agent writes to, without the files that match a pattern."""
+        base = f"--parent={parent}" if parent else "--force"
+        await self._run(_Run(), "backup", base, f"--exclude={exclude}", *_tag_options(tags), "--", folder)
+
+    async def restore_files(self, snapshot: str, folder: str, path_ends: Iterable[str]) -> None:
+        """Like `restore`, for the files whose paths end so. The snapshot may lack them."""
+        patterns = (f"--include={path_end}" for path_end in path_ends)
+        await self._run(_Run(), "restore", "--no-lock", "--target", folder, *patterns, snapshot)
+
     async def restore(self, snapshot: str, folder: str, progress: Progress) -> None:
         """Write a snapshot into an empty directory. It takes no lock, so the storage may be read-only."""
         words = "restore", "--no-lock", "--target", folder, snapshot

@@ -58,8 +58,10 @@ from daemon.server.controllers.unused_uploads import UnusedUploads
 from daemon.server.controllers.volumes.controller import VolumeController
 from daemon.server.controllers.volumes.repositories import Repositories
 from daemon.server.controllers.volumes.state_backups import StateBackups
+from daemon.server.controllers.volumes.upload_backups import UploadRecovery
 from daemon.server.controllers.wall_time import WallTimeController
 from daemon.server.routing.to_region import RegionRouter
+from daemon.server.uploads.on_demand import Blobs
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.changes import Changes
 
@@ -87,6 +89,7 @@ class Leader:
         deliveries: Deliveries,
         routes: RouteController,
         acme: AskAcme,
+        blobs: Blobs,
     ) -> None:
         self._context = context
         self._log = log_
@@ -111,7 +114,8 @@ class Leader:
         self.volumes = add(
             VolumeController(context, repositories, lambda: self.evaluation.tracker.fleet, self.grants)
         )
-        add(StateBackups(context, repositories, encrypter))
+        add(StateBackups(context, repositories, encrypter, blobs))
+        add(UploadRecovery(context, repositories, blobs))
         members = self.autopilot.health
         self.alerts = add(AlertController(context, members, pool, examine, routes, self.waits, encrypter))
         self.routes = add(routes)

@@ -223,6 +223,7 @@ class Server:
 
     def _join_cluster(self, dispatcher: Dispatcher, log_: Log) -> None:
         """Make the parts that deal with other servers."""
+        assert self.blobs is not None
         context, to_leader = self.context, self.directory.leader
         record, region = self.directory.record(log_), self.config.region
         if self.config.cluster is not None:
@@ -256,7 +257,7 @@ class Server:
             JoinEndpoints(context, self.config, self.keyring, self.peers),
             RegionEndpoints(context, self.regions, self.keyring, dispatcher, self.tokens),
             servers,
-            RemovalEndpoints(context, log_, self.get_leader, servers),
+            RemovalEndpoints(context, log_, self.get_leader, servers, self.blobs),
             Recovery(log_, self.peers, record),
             *(relay, heartbeats, self.departures),
         )
@@ -297,6 +298,7 @@ class Server:
 
     async def _lead(self, log_: Log) -> None:
         log.info("this server is the leader in term %d", log_.term)
+        assert self.blobs is not None
         leader = Leader(
             self.context,
             self.config,
@@ -312,6 +314,7 @@ class Server:
             examine=self._diagnosis.examine,
             routes=RouteController(self.context, self.config, self.encrypter, self.acl.of_task),
             acme=self.ports.acme,
+            blobs=self.blobs,
             deliveries=Deliveries(
                 self.context, self.encrypter, self.ports.notify, partial(self._ui_url, log_)
             ),

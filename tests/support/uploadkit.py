@@ -6,6 +6,7 @@ import asyncio
 import io
 import json
 import random
+import shutil
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -73,6 +74,17 @@ def push(session: Session, *layers: bytes, **fields: Any) -> Upload:
 def job_with(upload: Upload, job_id: str = "web", **changes: Any) -> Job:
     pin = ImagePin(image=upload.name, upload=upload.id, contents={"amd64": upload.id})
     return make_job(job_id, task={"image_pin": pin}, namespace=upload.namespace, **changes)
+
+
+def fill_disks(monkeypatch: pytest.MonkeyPatch, names: set[str]) -> None:
+    """On the disks of these servers, only what the log keeps and 1 MiB are free."""
+    real = shutil.disk_usage
+
+    def usage(path: Path) -> Any:
+        is_full = not names.isdisjoint(path.parts[-2:])
+        return real(path)._replace(total=10 << 30, free=(1 << 30) + (1 << 20)) if is_full else real(path)
+
+    monkeypatch.setattr(shutil, "disk_usage", usage)
 
 
 class Servers:

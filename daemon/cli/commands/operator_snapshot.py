@@ -48,6 +48,11 @@ def save(session: Session, file: Path | None, stale: bool, as_json: bool) -> Non
         writer.finish()
     message = f"State at index {contents.header.index} written to {path}"
     session.show(_facts(path, contents), message, as_json=as_json)
+    if contents.rows.get("uploads"):
+        session.console.warn(
+            "this file lists the uploaded images and folders, but lacks their data; a backup target with a "
+            "snapshot_interval stores both (`encamp help backups`)"
+        )
 
 
 def _frames(stream: StreamPort) -> Iterator[bytes]:

@@ -92,3 +92,9 @@ class BlobEndpoints:
     async def hold(self, request: api.ServerHoldBlobsRequest, call: Call) -> api.ServerHoldBlobsResponse:
         """Keep the blobs of a manifest that the leader is about to write."""
         return await self._blobs.service().copies.hold(request.space, request.blobs)
+
+    @handles(api.SERVER_BLOB_BACKLOG)
+    async def backlog(self, request: api.ServerBacklogRequest, call: Call) -> api.ServerBacklogResponse:
+        """What this server has yet to copy."""
+        await self._context.catch_up(request.state_index)
+        return await self._blobs.service().keeper.backlog()

@@ -18,6 +18,7 @@ from daemon.server.controllers.autopilot.controller import remove_server
 from daemon.server.endpoints.servers import ServerEndpoints
 from daemon.server.leader import Leader
 from daemon.server.nodes import evals
+from daemon.server.uploads.on_demand import Blobs
 from daemon.state.commands import NodePurge, VolumesForget
 
 log = logging.getLogger("encamp.server")
@@ -32,11 +33,13 @@ class RemovalEndpoints:
         log_: Log,
         leader: Callable[[], Leader],
         servers: ServerEndpoints,
+        blobs: Blobs,
     ) -> None:
         self._context = context
         self._log = log_
         self._leader = leader
         self._servers = servers
+        self._blobs = blobs
 
     def _plan(self, text: str) -> api.RemovalPlan:
         # it needs the scheduler, which an idle server does not load
@@ -80,6 +83,10 @@ class RemovalEndpoints:
         reasons = [*plan.obstacles]
         if left := [*plan.volumes, *(job_id for _, job_id in plan.jobs)]:
             reasons.append(f"it still has {', '.join(left[:5])}; run the command again")
+        # a server that is down has nothing to hand over
+        may_have_blobs = plan.server_id and not plan.is_down and len(self._context.state.uploads)
+        if may_have_blobs and (obstacle := await self._blobs.service().removal_obstacle(plan.server_id)):
+            reasons.append(obstacle)
         if reasons:
             raise Conflict(f"{plan.name} was not removed: {reasons[0]}")
         await self._lock_out(plan)

@@ -33,6 +33,7 @@ A = TypeVar("A")
 #: a call to another server, and how long that server waits for its own fetching before it answers.
 CALL_S = 10.0
 FETCH_WAIT_S = 5.0
+_SILENT_S = 3.0
 #: requests that wait for one follower. If it is slower, it fetches the rest by itself.
 _PASSED_ON_MAX = 3
 #: blobs that are fetched at once, and that wait for that.
@@ -67,6 +68,8 @@ class Copies:
         self._in_order: dict[str, asyncio.Lock] = {}
         #: the id of the server that has last had what this one lacked.
         self._source = ""
+        #: by server id: until when it is not asked, because each of many blobs would wait for its timeout.
+        self._silent_until: dict[str, float] = {}
 
     def _others(self, ids: Sequence[str]) -> list[ServerRecord]:
         known = self._directory.all()
@@ -83,10 +86,15 @@ class Copies:
         servers = self._others(self._log.core.config.ids)
         servers.sort(key=lambda server: (server.id != self._source, server.id != self._log.leader))
         silent = []
+        loop = asyncio.get_running_loop()
         for server in servers:
+            if loop.time() < self._silent_until.get(server.id, 0.0):
+                silent.append(server.name)
+                continue
             try:
                 answer = await self._call(server, api.SERVER_READ_BLOB, request)
             except EncampError:
+                self._silent_until[server.id] = loop.time() + _SILENT_S
                 silent.append(server.name)
                 continue
             if answer.data:
@@ -221,6 +229,20 @@ class Copies:
             f"{'; '.join(error.message for error in errors) or 'the others do not respond'}",
             reason="disk_full" if is_full else "no_majority",
         )
+
+    async def backlogs(self, leaving_id: str) -> dict[str, api.ServerBacklogResponse | None]:
+        """By name, those of the other members that stay. None: it has not responded."""
+        request = api.ServerBacklogRequest(state_index=self._log.state.index)
+
+        async def backlog(server: ServerRecord) -> api.ServerBacklogResponse | None:
+            try:
+                return await self._call(server, api.SERVER_BLOB_BACKLOG, request)
+            except EncampError:
+                return None
+
+        servers = [server for server in self._others(self._log.core.config.ids) if server.id != leaving_id]
+        answers = await asyncio.gather(*map(backlog, servers))
+        return {server.name: answer for server, answer in zip(servers, answers, strict=True)}
 
     async def _hold_at(
         self, server: ServerRecord, request: api.ServerHoldBlobsRequest

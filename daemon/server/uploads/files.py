@@ -18,7 +18,7 @@ from daemon.consensus.snapshot_file import sync_directory
 from daemon.model.errors import InvalidInput
 from daemon.model.upload import Blob, check_blob
 
-_PARTIAL = ".partial"
+PARTIAL = ".partial"
 _SPACE = r"[^/.\0][^/\0]{0,200}"
 #: syncing gigabytes at once would delay the writes of the log.
 _SYNC_BYTES = 8 << 20
@@ -66,7 +66,7 @@ class BlobFiles:
         return self.directory / key.space / key.digest.removeprefix("sha256:")
 
     def _partial_path(self, key: BlobKey) -> Path:
-        return self.path(key).with_suffix(_PARTIAL)
+        return self.path(key).with_suffix(PARTIAL)
 
     def stored(self, key: BlobKey) -> Stored:
         with suppress(FileNotFoundError):
@@ -79,7 +79,7 @@ class BlobFiles:
         """All blobs. Files with other names are left alone."""
         blobs = {}
         for path in sorted(self.directory.glob("*/*"), reverse=True):
-            name = path.name.removesuffix(_PARTIAL)
+            name = path.name.removesuffix(PARTIAL)
             if re.fullmatch(r"[0-9a-f]{64}", name) and re.fullmatch(_SPACE, path.parent.name):
                 with suppress(FileNotFoundError):
                     key = BlobKey(path.parent.name, f"sha256:{name}")
@@ -169,6 +169,21 @@ class BlobFiles:
             if error.errno in (errno.ENOENT, errno.EIO):
                 return False
             raise
+
+    def adopt(self, key: BlobKey, source: Path) -> bool:
+        """Move a file of the same file system into place, if it has the digest."""
+        if f"sha256:{_hash_of(source).hexdigest()}" != key.digest:
+            return False
+        with source.open("rb") as file:
+            os.fchown(file.fileno(), os.geteuid(), os.getegid())
+            os.fchmod(file.fileno(), 0o600)
+            os.fsync(file.fileno())
+        path = self.path(key)
+        self._make_directories(path.parent)
+        self.remove(key)
+        source.rename(path)
+        sync_directory(path.parent)
+        return True
 
     def remove(self, key: BlobKey) -> None:
         self._progress.pop(key, None)

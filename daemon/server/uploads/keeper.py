@@ -10,8 +10,9 @@ import asyncio
 import logging
 
 from daemon.aio.signal import Signal
+from daemon.api.uploads import ServerBacklogResponse
 from daemon.consensus.log import Log
-from daemon.model.errors import EncampError
+from daemon.model.errors import EncampError, NotFound
 from daemon.model.upload import Blob, Upload
 from daemon.rpc.timeouts import LOST_S
 from daemon.server.context import ServerContext
@@ -28,6 +29,7 @@ PASS_S = 60.0
 VERIFY_S = 7 * 24 * 3600.0
 #: a pass checks files until it has read this much.
 _VERIFY_BYTES = 256 << 20
+_NAMED_MAX = 100
 
 
 class Keeper:
@@ -87,6 +89,34 @@ class Keeper:
             if key in listed and error.details.get("reason") == "missing_blobs"
         }
 
+    def lost_uploads(self) -> tuple[str, ...]:
+        """For people: the first uploads that have such a blob."""
+        lost = self.lost()
+        uploads = self._context.state.uploads.all() if lost else []
+        incomplete = [upload for upload in uploads if not lost.isdisjoint(self.blobs_of(upload))]
+        return tuple(f"{upload.namespace}/{upload.label}" for upload in incomplete[:_NAMED_MAX])
+
+    def problem(self) -> str:
+        """Why this server lacks a blob that is not lost, or ""."""
+        lost = self.lost()
+        listed = self.listed()
+        errors = (error for key, error in self.failures.items() if key in listed and key not in lost)
+        return str(next(errors, ""))
+
+    async def backlog(self) -> ServerBacklogResponse:
+        """Without the blobs that all servers have said they lack."""
+        missing = self._missing(await self._store.scan())
+        sizes = [
+            blob.size for key, blob in missing.items() if not isinstance(self.failures.get(key), NotFound)
+        ]
+        return ServerBacklogResponse(blobs=len(sizes), size_bytes=sum(sizes))
+
+    def _missing(self, files: dict[BlobKey, Stored]) -> dict[BlobKey, Blob]:
+        listed = self.listed()
+        return {
+            key: blob for key, blob in listed.items() if files.get(key) != Stored(blob.size, is_complete=True)
+        }
+
     def _is_current(self) -> bool:
         return self._log.is_current and self._log.last_contact_s < LOST_S and not self._log.lag_s
 
@@ -123,11 +153,7 @@ class Keeper:
             await self._store.remove_if(key, is_garbage)
 
     async def _fetch_missing(self, files: dict[BlobKey, Stored]) -> None:
-        missing = {
-            key: blob
-            for key, blob in self.listed().items()
-            if files.get(key) != Stored(blob.size, is_complete=True)
-        }
+        missing = self._missing(files)
         self.lacking = set(missing)
         self.failures = {key: error for key, error in self.failures.items() if key in missing}
         is_news = not self.failures

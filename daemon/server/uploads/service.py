@@ -11,6 +11,7 @@ from daemon.api import uploads as api
 from daemon.consensus.log import Log
 from daemon.model.errors import InvalidInput
 from daemon.model.upload import BLOBS_MAX, Blob, Upload, check_blob, check_config
+from daemon.model.wording import size
 from daemon.server.cluster.directory import Directory
 from daemon.server.cluster.peers import Peers
 from daemon.server.context import ServerContext
@@ -36,7 +37,7 @@ class BlobService:
     ) -> None:
         self._context = context
         self._limit_bytes = limit_bytes
-        me = servers[0].record(log_)
+        me = self._me = servers[0].record(log_)
         self.store = BlobStore(context, BlobFiles(directory), scope, me.name or me.id[:8])
         self.copies = Copies(self.store, log_, *servers, scope)
         self.keeper = Keeper(context, log_, self.store, self.copies)
@@ -97,6 +98,20 @@ class BlobService:
             config = await self.store.content(space, variant.config)
             await asyncio.to_thread(check_config, variant, config)
         await self.copies.require_majority(space, upload.blobs)
+
+    async def removal_obstacle(self, leaving_id: str) -> str:
+        """Why this server should stay a little longer, or "": a majority of the others needs all blobs first."""
+        backlogs = await self.copies.backlogs(leaving_id)
+        if self._me.id != leaving_id:
+            backlogs[self._me.name] = await self.keeper.backlog()
+        behind = {name: backlog for name, backlog in backlogs.items() if backlog is None or backlog.blobs}
+        if not behind or 2 * len(behind) < len(backlogs):
+            return ""
+        states = [
+            f"{name} has yet to copy {size(backlog.size_bytes)}" if backlog else f"{name} does not respond"
+            for name, backlog in sorted(behind.items())
+        ]
+        return f"the other servers may need its uploads ({', '.join(states)}); run the command again later"
 
     # ---- nodes and other servers ----
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path
 from typing import ParamSpec, TypeVar
 from weakref import WeakValueDictionary
 
@@ -117,6 +118,9 @@ class BlobStore:
                     raise
                 if leases:
                     self._renew(key, stored)
+                if stored.is_complete:
+                    # its digest was just computed, so only a suspicion is a reason to read it soon
+                    self.verified_at_s.setdefault(key, self._context.clock.mono_s() - _TRUSTED_S)
             left_bytes -= unpacked_bytes
             results.append(stored)
         return results
@@ -152,11 +156,12 @@ class BlobStore:
 
     async def _verify(self, key: BlobKey) -> None:
         try:
+            # reading a large file takes seconds, for which no upload should wait
+            if await self._on_disk(self.files.verify, key):
+                self.verified_at_s[key] = self._context.clock.mono_s()
+                return
             async with self._lock(key):
-                if not (await self.stored(key)).is_complete:
-                    return
-                if await self._on_disk(self.files.verify, key):
-                    self.verified_at_s[key] = self._context.clock.mono_s()
+                if not (await self.stored(key)).is_complete or await self._on_disk(self.files.verify, key):
                     return
                 log.error(
                     "%s is damaged; it is removed, and copied from another server", self.files.path(key)
@@ -167,6 +172,11 @@ class BlobStore:
             log.warning("blob %s was not checked: %s", key.digest, error)
         finally:
             del self._verifying[key]
+
+    async def adopt(self, key: BlobKey, source: Path) -> bool:
+        """See `BlobFiles.adopt`."""
+        async with self._lock(key):
+            return await self._on_disk(self.files.adopt, key, source)
 
     async def remove_if(self, key: BlobKey, is_garbage: Callable[[BlobKey], bool]) -> None:
         async with self._lock(key):

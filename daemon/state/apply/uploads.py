@@ -6,13 +6,18 @@ and a removal that race, the later one has no effect.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from msgspec.structs import replace
 
+from daemon.model.backup import BackupRepository
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job
+from daemon.model.upload import uploads_of
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands.uploads import UploadDelete, UploadPut, UploadsCollect
 from daemon.state.uploads import Uploads
+from daemon.state.volumes import Volumes
 
 #: the names and jobs that one upload remembers.
 _RECENT = 64
@@ -82,6 +87,49 @@ def apply_uploads_collect(draft: Draft, command: UploadsCollect) -> None:
         draft.put(draft.tables.uploads, upload)
     for upload in expired:
         draft.remove(draft.tables.uploads, upload.key)
+
+
+def keep_for_snapshots(draft: Draft, repository: BackupRepository, snapshots: Mapping[str, int]) -> None:
+    """Let a volume's new snapshots keep the uploads that have written their data. `repository`: as it was before."""
+    uploads = Uploads(draft.tables)
+    if not repository.volume_id or not uploads.of(repository.namespace):
+        return
+    new_times_ns = [time_ns for id_, time_ns in snapshots.items() if id_ not in repository.snapshots]
+    job_ids = _jobs_with_volume(draft, repository) if new_times_ns else []
+    for time_ns in sorted(new_times_ns):
+        versions = [version for job_id in job_ids for version in _run_at(draft, repository, job_id, time_ns)]
+        for upload_id in sorted({upload_id for version in versions for upload_id in uploads_of(version)}):
+            upload = uploads.get(repository.namespace, upload_id)
+            if upload is not None:
+                first_ns, last_ns = upload.snapshots.get(repository.key, (time_ns, time_ns))
+                period = min(first_ns, time_ns), max(last_ns, time_ns)
+                draft.put(
+                    draft.tables.uploads,
+                    replace(upload, snapshots=upload.snapshots | {repository.key: period}),
+                )
+
+
+def _jobs_with_volume(draft: Draft, repository: BackupRepository) -> list[str]:
+    volumes = Volumes(draft.tables)
+    job_ids = set()
+    for volume in volumes.find(repository.volume_id):
+        job_ids.update(volumes.bound_jobs(volume))
+    for job in draft.tables.jobs.values():
+        if job.namespace != repository.namespace or not uploads_of(job):
+            continue
+        if any(volume.id == repository.volume_id for volume in volumes.of_job(job)):
+            job_ids.add(job.id)
+    return sorted(job_ids)
+
+
+def _run_at(draft: Draft, repository: BackupRepository, job_id: str, day_ns: int) -> list[Job]:
+    """The version that was the newest at that time of day, and those that still run, as during a deployment."""
+    tables = draft.tables
+    versions = list(Uploads(tables).versions(repository.namespace, job_id))
+    earlier = [version for version in versions if tables.calendar.day_ns(version.submit_time_ns) <= day_ns]
+    allocs = tables.allocs.by_job((repository.namespace, job_id), brief=True)
+    running = {alloc.job_version for alloc in allocs if not alloc.client_terminal}
+    return [*earlier[:1], *(version for version in versions if version.version in running)]
 
 
 def removed_upload(draft: Draft, job: Job) -> InvalidInput | None:

@@ -32,6 +32,7 @@ from daemon.model.volume import (
 )
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.stops import stop_record
+from daemon.state.apply.uploads import keep_for_snapshots
 from daemon.state.commands import (
     BackupRepositoryCreate,
     BackupRepositoryUpdate,
@@ -294,6 +295,7 @@ def apply_repository_update(draft: Draft, command: BackupRepositoryUpdate) -> No
         row = row.with_details(command.details, Volumes(draft.tables).writer)
         snapshots = {each.id: each.time_ns for each in command.details}
     if snapshots is not None:
+        keep_for_snapshots(draft, row, snapshots)
         have_all_vanished = bool(row.snapshots) and not snapshots
         lost_ns = row.newest_ns if have_all_vanished else row.lost_ns
         row = replace(row, snapshots=snapshots, lost_ns=lost_ns)

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from contextlib import suppress
 
 from msgspec.structs import replace
 
 from daemon.model.acl import MANAGEMENT, Sealed
-from daemon.model.errors import InvalidInput
+from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.snapshots import BackupWriter
 from daemon.state.commands.cluster import RestoreEnd
 from daemon.state.tables import Tables
+from daemon.state.uploads import Uploads
 from daemon.state.volumes import Volumes
 
 
@@ -30,6 +32,7 @@ def keep_present(old: Tables, new: Tables, command: RestoreEnd) -> None:
     if is_continued:
         _keep_volumes(old, new, is_same=is_same)
         _keep_repositories(old, new)
+        _keep_uploads_of_snapshots(old, new)
     if is_same and not command.revives_tokens:
         _keep_tokens(old, new)
     new.backup_writer.put("", _writer(ours, theirs, is_same=is_same, is_rehearsal=command.is_rehearsal))
@@ -93,6 +96,16 @@ def _keep_repositories(old: Tables, new: Tables) -> None:
         if credentials is not None and credentials.key not in new.variables:
             new.variables.put(credentials.key, credentials)
             _keep_root_key(old, new, Sealed(key_id=credentials.key_id, data=b""))
+
+
+def _keep_uploads_of_snapshots(old: Tables, new: Tables) -> None:
+    """The snapshots of volumes stay, and so does what they need."""
+    for upload in old.uploads.values():
+        if not upload.snapshots:
+            continue
+        with suppress(NotFound):
+            if Uploads(new).space(upload.namespace) == Uploads(old).space(upload.namespace):
+                new.uploads.put(upload.key, upload)
 
 
 def _keep_tokens(old: Tables, new: Tables) -> None:

@@ -84,6 +84,7 @@ Ingress.SetUI                       cluster:manage               operator
 Ingress.Status                      operator:read                operator reader
 Node.GetUpload                      -                            node
 Node.ReadBlob                       -                            node
+Server.BlobBacklog                  -
 Server.HoldBlobs                    -
 Server.ReadBlob                     -
 Server.WriteBlobs                   -

@@ -196,6 +196,7 @@ def ids_of_agent(name: str) -> dict[str, str]:
         f"cluster/ports/{name}": "Ports",
         f"cluster/certificate/{name}": "Certificates",
         f"cluster/snapshot/{name}": "Backups",
+        f"cluster/uploads/{name}": "Uploads",
     }
 
 

@@ -26,6 +26,8 @@ from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.subscriptions import Subscription, on_topic
 from daemon.server.controllers.volumes.repositories import Repositories
+from daemon.server.controllers.volumes.upload_backups import uploads_repository
+from daemon.server.uploads.on_demand import Blobs
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.commands import BackupRepositoryUpdate
 from daemon.state.snapshots.snapshot import StateSnapshot
@@ -56,10 +58,13 @@ class StateBackups(Controller):
     log = log
     failure = "storing the state in a backup target failed and will be retried"
 
-    def __init__(self, context: ServerContext, repositories: Repositories, encrypter: Encrypter) -> None:
+    def __init__(
+        self, context: ServerContext, repositories: Repositories, encrypter: Encrypter, blobs: Blobs
+    ) -> None:
         super().__init__(context)
         self._repositories = repositories
         self._encrypter = encrypter
+        self._blobs = blobs
         #: by target.
         self._last_attempts: dict[str, _Attempt] = {}
         #: repository -> the index at which this leader has first seen it with snapshots.
@@ -147,15 +152,44 @@ class StateBackups(Controller):
         state = self._context.state
         has_tags = state.feature_level >= PAUSES_SINCE
         tags = (*state.volumes.writer.tags(target.name), OWN_SCHEDULE) if has_tags else ()
+        # frozen first, so that the blobs of all its uploads are stored before it
+        frozen = state.snapshot()
+        uploads_error = await self._store_uploads(target, row, tags)
         # not through a pipe: if this server died, restic would store a truncated file as the newest snapshot
-        with await in_thread(_as_file, state.snapshot()) as file:
+        with await in_thread(_as_file, frozen) as file:
             await restic.back_up_file(STATE_FILE, file, tags)
         if has_tags:
-            return await self._maintain(restic, target, row, passwords)
+            update = await self._maintain(restic, target, row, passwords)
+            return replace(update, error=uploads_error)
         await restic.set_other_passwords(passwords)
         await restic.prune(_KEEP, ())
         snapshots = {each.id: each.time_ns for each in await restic.snapshots()}
         return BackupRepositoryUpdate(time_ns=0, key=row.key, snapshots=snapshots, error="")
+
+    async def _store_uploads(self, target: BackupTarget, row: BackupRepository, tags: tuple[str, ...]) -> str:
+        """Store the blobs of uploads. Returns why that has failed, or "": the state is worth storing in any case."""
+        service = self._blobs.running
+        if service is None or not await in_thread(service.store.files.directory.is_dir):
+            return ""
+        from daemon.server.uploads.files import PARTIAL
+
+        writer = self._context.state.volumes.writer
+        folder = str(service.store.files.directory.absolute())
+        restic = uploads_repository(self._context, self._repositories, target, row)
+        try:
+            await restic.prepare()
+            parent = await restic.newest_of(folder, writer.id)
+            await restic.back_up_files(folder, parent.id if parent else "", tags, exclude=f"*{PARTIAL}")
+            if target.verify_data and (parts := row.due_parts(self._context.clock.wall_ns() // DAY_NS)):
+                await restic.check(parts)
+            listed = await restic.snapshots()
+            # an old snapshot may have the only copy of what this server lacks
+            if not target.append_only and len(listed) > _KEEP["last"] and not service.keeper.lacking:
+                await restic.prune(_KEEP, writer.removable(target.name, listed))
+        except EncampError as error:
+            log.error("cannot store the uploads in backup target %s: %s", target.name, error)
+            return f"the backup of the uploads has failed: {error}"
+        return ""
 
     async def _maintain(
         self, restic: Restic, target: BackupTarget, row: BackupRepository, passwords: list[str]

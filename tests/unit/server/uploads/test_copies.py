@@ -8,10 +8,10 @@ import pytest
 
 from daemon.api import catalog as api
 from daemon.cli.uploads import transfer
-from daemon.model.errors import Unavailable
+from daemon.model.errors import Conflict, Unavailable
 from daemon.node.uploads.reader import UploadUnreadable
 from tests.support.serverkit import make_job
-from tests.support.uploadkit import blob_of, job_with, noise, push
+from tests.support.uploadkit import blob_of, fill_disks, job_with, noise, push
 
 MB = 1 << 20
 LAYER = noise(5 * MB + 17)
@@ -191,3 +191,17 @@ def test_nodes_fetch_ahead_for_each_job_that_the_content_was_uploaded_for(server
         upload = push(session, b"next", job_id=job_id)
     for alloc in allocs:
         assert servers.read(servers.reader(node), alloc, upload, blob_of(b"next")) == b"next"
+
+
+def test_a_server_is_not_removed_before_the_others_have_its_blobs(servers, monkeypatch):
+    session = servers.start(3).session()
+    leaving, staying = servers.followers
+    with monkeypatch.context() as patch:
+        fill_disks(patch, {staying.name})
+        push(session, LAYER)
+        with pytest.raises(Conflict, match=f"{staying.name} has yet to copy 5.0 MiB"):
+            session.call(api.MACHINE_REMOVE, id=leaving.name)
+        servers.sleep(1)
+        assert "has no room" in staying.server.blobs.running.keeper.problem()
+    servers.sleep(15)
+    session.call(api.MACHINE_REMOVE, id=leaving.name)

@@ -10,7 +10,10 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.cli.uploads import transfer
 from daemon.model.errors import Conflict, InvalidInput, NotFound
-from daemon.state.commands import JobRegister, UploadsCollect
+from daemon.model.job import VolumeRequest
+from daemon.model.volume import DynamicVolume
+from daemon.server.controllers.volumes.repositories import Repositories, repository_of
+from daemon.state.commands import BackupRepositoryUpdate, JobRegister, UploadsCollect
 from tests.support.serverkit import make_job
 from tests.support.uploadkit import DAY_S, blob_of, image_of, job_with, noise, push
 
@@ -122,3 +125,46 @@ def test_a_collection_that_a_submission_overtakes_removes_nothing(servers):
     servers.submit(job_with(upload))
     servers.run(servers.leader.server.propose(due))
     assert ids(servers) == {upload.id}
+
+
+async def restore(host, pieces):
+    async with host.stream(api.SNAPSHOT_RESTORE, api.SnapshotRestoreRequest()) as stream:
+        for piece in pieces:
+            await stream.send(piece)
+        stream.end()
+        await stream.recv()
+
+
+def test_a_snapshot_of_a_volume_keeps_the_upload_of_its_time(servers):
+    session = servers.start().session()
+    server = servers.leader.server
+    volume = DynamicVolume(id="v" * 36, name="pg", node_id=servers.add_node().id)
+    server.context.state.table("volumes").put(volume.key, volume)
+    repositories = Repositories(server.context, server.tokens)
+    key = servers.run(repositories.ensure(repository_of(volume, "nas"))).key
+
+    def release(content):
+        upload = push(session, content)
+        servers.submit(job_with(upload, group={"volumes": {"pg": VolumeRequest(name="pg", source="pg")}}))
+        servers.sleep(1)
+        return upload
+
+    def list_snapshots(snapshots):
+        servers.run(server.propose(BackupRepositoryUpdate(time_ns=0, key=key, snapshots=snapshots)))
+
+    saved = list(server.context.state.snapshot().pieces())
+    release(b"before")
+    backed_up = release(b"during")
+    taken_ns = server.context.state.time_ns + 1
+    release(b"after")
+    list_snapshots({"1a2b3c4d": taken_ns})
+    session.call(api.JOB_DEREGISTER, id="web", purge=True)
+    servers.sleep(DAY_S + 60)
+    assert ids(servers) == {backed_up.id}
+    with pytest.raises(Conflict, match=r"kept for the snapshots in nas/default\.pg"):
+        session.call(api.UPLOAD_DELETE, id=backed_up.id)
+    servers.run(restore(servers.leader, saved))
+    assert ids(servers) == {backed_up.id}
+    list_snapshots({})
+    servers.sleep(DAY_S + 60)
+    assert not ids(servers)

@@ -6,7 +6,6 @@ import errno
 import io
 import json
 import os
-import shutil
 import stat
 
 import pytest
@@ -17,7 +16,7 @@ from daemon.cli.uploads import transfer
 from daemon.model.errors import InvalidInput, NotFound, Unavailable
 from daemon.model.upload import Blob
 from daemon.rpc.pieces import pack
-from tests.support.uploadkit import blob_of, image_of, noise, push
+from tests.support.uploadkit import blob_of, fill_disks, image_of, noise, push
 
 MB = 1 << 20
 
@@ -205,17 +204,6 @@ def test_a_new_namespace_inherits_nothing_from_a_deleted_one(servers):
     assert servers.listed("team").uploads == ()
     assert transfer.survey(servers.session("team"), upload.blobs).missing == upload.blobs
     servers.until("no files", lambda: not servers.files(), 300)
-
-
-def fill_disks(monkeypatch, names):
-    """Of 10 GiB, only what the log keeps and 1 MiB are free."""
-    real = shutil.disk_usage
-
-    def usage(path):
-        is_full = not names.isdisjoint(path.parts[-2:])
-        return real(path)._replace(total=10 << 30, free=(1 << 30) + MB) if is_full else real(path)
-
-    monkeypatch.setattr(shutil, "disk_usage", usage)
 
 
 def test_the_room_of_the_log_is_not_used(servers, monkeypatch):
