@@ -85,6 +85,8 @@ TABLE: tuple[Entry, ...] = (
     Entry("job eval", "job_eval:evaluate", "Create a new evaluation of a job."),
     Entry("image", "", "Manage the images and folders that were uploaded to the cluster."),
     Entry("image push", "image_push:push", "Upload an image from your engine or an archive."),
+    Entry("image list", "images:list_", "List the uploaded images and folders."),
+    Entry("image delete", "images:delete", "Delete an upload that is not in use."),
     Entry("alloc", "", "Inspect and control allocations."),
     Entry("alloc status", "alloc_status:status", "Show an allocation with its tasks and their events."),
     Entry("alloc logs", "alloc_logs:logs", "Show the output of a task."),
