@@ -6,6 +6,7 @@ Lists are always read page by page, so that a large cluster neither needs one hu
 
 from __future__ import annotations
 
+import copy
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Protocol, TypeVar
@@ -91,6 +92,13 @@ class Session:
         """The address of the settings or, if that is a list, the one in use."""
         given = self.settings.address
         return str(self._connection.address) if "," in given else given
+
+    def within(self, namespace: str, region: str = "") -> Session:
+        """A session on the same connection, whose requests go to this namespace, and to this region if one is named."""
+        settings = copy.copy(self.settings)
+        settings.namespace = namespace
+        settings.region = region or settings.region
+        return Session(self._connection, settings, self.console)
 
     def own_node_id(self) -> str:
         """The node of the agent that is asked; "" if it has none. Raises: InvalidInput."""

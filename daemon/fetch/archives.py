@@ -30,10 +30,13 @@ _DAMAGED = (
 class Unpacker:
     """Counts what is written, over all files of one artifact. `is_verified`: it has matched the job's checksum."""
 
-    def __init__(self, name: str, limits: Limits, *, is_verified: bool = False) -> None:
+    def __init__(
+        self, name: str, limits: Limits, *, is_verified: bool = False, keeps_times: bool = True
+    ) -> None:
         self._name = name
         self._limits = limits
         self._is_verified = is_verified
+        self._keeps_times = keeps_times
         self._bytes = 0
         self._files = 0
         self._folders: set[str] = set()
@@ -88,7 +91,7 @@ class Unpacker:
         else:
             self._remove(path)
             self._write(member.content, path, member.mode)
-            if member.mtime is not None:
+            if member.mtime is not None and self._keeps_times:
                 with suppress(OverflowError):
                     os.utime(path, (member.mtime, member.mtime))
 

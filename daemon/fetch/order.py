@@ -37,6 +37,8 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     is_git: bool = False
     #: the result is one file, not a folder.
     wants_file: bool = False
+    #: files get the times that the archive states.
+    keeps_times: bool = True
     #: these five are as in daemon.jobspec.artifact_source.
     inner: str = ""
     archive: str = ""

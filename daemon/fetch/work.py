@@ -52,7 +52,8 @@ def _pack() -> None:
 
 
 def _unpack(order: Order, file: BinaryIO, kind: str) -> None:
-    unpacker = Unpacker(order.name, order.limits, is_verified=bool(order.checksum or order.checksum_url))
+    is_verified = bool(order.checksum or order.checksum_url)
+    unpacker = Unpacker(order.name, order.limits, is_verified=is_verified, keeps_times=order.keeps_times)
     if kind in ("tar", "zip"):
         unpacker.unpack(file, kind, _TREE)
         _give(order)

@@ -225,7 +225,7 @@ def _split(url: str, *, is_git: bool) -> SplitResult:
         return parts
     if parts.scheme == "file" or url.startswith(("/", ".")):
         advice = (
-            'mount files of the node with a host volume, or download them from a web server: "http://..."'
+            'mount files of the node with a host volume, or upload a folder beside the job file: "./PATH"'
         )
         raise SourceError("files of the node cannot be artifacts", advice)
     if not parts.scheme or "://" not in url:

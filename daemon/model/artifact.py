@@ -1,10 +1,14 @@
 """Artifacts: files and folders that a node downloads for a task before its first start. Pure."""
 
+from typing import ClassVar
+
 from daemon.model.base import Wire
 
 
 class Artifact(Wire, frozen=True, kw_only=True):
     """One download. All texts may contain variables."""
+
+    newer: ClassVar[dict[str, int]] = {"upload": 6}
 
     #: a URL, or one of the short forms that `daemon.jobspec.artifact_source` reads.
     source: str = ""
@@ -20,3 +24,10 @@ class Artifact(Wire, frozen=True, kw_only=True):
     chown: bool = False
     #: accept any certificate and any host key.
     insecure: bool = False
+    #: not in Nomad: for a folder, the id of its upload. The command sets it.
+    upload: str = ""
+
+    @property
+    def is_folder(self) -> bool:
+        """Whether `source` is a folder beside the job file."""
+        return self.source.partition("/")[0] in (".", "..") and "${" not in self.source

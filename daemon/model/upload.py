@@ -130,6 +130,9 @@ def uploads_of(job: "Job") -> dict[str, str]:
         for task in group.tasks:
             if task.image_pin is not None and task.image_pin.upload:
                 named[task.image_pin.upload] = task.image_pin.image
+            for artifact in task.artifacts:
+                if artifact.upload and artifact.is_folder:
+                    named[artifact.upload] = artifact.source
     return named
 
 

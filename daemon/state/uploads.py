@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 
 from msgspec.structs import replace
 
@@ -109,10 +109,10 @@ class Uploads:
                 changed.append(replace(upload, unused_since_ns=unused_since_ns, snapshots=snapshots))
         return changed, expired
 
-    def lacking(self, job: Job) -> Iterable[str]:
+    def lacking(self, job: Job, excused: Container[str] = ()) -> Iterable[str]:
         """A sentence for each upload that the job names, and that its namespace does not have."""
         for upload_id, name in uploads_of(job).items():
-            if self.get(job.namespace, upload_id) is None:
+            if upload_id not in excused and self.get(job.namespace, upload_id) is None:
                 yield (
                     f"namespace {job.namespace!r} has no upload {short_id(upload_id)} for {name!r}; submit the job "
                     "from its folder with `encamp job run` or `encamp deploy`, or upload an image with "

@@ -35,7 +35,6 @@ USED_ELSEWHERE = {
         "daemon/node/runner/hooks/*:*Hook",
         "plugins/hosts/inside.py:_make_devices",
     ],
-    "the commands that upload": ["daemon/cli/uploads/transfer.py:*"],
     "users of the gossip library": [
         "gossip/shell/member.py:wait_joined",
         "gossip/shell/member.py:join_state",

@@ -203,6 +203,10 @@ class Run:
             lines += [f"  {key} is no longer declared; -prune removes it" for key in self.left_over.removable]
         return [*map(clean, lines), *([""] if lines else []), summary]
 
+    def _upload_folders(self, job: DeclaredJob) -> None:
+        if job.folders is not None:
+            job.folders.upload(self.session, job.key.at(self.session)["region"], self.record.keep_lock)
+
     def apply(self, changes: Sequence[Change], mark: str = "") -> str:
         """Write what the plan says that was just made under the record's lock. Raises: EncampError.
 
@@ -213,6 +217,11 @@ class Run:
         for job in self.jobs:
             if actions.get(job.key) == UPDATE:
                 job.pull(self.session, record.keep_lock)
+        # a failed upload should apply nothing, so only the jobs of a new namespace upload later
+        new_namespaces = {key.name for key in actions if key.kind == "namespace" and actions[key] == CREATE}
+        for job in self.jobs:
+            if job.key in actions and job.key.namespace not in new_namespaces:
+                self._upload_folders(job)
         created = {
             key
             for each in self.declared
@@ -234,6 +243,8 @@ class Run:
                 update: dict[str, Any] = {}
                 if each.key in actions:
                     record.keep_lock()
+                    if isinstance(each, DeclaredJob) and each.key.namespace in new_namespaces:
+                        self._upload_folders(each)
                     if isinstance(each, DeclaredJob) and actions[each.key] == CREATE:
                         each.pin_new(self.session, record.keep_lock)
                     index = each.write(self.session)

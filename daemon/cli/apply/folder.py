@@ -34,6 +34,7 @@ from daemon.cli.console import Console
 from daemon.cli.session import Session
 from daemon.cli.settings import Settings
 from daemon.cli.text import clean, many
+from daemon.cli.uploads.folders import read_folders
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticKind, Severity, render, warning
 from daemon.jobspec.parse import ParseResult, parse_job
 from daemon.jobspec.read import decode_text
@@ -237,9 +238,12 @@ class Folder:
             values = file.with_name(f"{named[1] if named else file.stem}.vars.hcl")
             var_files = [(str(values), self._text(values))] if os.path.lexists(values) else []
             data, given = self._data(file), dict(self.environment)
-            yield self._job(
+            declared = self._job(
                 parse_job(data, filename=str(file), var_files=var_files, environment=given, root=self.root)
             )
+            declared.folders = read_folders(declared.job, str(file), self.root)
+            declared.job = declared.folders.job
+            yield declared
 
     def _has_job(self, file: Path) -> bool:
         """Whether the file contains a job. A job with errors counts, so that its errors are reported."""

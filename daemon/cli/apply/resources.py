@@ -36,6 +36,7 @@ from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume, anonym
 
 if TYPE_CHECKING:
     from daemon.cli.images.shipment import Shipment
+    from daemon.cli.uploads.folders import Folders
     from daemon.compose.storage import Needs
     from daemon.jobspec.csi_volume_file import CSIVolumeFile
 
@@ -383,6 +384,8 @@ class DeclaredJob(Resource):
     eval_id: str = ""
     #: of a Compose project.
     project: Needs | None = None
+    #: those of its artifacts, for a job file.
+    folders: Folders | None = None
     #: the user's engine builds its images.
     may_build: bool = False
     shipment: Shipment | None = None

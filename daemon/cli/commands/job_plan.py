@@ -15,6 +15,7 @@ from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.text import clean
+from daemon.cli.uploads.folders import read_folders
 from daemon.cli.views import plan as view
 from daemon.model.errors import Conflict, PermissionDenied
 from daemon.model.job import Job, TaskGroup
@@ -47,6 +48,7 @@ def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbos
     settings.merge_environment(os.environ)
     console = Console(settings.color)
     job, _, needs = job_file.load(console, settings, file=file, **given)
+    job = read_folders(job, file).job
     changes = False
     with connect.session(settings, console) as session:
         if needs is not None and (missing := _missing(session, job, needs)):

@@ -12,6 +12,7 @@ from daemon.cli.console import Console
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, eval_priority_option, option, settings_of, verbose_option
 from daemon.cli.submission import FOLLOW_S, prepare_project, submit, with_commit
+from daemon.cli.uploads.folders import upload_folders
 from daemon.model.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -102,6 +103,7 @@ def run(
         console.json({"Job": job})
         return 0
     with connect.session(settings, console) as session:
+        job = upload_folders(session, job, file)
         if needs is None and not (pin or pull):
             return submit(session, job, source, **wishes)
         from daemon.cli.images.shipment import ImageOptions, Shipment

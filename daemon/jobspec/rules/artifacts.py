@@ -34,6 +34,9 @@ def _check(task: Task, artifact: Artifact, report: Report) -> None:
     if not artifact.source:
         report.error("source", "an artifact needs a source", 'source = "https://HOST/PATH"')
         return
+    if artifact.is_folder:
+        _check_folder(artifact, report)
+        return
     if artifact.source.startswith("${"):
         return  # only the node knows what it is
     # whatever a variable stands for, the rest can be checked
@@ -59,6 +62,14 @@ def _check(task: Task, artifact: Artifact, report: Report) -> None:
     elif source.url.partition("?")[0].endswith(".git"):
         advice = f'source = "git::{artifact.source}"'
         report.warn("source", "this looks like a git repository, but is downloaded as a single file", advice)
+
+
+def _check_folder(artifact: Artifact, report: Report) -> None:
+    report.need(artifact.source.isprintable(), "source", "the path of a folder must be printable")
+    if artifact.mode == "file":
+        report.error("mode", f"{artifact.source} is uploaded as a folder, not as a file", 'mode = "dir"')
+    for key, value in (("options", artifact.options), ("headers", artifact.headers)):
+        report.need(not value, key, f"a folder that is uploaded has no {key}")
 
 
 def _check_mode(artifact: Artifact, source: Source, report: Report) -> None:

@@ -190,7 +190,9 @@ def _check_files(task: Task, report: Report) -> None:
         # the node downloads it, so any other URL could name a service that only the node can reach
         is_verified = _HTTPS.match(artifact.source) is not None and not artifact.insecure
         report.need(
-            is_verified, "artifact", f"the source must begin with https://, without `insecure`, {_WHERE}"
+            is_verified or artifact.is_folder,
+            "artifact",
+            f"the source must begin with https://, without `insecure`, {_WHERE}",
         )
     for template in task.templates:
         is_plain = task.driver not in _ON_HOST or template.uid == template.gid == -1

@@ -98,6 +98,19 @@ class Fetcher:
         finally:
             os.close(blob)
 
+    def check_size(self, name: str, size_bytes: int) -> None:
+        """Raises DownloadFailed for an upload that this node would not unpack."""
+        if size_bytes > self._limits.decompression_size_limit:
+            raise DownloadFailed(f"{name} is larger than artifact.decompression_size_limit of the agent")
+
+    async def unpack_upload(self, artifact: Artifact, archive: int, folder: Folder) -> None:
+        """Like `fetch`, for the file descriptor of an uploaded folder's tar archive."""
+        order = self._order(Source(is_git=False, url="", name=artifact.source, archive="tar"), artifact)
+        # like a repository, it may have many files. Its times are all zero, and would mislead caches
+        limits = replace(order.limits, files=self._limits.git_file_count_limit)
+        order = replace(order, step="unpack", blob=archive, limits=limits, keeps_times=False)
+        await self._run(order, folder, lambda done_bytes, total_bytes: None)
+
     async def _load(self, key: str, order: Order, folder: Folder, progress: Progress) -> tuple[int, bool]:
         """A file descriptor of what was downloaded, and whether it was in the cache."""
         lock = self._loading.setdefault(key, asyncio.Lock())

@@ -6,19 +6,29 @@ from collections.abc import Iterator
 
 from daemon.model.errors import InvalidInput
 from daemon.model.upload import uploads_of
-from daemon.server.submission import Submission
+from daemon.server.submission import Purpose, Submission
 
 
 def check_uploads(submission: Submission) -> Iterator[str]:
-    """The job's namespace must have the uploads that the job names."""
+    """The job's namespace must have the uploads that the job names. A plan uploads no folders, so it may lack those."""
     job = submission.job
-    if job.multiregion is not None and uploads_of(job):
+    tasks = [task for group in job.task_groups for task in group.tasks]
+    folders = [artifact for task in tasks for artifact in task.artifacts if artifact.is_folder]
+    if job.multiregion is not None and (folders or uploads_of(job)):
         yield (
             "a multiregion job cannot use uploads, because each region has its own; use a registry or a URL, or "
             "submit a job in each region"
         )
-    else:
-        yield from submission.state.uploads.lacking(job)
+        return
+    is_stored = submission.purpose is Purpose.REGISTER
+    for artifact in folders:
+        if not artifact.upload and submission.purpose is not Purpose.VALIDATE:
+            yield (
+                f"the artifact {artifact.source} is a folder on the submitter's machine; submit the job with "
+                "`encamp job run` or `encamp apply`, which upload it"
+            )
+    excused = () if is_stored else [artifact.upload for artifact in folders]
+    yield from submission.state.uploads.lacking(job, excused)
 
 
 def require_uploads(submission: Submission) -> None:

@@ -36,7 +36,7 @@ def test_a_repository_has_no_checksum():
 
 
 def test_a_local_path_is_refused_at_submission():
-    for source in ("/srv/x", "file:///srv/x", "../x"):
+    for source in ("/srv/x", "file:///srv/x", ".x"):
         assert "files of the node cannot be artifacts" in problems(source)
 
 

@@ -33,6 +33,7 @@ from daemon.node.runner import task_events
 from daemon.node.runner.hooks.base import HookError, TaskHook
 from daemon.node.runner.taskconfig import Start
 from daemon.node.templates.files import parts_of
+from daemon.node.uploads.folders import fetch_folder
 from plugins.driver import Capabilities, DriverError
 from plugins.folder import Folder
 from plugins.supervisor.users import find_account
@@ -119,15 +120,23 @@ class ArtifactHook(TaskHook):
             try:
                 download = self._plan(_interpolated(artifact, names), user="")
                 folder = await self._stage(stack)
-                await context.deps.fetcher.fetch(
-                    download.source, download.artifact, folder, download.progress, cached=False
-                )
+                await self._fetch(download, folder, cached=False)
             except (ArtifactError, DownloadFailed) as error:
                 return f"Its artifact is unavailable: {error}"
             finally:
                 await in_thread(stack.close)
         self._next_check_ns = context.deps.now_ns() + _PROVEN_NS
         return ""
+
+    async def _fetch(self, download: _Download, folder: Folder, *, cached: bool = True) -> None:
+        """Raises: DownloadFailed, OSError."""
+        deps = self.context.deps
+        artifact = download.artifact
+        if _is_uploaded(artifact):
+            alloc = self.context.placed().alloc
+            await fetch_folder(deps.uploads, deps.fetcher, alloc, artifact, folder, download.progress)
+        else:
+            await deps.fetcher.fetch(download.source, artifact, folder, download.progress, cached=cached)
 
     async def _stage(self, stack: ExitStack) -> Folder:
         """Create a staging directory for one download, which lasts until `stack` is closed."""
@@ -137,7 +146,10 @@ class ArtifactHook(TaskHook):
     def _plan(self, artifact: Artifact, user: str) -> _Download:
         """Validate an interpolated artifact. Raises: ArtifactError."""
         try:
-            source = read_source(artifact.source, artifact.options)
+            if _is_uploaded(artifact):
+                source = Source(is_git=False, url="", name=artifact.source, archive="tar")
+            else:
+                source = read_source(artifact.source, artifact.options)
             problem = mode_problem(artifact.mode, source)
             if problem:
                 raise SourceError(*problem)
@@ -173,9 +185,7 @@ class ArtifactHook(TaskHook):
         async def fetch(download: _Download) -> Folder:
             async with limit:
                 folder = await self._stage(stack)
-                await self.context.deps.fetcher.fetch(
-                    download.source, download.artifact, folder, download.progress
-                )
+                await self._fetch(download, folder)
                 return folder
 
         work = asyncio.gather(*map(fetch, downloads), return_exceptions=True)
@@ -213,6 +223,10 @@ class ArtifactHook(TaskHook):
 
     def _report(self, text: str) -> None:
         self.context.emit(task_events.note(EventType.DOWNLOADING, self.context.deps.now_ns(), text))
+
+
+def _is_uploaded(artifact: Artifact) -> bool:
+    return artifact.is_folder and bool(artifact.upload)
 
 
 def _interpolated(artifact: Artifact, names: Interpolator) -> Artifact:

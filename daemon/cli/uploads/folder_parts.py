@@ -1,0 +1,179 @@
+"""Reads a folder as a tar archive that is cut into parts, the blobs of its upload.
+
+Theory: the archive has no times and no owners, so the same files give the same parts. In a small folder, each file is a
+part. A large one has too many for a manifest, so neighbours share a part. Whether a part ends after a file depends only
+on that file's path and size, so a change leaves the other parts as they are.
+Source: POSIX pax, "ustar Interchange Format".
+"""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import os
+import stat
+import tarfile
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+from zlib import crc32
+
+from daemon.fetch.order import DEPTH_MAX
+from daemon.model.errors import InvalidInput
+from daemon.model.upload import Blob
+
+#: files, folders and links. A node unpacks twice as many by default.
+ENTRIES_MAX = 100_000
+_PARTS_MAX = 512
+#: the content of a larger file is a part without its name, and so does not travel again when it is renamed.
+_LARGE_BYTES = 64 << 10
+_BLOCK = tarfile.BLOCKSIZE
+_READ_BYTES = 1 << 20
+
+
+class FileContent(NamedTuple):
+    path: str
+    size: int
+
+
+#: a stretch of the archive.
+Span = bytes | FileContent
+
+
+class Entry(NamedTuple):
+    """`name`: its path in the folder. `content`: None unless it is a file."""
+
+    name: str
+    header: bytes
+    content: FileContent | None
+
+
+class Part(NamedTuple):
+    blob: Blob
+    spans: Sequence[Span]
+
+    def open(self) -> io.BufferedReader:
+        return io.BufferedReader(_Joined(_bytes_of(self.spans)))
+
+
+def read_parts(folder: str) -> list[Part]:
+    """Reads every file once. Raises: InvalidInput, OSError."""
+    entries = _entries(folder)
+    target_bytes = _BLOCK
+    while len(groups := _cut(entries, target_bytes)) > _PARTS_MAX:
+        target_bytes *= 2
+    return [Part(_blob_of(spans), spans) for spans in groups]
+
+
+def _entries(folder: str) -> list[Entry]:
+    entries: list[Entry] = []
+    links: dict[tuple[str, ...], str] = {}
+    for names, facts in _walk(folder, ()):
+        if len(entries) == ENTRIES_MAX:
+            raise InvalidInput(f"it has more than {ENTRIES_MAX} files; build an image instead")
+        path = os.path.join(folder, *names)
+        info = tarfile.TarInfo("/".join(names))
+        info.mode = stat.S_IMODE(facts.st_mode) & 0o777
+        content = None
+        if stat.S_ISDIR(facts.st_mode):
+            info.type = tarfile.DIRTYPE
+        elif stat.S_ISLNK(facts.st_mode):
+            info.type = tarfile.SYMTYPE
+            # it differs between systems, and means nothing
+            info.mode = 0o777
+            info.linkname = links[names] = os.readlink(path)
+        elif stat.S_ISREG(facts.st_mode):
+            info.size = facts.st_size
+            content = FileContent(path, facts.st_size)
+        else:
+            raise InvalidInput(f"{info.name!r} is a device, a pipe or a socket; remove it")
+        entries.append(Entry(info.name, info.tobuf(tarfile.PAX_FORMAT, "utf-8", "surrogateescape"), content))
+    _check_links(links)
+    return entries
+
+
+def _walk(folder: str, above: tuple[str, ...]) -> Iterator[tuple[tuple[str, ...], os.stat_result]]:
+    """Follows no link. `.git` is left out: it changes with every fetch, and may hold credentials."""
+    for name in sorted(os.listdir(os.path.join(folder, *above)), key=os.fsencode):
+        if name == ".git":
+            continue
+        if len(above) == DEPTH_MAX:
+            raise InvalidInput(f"it has more than {DEPTH_MAX} levels of directories")
+        names = (*above, name)
+        facts = os.lstat(os.path.join(folder, *names))
+        yield names, facts
+        if stat.S_ISDIR(facts.st_mode):
+            yield from _walk(folder, names)
+
+
+def _check_links(links: dict[tuple[str, ...], str]) -> None:
+    """The same check as on the node, which would otherwise fail the task."""
+    if not links:
+        return
+    from daemon.node.artifacts.staging import leaves
+
+    for names, target in links.items():
+        if leaves(names[:-1], target, links):
+            raise InvalidInput(
+                f"its link {'/'.join(names)!r} points outside of it, to {target!r}; replace the link with a copy"
+            )
+
+
+def _cut(entries: Sequence[Entry], target_bytes: int) -> list[list[Span]]:
+    """Parts of about this size, or of one file. Pure."""
+    groups: list[list[Span]] = [[]]
+    for entry in entries:
+        groups[-1].append(entry.header)
+        size = entry.content.size if entry.content is not None else 0
+        if entry.content is not None:
+            if size >= max(_LARGE_BYTES, target_bytes):
+                groups.append([])
+            groups[-1] += [entry.content, bytes(-size % _BLOCK)]
+        if crc32(os.fsencode(entry.name)) % target_bytes < _BLOCK + size:
+            groups.append([])
+    end_marker = bytes(2 * _BLOCK)
+    groups[-1].append(end_marker)
+    return groups
+
+
+def _blob_of(spans: Sequence[Span]) -> Blob:
+    hasher = hashlib.sha256()
+    size = 0
+    for content in _bytes_of(spans):
+        hasher.update(content)
+        size += len(content)
+    return Blob(digest=f"sha256:{hasher.hexdigest()}", size=size)
+
+
+def _bytes_of(spans: Sequence[Span]) -> Iterator[bytes]:
+    """Raises: InvalidInput, OSError."""
+    for span in spans:
+        if isinstance(span, bytes):
+            yield span
+            continue
+        # a link or a pipe may have taken the place of the file since it was listed
+        descriptor = os.open(span.path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+        with open(descriptor, "rb", buffering=0) as file:
+            read_bytes = 0
+            while read_bytes <= span.size and (content := file.read(_READ_BYTES)):
+                read_bytes += len(content)
+                yield content
+        if read_bytes != span.size:
+            raise InvalidInput(f"{span.path!r} has changed while it was read; run the command again")
+
+
+class _Joined(io.RawIOBase):
+    """A file with the bytes of an iterator."""
+
+    def __init__(self, contents: Iterator[bytes]) -> None:
+        self._contents = filter(None, contents)
+        self._rest = memoryview(b"")
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: memoryview) -> int:  # type: ignore[override]
+        self._rest = self._rest or memoryview(next(self._contents, b""))
+        count = min(len(buffer), len(self._rest))
+        buffer[:count] = self._rest[:count]
+        self._rest = self._rest[count:]
+        return count

@@ -1,0 +1,76 @@
+"""The upload of one folder."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+from msgspec.structs import replace
+
+from daemon.cli.session import Session
+from daemon.cli.text import clean
+from daemon.cli.uploads import transfer
+from daemon.cli.uploads.folder_parts import read_parts
+from daemon.model.errors import EncampError, InvalidInput
+from daemon.model.upload import Blob, Upload, UploadKind, content_id
+from daemon.model.wording import size
+
+#: a new leader may lack parts that the old one has accepted.
+_ATTEMPTS = 3
+
+
+class FolderUpload:
+    """`source`: as the job file has it."""
+
+    def __init__(self, source: str, path: str) -> None:
+        """Reads the folder. Raises: InvalidInput."""
+        self._source = source
+        with self._reading():
+            parts = read_parts(path)
+        self._parts = {part.blob: part for part in parts}
+        self._manifest = Upload(kind=UploadKind.FOLDER, parts=tuple(part.blob for part in parts))
+        self.id = content_id(self._manifest)
+
+    @contextmanager
+    def _reading(self) -> Iterator[None]:
+        try:
+            yield
+        except InvalidInput as error:
+            message = f"the folder {self._source} cannot be uploaded: {error.message}"
+            raise InvalidInput(message, **error.details) from None
+        except OSError as error:
+            raise InvalidInput(f"the folder {self._source} cannot be read: {error}") from None
+
+    def send(self, session: Session, job_id: str, meanwhile: Callable[[], None]) -> None:
+        """Raises: EncampError."""
+        name = f"{job_id}/{self._source.removeprefix('./')}"
+        manifest = replace(self._manifest, name=name, job_id=job_id)
+        for attempt in range(1, _ATTEMPTS + 1):
+            try:
+                with self._reading():
+                    self._send_missing(session, meanwhile)
+                transfer.commit(session, manifest)
+            except EncampError as error:
+                is_lost = transfer.lost_digests(error) or error.details.get("reason") == "rewind"
+                if not is_lost or attempt == _ATTEMPTS:
+                    raise
+            else:
+                return
+
+    def _send_missing(self, session: Session, meanwhile: Callable[[], None]) -> None:
+        missing = transfer.survey(session, self._parts).missing
+        if not missing:
+            return
+        missing_bytes = sum(blob.size for blob in missing)
+        line = f"Uploading {size(missing_bytes)} of the folder {self._source} ({size(self._manifest.size)})"
+        session.console.progress([clean(line)])
+        small = [blob for blob in missing if blob.size <= transfer.SMALL_BYTES]
+        transfer.send_small(session, map(self._with_content, small), lambda done_bytes: meanwhile())
+        for blob in missing:
+            if blob.size > transfer.SMALL_BYTES:
+                with self._parts[blob].open() as file:
+                    transfer.send(session, blob, file, lambda done_bytes: meanwhile())
+
+    def _with_content(self, blob: Blob) -> tuple[Blob, bytes]:
+        with self._parts[blob].open() as file:
+            return blob, file.read()

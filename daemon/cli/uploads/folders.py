@@ -1,0 +1,79 @@
+"""The folders that a job file names as the `source` of artifacts. A job without one loads none of the other modules."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from typing import TYPE_CHECKING, NamedTuple
+
+from msgspec.structs import replace
+
+from daemon.cli.session import Session
+from daemon.model.artifact import Artifact
+from daemon.model.errors import InvalidInput
+from daemon.model.job import Job, Task, TaskGroup
+
+if TYPE_CHECKING:
+    from daemon.cli.uploads.folder_upload import FolderUpload
+
+
+class Folders(NamedTuple):
+    """`job`: with the ids that the uploads have, or will have."""
+
+    job: Job
+    uploads: tuple[FolderUpload, ...] = ()
+
+    def upload(
+        self, session: Session, region: str = "", meanwhile: Callable[[], None] = lambda: None
+    ) -> None:
+        """Send what the job's namespace lacks. `meanwhile` is called after each request. Raises: EncampError."""
+        if self.job.multiregion is not None:
+            # the servers refuse such a job, and say why
+            return
+        for folder in self.uploads:
+            folder.send(session.within(self.job.namespace, region), self.job.id, meanwhile)
+
+
+def upload_folders(session: Session, job: Job, file: str) -> Job:
+    """Upload the folders of the job in this file, and return the job to submit. Raises: EncampError."""
+    folders = read_folders(job, file)
+    folders.upload(session)
+    return folders.job
+
+
+def read_folders(job: Job, file: str, root: str = "") -> Folders:
+    """Reads all folders, and uploads nothing. `root`: no folder may be outside of it. Raises: InvalidInput."""
+    uploads: dict[str, FolderUpload] = {}
+
+    def with_id(artifact: Artifact) -> Artifact:
+        # a job that was read from the cluster names its uploads already
+        if not artifact.is_folder or artifact.upload:
+            return artifact
+        from daemon.cli.uploads.folder_upload import FolderUpload
+
+        if artifact.source not in uploads:
+            uploads[artifact.source] = FolderUpload(artifact.source, _path(artifact.source, file, root))
+        return replace(artifact, upload=uploads[artifact.source].id)
+
+    def task_with_ids(task: Task) -> Task:
+        return replace(task, artifacts=tuple(map(with_id, task.artifacts)))
+
+    def group_with_ids(group: TaskGroup) -> TaskGroup:
+        return replace(group, tasks=tuple(map(task_with_ids, group.tasks)))
+
+    groups = tuple(map(group_with_ids, job.task_groups))
+    return Folders(replace(job, task_groups=groups), tuple(uploads.values())) if uploads else Folders(job)
+
+
+def _path(source: str, file: str, root: str) -> str:
+    path = os.path.realpath(os.path.join(os.path.dirname(file), source))
+    if root:
+        names = os.path.relpath(path, os.path.realpath(root)).split("/")
+        if names[0] == ".." or ".git" in names:
+            raise InvalidInput(f"{file}: the artifact {source} points outside the repository")
+    if not os.path.isdir(path):
+        advice = "name the folder that contains it" if os.path.exists(path) else "build it first"
+        raise InvalidInput(
+            f"{file}: the artifact {source} must be a folder, relative to the job file, but {path} is none; {advice}"
+        )
+    return path
