@@ -114,8 +114,7 @@ class Leader:
         self.volumes = add(
             VolumeController(context, repositories, lambda: self.evaluation.tracker.fleet, self.grants)
         )
-        add(StateBackups(context, repositories, encrypter, blobs))
-        add(UploadRecovery(context, repositories, blobs))
+        self._add_backups(repositories, encrypter, blobs)
         members = self.autopilot.health
         self.alerts = add(AlertController(context, members, pool, examine, routes, self.waits, encrypter))
         self.routes = add(routes)
@@ -146,6 +145,10 @@ class Leader:
     def _add(self, controller: C) -> C:
         self._controllers.append(controller)
         return controller
+
+    def _add_backups(self, repositories: Repositories, encrypter: Encrypter, blobs: Blobs) -> None:
+        self._add(StateBackups(self._context, repositories, encrypter, blobs))
+        self._add(UploadRecovery(self._context, repositories, blobs))
 
     def _add_planned_work(self) -> None:
         """The controllers that go by the availability of instances."""
