@@ -27,7 +27,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.errors import Unavailable
 from daemon.model.job import Job
 from daemon.model.levels import ATTRIBUTE, LEVEL
-from daemon.model.node import Node
+from daemon.model.node import DriverInfo, Node
 from daemon.model.pins import ImagePin
 from daemon.model.scopes import Namespace
 from daemon.model.upload import Blob, ImageVariant, Upload, UploadKind, digest_of
@@ -73,7 +73,8 @@ def push(session: Session, *layers: bytes, **fields: Any) -> Upload:
 
 def job_with(upload: Upload, job_id: str = "web", **changes: Any) -> Job:
     pin = ImagePin(image=upload.name, upload=upload.id, contents={"amd64": upload.id})
-    return make_job(job_id, task={"image_pin": pin}, namespace=upload.namespace, **changes)
+    task = {"driver": "docker", "config": {"image": upload.name}, "image_pin": pin}
+    return make_job(job_id, task=task, namespace=upload.namespace, **changes)
 
 
 def fill_disks(monkeypatch: pytest.MonkeyPatch, names: set[str]) -> None:
@@ -188,7 +189,8 @@ class Servers:
 
     def add_node(self, name: str = "n1") -> Node:
         node = make_node(name)
-        node = replace(node, attributes=node.attributes | {ATTRIBUTE: str(LEVEL)})
+        drivers = node.drivers | {"docker": DriverInfo(detected=True, healthy=True)}
+        node = replace(node, attributes=node.attributes | {ATTRIBUTE: str(LEVEL)}, drivers=drivers)
         self.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=node))
 
         async def beat() -> None:

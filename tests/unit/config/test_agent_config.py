@@ -88,6 +88,7 @@ server {
   node_restart_grace      = "3m"
   jobs_read_all_variables = true
   job_max_priority = 80
+  upload_limit_mb = 512
   snapshot {
     directory = "/srv/backups"
     interval  = "2h"
