@@ -52,7 +52,11 @@ def registry_digests(name: str, inspected: Mapping[str, Any]) -> list[str]:
     if ":" in reference:
         return [reference]
     pairs = (entry.partition("@") for entry in inspected.get("RepoDigests") or ())
-    return sorted({digest for known, _, digest in pairs if _short(known) == _short(repository)})
+    digests = {digest for known, _, digest in pairs if _short(known) == _short(repository)}
+    # the containerd store forgets the repository when the name moves on, but identifies an image by that digest
+    if not digests and "Descriptor" in inspected:
+        return [inspected["Descriptor"]["digest"]]
+    return sorted(digests)
 
 
 def _short(repository: str) -> str:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import hashlib
 import re
 import secrets
+import socket
 import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -21,6 +22,7 @@ from daemon.cli.images.saved import blob_path
 _IDLE_S = 120.0
 _PIECE_BYTES = 1 << 20
 _LINE_BYTES_MAX = 256
+_TLS_HANDSHAKE = b"\x16"
 _DIGEST = r"sha256(?::|%3A)(?P<hex>[0-9a-f]{64})"
 
 
@@ -60,6 +62,15 @@ class Receiver(ThreadingHTTPServer):
 class _Handler(BaseHTTPRequestHandler):
     server: Receiver
     timeout = _IDLE_S
+
+    def handle(self) -> None:
+        """An engine tries TLS first, and turns to HTTP only if the reply begins like one of HTTP."""
+        if self.connection.recv(1, socket.MSG_PEEK) == _TLS_HANDSHAKE:
+            self.wfile.write(b"HTTP/1.0 400 Bad Request\r\n\r\n")
+            # to close with unread bytes would reset the connection, and lose the reply
+            self.rfile.read(_PIECE_BYTES)
+        else:
+            super().handle()
 
     def log_message(self, format: str, *args: Any) -> None:
         """It prints nothing."""
