@@ -14,10 +14,11 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from pathlib import Path
 
-from tests.chaos import installation
+from tests import ROOT
+from tests.chaos import django_images, installation, shipping
 from tests.chaos.engine import MachineEngine
 from tests.chaos.machine import FIREWALLS
-from tests.chaos.programs import Failure
+from tests.chaos.programs import Failure, run
 from tests.chaos.rounds import ACTIONS, Round, random_rounds
 from tests.chaos.runner import Run
 from tests.chaos.sandbox import PATH, sandboxed
@@ -57,7 +58,8 @@ def main() -> int:
         judged = installation.find(options.encamp or own, options.cache / "chaos")
         engine = engines.named(options.engine)
         engines.install(engine, options.cache)
-        run = Run(
+        _fetch_for_recipes(options.round.replace(",", " ").split(), options.cache)
+        session = Run(
             judged,
             options.known,
             is_checkout=not options.encamp,
@@ -67,12 +69,21 @@ def main() -> int:
             has_networkd=options.networkd == "1",
         )
         if options.s3:
-            run.s3_program = s3.install(options.cache / "chaos")
-        return sandboxed(partial(run.play_all, rounds))
+            session.s3_program = s3.install(options.cache / "chaos")
+        return sandboxed(partial(session.play_all, rounds))
     except (Failure, engines.InstallError, ValueError, OSError) as error:
         parser.error(str(error))
     except KeyboardInterrupt:
         return 130
+
+
+def _fetch_for_recipes(rounds: list[str], cache: Path) -> None:
+    """What needs the network, which the sandbox lacks. Raises: Failure."""
+    if {"all", "first-deploy", "ship", "ship-and-lose"} & {*rounds}:
+        django_images.download_wheels(cache)
+    if {"all", "ship"} & {*rounds}:
+        shutil.rmtree(cache / shipping.INSTALLER_FOLDER, ignore_errors=True)
+        run("make", "-C", ROOT, "dist", f"OUT={cache.resolve() / shipping.INSTALLER_FOLDER}", timeout_s=1800)
 
 
 def _choose_rounds(options: argparse.Namespace) -> Iterable[Round]:

@@ -23,6 +23,7 @@ HOST_NAMES = (
     "www.example.com",
     "notes.example.com",
     "media.example.com",
+    "guestbook.example.com",
     UI_HOST_NAME,
 )
 ACME_DIRECTORY = f"https://{OUTSIDE}:14000/dir"
@@ -34,16 +35,12 @@ ACME_ROOT = WORK / "acme-root.pem"
 
 def create() -> None:
     """All of it ends with the sandbox."""
-    create_switches_and_resolver()
-    _start_authority()
-
-
-def create_switches_and_resolver() -> None:
     run("ip", "link", "set", "lo", "up")
     for number, (name, subnet) in enumerate(SUBNETS.items()):
         run("ip", "link", "add", name, "address", f"02:00:00:00:0{number}:fe", "up", "type", "bridge")
         run("ip", "address", "add", f"{subnet}.254/24", "dev", name)
     _start_resolver()
+    _start_authority()
 
 
 def _start_resolver() -> None:

@@ -29,7 +29,7 @@ _NOT_YET = "too few healthy instances"
 _PASTED = ("encamp-token-", "encamp-invite-")
 _ID_OR_TIME = re.compile(r"\b[0-9a-f]{8}(-[0-9a-f-]{27})?\b|\d{4}-\d\d-\d\dT\S+")
 _BLOCK = re.compile(r"(?ms)(.*?)^ *```(\w+)\n(.*?)^ *```$")
-_FILE_NAME = re.compile(r"`([\w./-]+\.(?:hcl|yaml))`")
+_FILE_NAME = re.compile(r"`([\w./-]+\.(?:hcl|yaml)|\.env)`")
 _PROMPT = re.compile(rf"(?:(m\d)#|{USER}\$) (.*)")
 #: where the commands without a prompt are typed.
 _SERVER = "m1"
@@ -104,6 +104,8 @@ class Reader:
         #: by its prefix: the latest join token or invitation that a command has printed.
         self.copied: dict[str, str] = {}
         self._variables: dict[str, str] = {}
+        #: by machine: where `cd` has led.
+        self._folders: dict[str, str] = {}
 
     def follow(self, *blocks: list[Command]) -> None:
         """Raises: Failure."""
@@ -112,8 +114,10 @@ class Reader:
             machine = self._machines[command.machine]
             self._cluster.timeline.remark(f"{machine.name}: {command.line}")
             for name, text in command.files.items():
-                machine.write(name, text)
-            if command.line == "poweroff":
+                machine.write(f"{self._folders.get(machine.name, '.')}/{name}", text)
+            if command.line.startswith("cd "):
+                self._folders[machine.name] = command.line.removeprefix("cd ")
+            elif command.line == "poweroff":
                 switched_off.append(machine)
             elif command.line == "reboot":
                 machine.shut_down()
@@ -150,4 +154,6 @@ class Reader:
         script = [f"{name}={shlex.quote(value)}" for name, value in self._variables.items() if name in line]
         if not isinstance(machine, Laptop):
             script.append(f'encamp() {{ {shlex.quote(str(self._cluster.command))} "$@"; }}')
+        if machine.name in self._folders:
+            script.append(f"cd {self._folders[machine.name]}")
         return machine.shell("\n".join([*script, line]))

@@ -9,7 +9,7 @@ from functools import partial
 from itertools import combinations
 from typing import NamedTuple
 
-from tests.chaos import endurance, faults, membership, operations, recipes, teams
+from tests.chaos import endurance, faults, membership, operations, recipes, shipping, teams
 from tests.chaos.cluster import Cluster
 
 TARGETS = ("db", "notes", "worker", "leader")
@@ -69,6 +69,7 @@ RECIPES = {
     **_actions(_EVERYTHING, recipes.patch_all, recipes.off_and_on, recipes.change_address),
     **_actions(_EVERYTHING, recipes.replace_machine, recipes.remove_machine),
     **_actions(_EVERYTHING, recipes.remove_user, recipes.rehearse, teams.invitation, teams.teams),
+    **_actions(_EVERYTHING, shipping.first_deploy, shipping.ship, shipping.ship_and_lose),
 }
 ACTIONS = OPERATIONS | FAULTS | SIGNALS | ENDURANCE | RECIPES | _actions("", operations.quiet)
 

@@ -117,7 +117,7 @@ def busybox_tar() -> bytes:
     return _base().bytes()
 
 
-def _with_programs(*names: str) -> _Tree:
+def with_programs(*names: str) -> _Tree:
     """Busybox, and these programs or modules with their shared libraries. One without a path goes into /usr/bin."""
     tree, libraries = _base(), set[str]()
     for name in names:
@@ -134,7 +134,7 @@ def _with_programs(*names: str) -> _Tree:
 
 def redis_tar() -> bytes:
     """The root file system of the redis image."""
-    tree = _with_programs("redis-server", "redis-cli")
+    tree = with_programs("redis-server", "redis-cli")
     tree.file("usr/local/bin/docker-entrypoint.sh", _ENTRYPOINT.encode(), 0o755)
     return tree.bytes()
 
@@ -175,18 +175,11 @@ def ensure_redis(client: Any) -> None:
         import_image(client, REDIS, redis_tar(), changes)
 
 
-def import_servers(client: Any, traefik: Path) -> None:
-    """NGINX, POSTGRES and TRAEFIK, with the paths, ports and volumes of the official images."""
-    tree = _with_programs("nginx", "/usr/lib/nginx/modules/ngx_stream_module.so")
-    for name in ("var/log/nginx", "var/lib/nginx", "run"):
-        tree.directory(name)
-    tree.file("etc/nginx/nginx.conf", b"events {}\nhttp { include conf.d/*.conf; }")
-    tree.file("etc/nginx/conf.d/default.conf", b"server { listen 80; return 200 nginx; }")
-    import_image(client, NGINX, tree.bytes(), ['CMD ["nginx", "-g", "daemon off;"]', "EXPOSE 80"])
-
+def postgres_image() -> tuple[bytes, list[str]]:
+    """Its root file system, and the changes for `docker import`."""
     home, data = max(Path("/usr/lib/postgresql").iterdir()), "/var/lib/postgresql/data"
     parts = "bin/postgres bin/initdb bin/psql bin/pg_isready lib/plpgsql.so lib/dict_snowball.so"
-    tree = _with_programs(*(str(home / each) for each in parts.split()))
+    tree = with_programs(*(str(home / each) for each in parts.split()))
     for file in (*Path("/usr/share/postgresql", home.name).rglob("*"), Path("/usr/share/zoneinfo/UTC")):
         if file.is_file():
             tree.file(str(file)[1:], file.read_bytes())
@@ -194,9 +187,20 @@ def import_servers(client: Any, traefik: Path) -> None:
         tree.directory(name, 0o777)
     tree.file("usr/local/bin/start-postgres", _POSTGRES.encode(), 0o755)
     changes = [f"ENV {PATH}:{home}/bin PGDATA={data} PGUSER=postgres", f"VOLUME {data}", "EXPOSE 5432"]
-    import_image(client, POSTGRES, tree.bytes(), [*changes, 'CMD ["start-postgres"]'])
+    return tree.bytes(), [*changes, 'CMD ["start-postgres"]']
 
-    tree = _with_programs("env")
+
+def import_servers(client: Any, traefik: Path) -> None:
+    """NGINX, POSTGRES and TRAEFIK, with the paths, ports and volumes of the official images."""
+    tree = with_programs("nginx", "/usr/lib/nginx/modules/ngx_stream_module.so")
+    for name in ("var/log/nginx", "var/lib/nginx", "run"):
+        tree.directory(name)
+    tree.file("etc/nginx/nginx.conf", b"events {}\nhttp { include conf.d/*.conf; }")
+    tree.file("etc/nginx/conf.d/default.conf", b"server { listen 80; return 200 nginx; }")
+    import_image(client, NGINX, tree.bytes(), ['CMD ["nginx", "-g", "daemon off;"]', "EXPOSE 80"])
+    import_image(client, POSTGRES, *postgres_image())
+
+    tree = with_programs("env")
     tree.file("usr/bin/traefik", traefik.read_bytes(), 0o755)
     import_image(client, TRAEFIK, tree.bytes(), ['ENTRYPOINT ["traefik"]'])
 

@@ -11,6 +11,7 @@ from tests.meta.bench.report import Figure, machine, show, write
 WORKLOADS = (
     "start",
     "everyday",
+    "deploy",
     "beside",
     "groups",
     "node",

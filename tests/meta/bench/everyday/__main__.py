@@ -18,20 +18,23 @@ from tests.chaos.machine import Machine
 from tests.chaos.programs import at_once, run
 from tests.chaos.sandbox import WORK, sandboxed
 from tests.meta.bench.everyday.products import FILES, PEERS, PRODUCTS, SHARE, Encamp
+from tests.meta.bench.everyday.shipping import SHIPPING
 from tests.meta.bench.everyday.work import WORKLOADS
 from tests.meta.bench.report import Figure
 from tests.support.images import busybox_tar
 
 _PACKAGES = (
     "systemd dbus docker.io runc busybox-static iproute2 iptables nftables mount e2fsprogs dnsmasq-base"
+    " curl openssl pebble docker-registry"
 )
+_ALL = WORKLOADS | SHIPPING
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--repeats", type=int, default=1)
     parser.add_argument("--products", nargs="+", choices=list(PRODUCTS), default=list(PRODUCTS))
-    parser.add_argument("--work", nargs="+", choices=list(WORKLOADS), default=list(WORKLOADS))
+    parser.add_argument("--work", nargs="+", choices=list(_ALL), default=list(WORKLOADS))
     parser.add_argument("--out", type=_absolute, help="write the figures to this file")
     parser.add_argument("--journals", type=_absolute, help="write the machines' logs into this directory")
     options = parser.parse_args()
@@ -59,17 +62,17 @@ def _absolute(text):
 
 
 def _measure_all(options, installed, cgroup):
-    network.create_switches_and_resolver()
+    network.create()
     shutil.copytree(FILES, SHARE)
     (SHARE / "image.tar").write_bytes(busybox_tar())
     run("tar", "-rf", SHARE / "image.tar", "-C", FILES, "serve.sh")
     samples = defaultdict(lambda: defaultdict(list))
     for name in options.products * options.repeats:
         with _machines(name, installed, cgroup, options.journals) as machines:
-            product = PRODUCTS[name](machines)
+            product = PRODUCTS[name](machines, partial(_spare_machine, installed, cgroup))
             product.set_up()
-            for work in (work for work in WORKLOADS if work in options.work and work in product.workloads):
-                for row, value in WORKLOADS[work](product):
+            for work in (work for work in _ALL if work in options.work and work in product.workloads):
+                for row, value in _ALL[work](product):
                     print(f"    {name}: {row.name}: {value:.2f} {row.unit}")
                     samples[row][name].append(value)
     if options.out:
@@ -88,6 +91,16 @@ def _machines(name, installed, cgroup, journals):
             for machine in machines:
                 (journals / f"{name}-{machine.name}.log").write_text(machine.journal())
         at_once(Machine.remove, machines)
+
+
+@contextmanager
+def _spare_machine(installed, cgroup):
+    machine = Machine(len(network.MACHINES) + 1, WORK, cgroup, installed)
+    try:
+        _prepare(machine)
+        yield machine
+    finally:
+        machine.remove()
 
 
 def _prepare(machine):

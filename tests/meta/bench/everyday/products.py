@@ -1,9 +1,15 @@
 """The products that are compared. Each machine is a server and runs containers, with default settings."""
 
+import http.client
 import json
+import shutil
+import ssl
 import sys
+import time
+import uuid
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, contextmanager
+from functools import partial
 from pathlib import Path
 from string import Template
 from typing import NamedTuple
@@ -12,6 +18,7 @@ import docker
 
 from plugins.docker_driver.engine import THREADS
 from tests.chaos.programs import Refusal, at_once, retry
+from tests.chaos.registry import REGISTRY
 from tests.chaos.sandbox import WORK
 from tests.meta.bench.http_api import CACHE
 
@@ -20,6 +27,8 @@ SHARE = WORK / "share"
 PEERS = CACHE / "everyday"
 #: a `port` of a job file publishes both, and each takes the engine some time.
 _PROTOCOLS = ("tcp", "udp")
+#: the servers are those that the benchmark has just set up.
+_ANY_CERTIFICATE = ssl._create_unverified_context()
 
 
 class Service(NamedTuple):
@@ -38,8 +47,9 @@ def _fill_in(name, **values):
 class _Product:
     workloads = ("start", "update", "failures")
 
-    def __init__(self, machines):
+    def __init__(self, machines, spare_machine):
         self.machines = machines
+        self.developer = spare_machine
 
     def command(self, line, machine=None):
         return (machine or self.machines[0]).run(self.program, *line.split(), timeout_s=420)
@@ -80,7 +90,31 @@ class _WithJobFiles(_Product):
 
 class Encamp(_WithJobFiles):
     program = Path(sys.executable).with_name("encamp")
-    workloads = (*_Product.workloads, "compose")
+    workloads = (*_Product.workloads, "compose", "change", "upload")
+
+    def __init__(self, machines, spare_machine):
+        super().__init__(machines, partial(self._invited, spare_machine))
+
+    @contextmanager
+    def _invited(self, spare_machine):
+        with spare_machine() as machine:
+            invitation = self.command(f"cluster invite {uuid.uuid4()} -management").split()[-1]
+            self.command(f"context import {invitation}", machine)
+            yield machine
+
+    def ship(self, laptop):
+        shutil.copy(FILES / "app.yaml", SHARE / "app/compose.yaml")
+        self.command("deploy app", laptop)
+
+    def response_s(self, machine):
+        with closing(
+            http.client.HTTPSConnection(machine.private_address, 4646, context=_ANY_CERTIFICATE)
+        ) as server:
+            server.connect()
+            began_s = time.monotonic()
+            server.request("GET", "/v1/status/leader")
+            server.getresponse().read()
+            return time.monotonic() - began_s
 
     def set_up(self):
         first, *others = self.machines
@@ -113,6 +147,7 @@ class Nomad(_WithJobFiles):
 
 class Swarm(_Product):
     program = "docker"
+    workloads = (*_Product.workloads, "change")
 
     def set_up(self):
         first, *others = self.machines
@@ -138,6 +173,26 @@ class Swarm(_Product):
         if service.machine:
             options += ["--constraint", f"node.hostname=={service.machine}"]
         self.machines[0].run("docker", "service", "create", *options, "web:1", timeout_s=420)
+        self._has_service = True
+
+    def ship(self, laptop):
+        """Both replicas are on one machine, as those of a Compose project are."""
+        image = f"{REGISTRY}/app"
+        self.command(f"build --quiet --tag {image} app", laptop)
+        self.command(f"push --quiet {image}", laptop)
+        if self._has_service:
+            self.command(f"service update --quiet --image {image} app")
+            return
+        options = (
+            "--quiet --name app --replicas 2 --constraint node.hostname==m2 --publish=mode=host,target=8080"
+        )
+        check = (
+            "--health-cmd",
+            "wget -qO /dev/null 127.0.0.1:8080",
+            "--health-interval=1s",
+            "--health-timeout=5s",
+        )
+        self.machines[0].run("docker", "service", "create", *options.split(), *check, image, timeout_s=420)
         self._has_service = True
 
     def remove(self):

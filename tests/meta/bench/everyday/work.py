@@ -30,7 +30,7 @@ _SETTLE_S = 30
 _IDLE_S = 20
 
 
-def _timed(command, wait):
+def timed(command, wait):
     """The seconds until `wait` returns, and those until the command does. They run side by side."""
     began_s = time.monotonic()
 
@@ -47,7 +47,7 @@ def _timed(command, wait):
 def _deploy(product, service):
     """The seconds until all instances respond. Returns when the product has finished, too."""
     wait = partial(wait_for_instances, product.machines, service.version, service.count)
-    responding_s, _ = _timed(partial(product.deploy, service), wait)
+    responding_s, _ = timed(partial(product.deploy, service), wait)
     return responding_s
 
 
@@ -79,7 +79,7 @@ def compose(product):
     for check_s in (1, 10):
         for version, verb in enumerate(("start", "update")):
             wait = partial(wait_for_instances, product.machines, version, len(_PROJECT_PORTS), _PROJECT_PORTS)
-            responding_s, command_s = _timed(partial(product.deploy_project, version, check_s), wait)
+            responding_s, command_s = timed(partial(product.deploy_project, version, check_s), wait)
             name = f"{verb} a Compose project with checks every {check_s} s"
             yield Row(name, "s", "until its six services respond"), responding_s
             yield Row(f"{name}, whole command", "s", "until the command reports success"), command_s
@@ -102,7 +102,7 @@ def failures(product):
 
     victim = product.follower()
     others = [machine for machine in product.machines if machine is not victim]
-    responding_s, _ = _timed(
+    responding_s, _ = timed(
         victim.lose_power, partial(wait_for_instances, others, service.version, service.count)
     )
     yield _POWER_LOSS, responding_s

@@ -3,7 +3,7 @@
 from django.http import HttpRequest, HttpResponse
 from django.urls import path
 
-from notes.models import Visit
+from guestbook.models import Visit
 
 GREETING = "Hello"
 

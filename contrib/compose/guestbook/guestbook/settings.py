@@ -6,8 +6,9 @@ SECRET_KEY = os.environ["SECRET_KEY"]
 ALLOWED_HOSTS = [os.environ["DOMAIN"]]
 # the ingress ends TLS, and says so in this header
 SECURE_PROXY_SSL_HEADER = ("HTTP_X_FORWARDED_PROTO", "https")
-INSTALLED_APPS = ["notes"]
-ROOT_URLCONF = "notes.urls"
+TIME_ZONE = "UTC"
+INSTALLED_APPS = ["guestbook"]
+ROOT_URLCONF = "guestbook.urls"
 DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 DATABASES = {
     "default": {

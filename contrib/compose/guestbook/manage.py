@@ -4,5 +4,5 @@ import os
 
 from django.core.management import execute_from_command_line
 
-os.environ.setdefault("DJANGO_SETTINGS_MODULE", "notes.settings")
+os.environ.setdefault("DJANGO_SETTINGS_MODULE", "guestbook.settings")
 execute_from_command_line()

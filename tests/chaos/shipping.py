@@ -1,0 +1,218 @@
+"""The rounds that follow docs/manual/deploy.md: a user without root ships a Django project from the laptop."""
+
+from __future__ import annotations
+
+import shlex
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from itertools import cycle
+
+from tests.chaos import alerts, django_images
+from tests.chaos.cluster import Cluster
+from tests.chaos.laptop import URL, USER, Laptop, invite
+from tests.chaos.machine import Machine
+from tests.chaos.programs import Failure, Refusal, expect, retry
+from tests.chaos.reader import Reader, blocks_in, read_page, section
+from tests.chaos.registry import REGISTRY, registry_for
+from tests.chaos.timeline import JOBS
+from tests.support import images
+
+_JOB = "guestbook"
+_SITE = f"https://{_JOB}.example.com/"
+_POSTGRES = f"{REGISTRY}/postgres:17"
+_CHANGES = 10
+#: where `make chaos` leaves the self-contained file for the round `ship`.
+INSTALLER_FOLDER = "chaos/dist"
+
+
+class _Alice:
+    """The user of the page."""
+
+    def __init__(self, cluster: Cluster, laptop: Laptop) -> None:
+        self.cluster = cluster
+        self.laptop = laptop
+        self._reader = Reader(cluster, laptop)
+        self._differences = {f"invite {USER} -policy deployer": f"invite {USER} -policy deployer -url {URL}"}
+        self._edits = 0
+
+    def install(self, *, for_real: bool) -> None:
+        """The laptop has this checkout's command already, and CI has no time to build the file."""
+        if for_real:
+            (installer,) = (self.cluster.engine.cache / INSTALLER_FOLDER).glob("encamp-*-linux-*")
+            self.laptop.write(installer.name, installer.read_bytes())
+            self.laptop.shell("rm .local/bin/encamp")
+            self._differences["encamp-VERSION-linux-x86_64"] = installer.name
+        self._reader.follow(*self._blocks("1. Install the command")[0 if for_real else 1 :])
+
+    def _blocks(self, heading: str) -> list:
+        return blocks_in(section(read_page("deploy.md", self._differences), heading))
+
+    def follow(self, heading: str) -> None:
+        self._reader.follow(*self._blocks(heading))
+
+    def shell(self, line: str) -> str:
+        self.cluster.timeline.remark(f"laptop: {line}")
+        return self.laptop.shell(f"cd {_JOB} && {line}")
+
+    def deploy_first(self) -> None:
+        self.follow("2. Describe the project")
+        self.shell(f"sed -i s,postgres:17,{_POSTGRES}, compose.yaml")
+        self.follow("3. Deploy")
+        retry(lambda: self.require_greeting("Hello"), 60)
+
+    def edit(self) -> str:
+        self._edits += 1
+        greeting = f"Change {self._edits}"
+        self.shell(f"""sed -i 's/^GREETING = .*/GREETING = "{greeting}"/' {_JOB}/urls.py""")
+        return greeting
+
+    def require_greeting(self, greeting: str, *machines: Machine) -> None:
+        for machine in machines or self.cluster.machines:
+            page = self.cluster.clients.fetch(_SITE, machine)
+            if not page.startswith(f"{greeting},"):
+                raise Failure(f"{machine.name} serves {page!r}, and not {greeting!r}")
+
+    def ship_changes(self) -> None:
+        """Ten changes, a release that crashes, and a rollback."""
+        greetings = []
+        for _ in range(_CHANGES):
+            greetings.append(self.edit())
+            self.follow("4. Ship a change")
+            self.require_greeting(greetings[-1])
+        self.shell(f"echo 'import missing_module' >>{_JOB}/wsgi.py")
+        with suppress(Refusal):
+            self.shell("encamp deploy")
+            raise Failure("`encamp deploy` of a release that crashes exited with 0")
+        self.shell(f"sed -i /missing_module/d {_JOB}/wsgi.py")
+        retry(lambda: self.shell(f"encamp job status -json {_JOB} | grep -q '\"Stable\": true'"), 120)
+        self.require_greeting(greetings[-1])
+        self.follow("5. When a release is bad")
+        self.require_greeting(greetings[-2])
+
+
+@contextmanager
+def _alice(cluster: Cluster, *, installs: bool) -> Iterator[_Alice]:
+    with Laptop.of(cluster) as laptop, registry_for(*cluster.machines, laptop):
+        _import(
+            laptop,
+            "python:3.13-slim",
+            django_images.python_tar(cluster.engine.cache),
+            django_images.PYTHON_CHANGES,
+        )
+        _import(laptop, _POSTGRES, *images.postgres_image())
+        laptop.shell(f"docker push {_POSTGRES}")
+        try:
+            invite(cluster, "-management")
+            alice = _Alice(cluster, laptop)
+            alice.install(for_real=installs)
+            yield alice
+        finally:
+            _clean_up(cluster)
+
+
+def _import(laptop: Laptop, name: str, archive: bytes, changes: list[str]) -> None:
+    laptop.write("image.tar", archive)
+    options = [word for change in changes for word in ("--change", change)]
+    laptop.shell(shlex.join(["docker", "import", *options, "image.tar", name]))
+
+
+def _clean_up(cluster: Cluster) -> None:
+    if any(job["ID"] == _JOB for job in cluster.read("job status")):
+        cluster.insist(f"job stop -yes -purge {_JOB}")
+    for volume in cluster.read("volume list"):
+        if volume["Name"].startswith(_JOB):
+            cluster.insist(f"volume delete {volume['ID']}")
+    for token in cluster.read("acl token list"):
+        if token["Name"] == USER:
+            cluster.encamp(f"acl token delete {token['AccessorID']}")
+    cluster.encamp("ingress ui -disable")
+
+
+@contextmanager
+def _no_failed_request(cluster: Cluster) -> Iterator[None]:
+    """Five requests a second, at each ingress node in turn."""
+    is_over = threading.Event()
+    served = 0
+
+    def visit() -> None:
+        nonlocal served
+        for machine in cycle(cluster.machines):
+            if is_over.wait(0.2):
+                return
+            try:
+                cluster.clients.fetch(_SITE, machine)
+                served += 1
+            except Failure as failure:
+                cluster.timeline.remark(f"{_JOB}: {failure}")
+                cluster.timeline.report(1, "planned-outage", _JOB, str(failure))
+
+    visitor = threading.Thread(target=visit)
+    visitor.start()
+    try:
+        yield
+    finally:
+        is_over.set()
+        visitor.join()
+        print(f"  {_JOB} has served {served} requests")
+
+
+def first_deploy(cluster: Cluster) -> None:
+    """The beginning of the page, which is short enough for CI."""
+    with cluster.operation("first-deploy"), _alice(cluster, installs=False) as alice:
+        alice.deploy_first()
+
+
+def ship(cluster: Cluster) -> None:
+    with (
+        cluster.operation("ship", explains=alerts.of_failed_work(_JOB)),
+        _alice(cluster, installs=True) as alice,
+    ):
+        alice.deploy_first()
+        with _no_failed_request(cluster):
+            alice.ship_changes()
+            alice.shell(
+                "sed -i 's/^    x-encamp:/    deploy: {replicas: 2}\\n&/' compose.yaml && encamp deploy"
+            )
+            alice.ship_changes()
+            alice.follow("6. Update the database's image")
+
+
+def ship_and_lose(cluster: Cluster) -> None:
+    """An uploaded image starts on a node that never had it, without the laptop and a server; and from the backups."""
+    with cluster.operation("ship-and-lose"), _alice(cluster, installs=False) as alice:
+        alice.laptop.write(
+            f"{_JOB}/Dockerfile", 'FROM python:3.13-slim\nCMD ["python", "-m", "http.server", "4321"]\n'
+        )
+        alice.laptop.write(f"{_JOB}/compose.yaml", "services: {web: {build: ., init: true}}\n")
+        alice.shell("encamp deploy")
+        alice.laptop.lose_power()
+
+        def hosts(*machines: Machine) -> list[Machine]:
+            return [machine for machine in machines if machine.processes("http.server 4321")]
+
+        (first,) = hosts(*cluster.machines)
+        explains = cluster.alerts_of_losing(first) + alerts.of_jobs(_JOB)
+        with (
+            cluster.out_of_dns(first),
+            cluster.fault("power-loss", first, interrupts=JOBS, explains=explains),
+        ):
+            first.lose_power()
+            try:
+                expect("the image to run on another machine", lambda: hosts(*cluster.machines))
+            finally:
+                first.boot()
+        expect("all jobs to serve", cluster.is_whole)
+        _recover_elsewhere(cluster, hosts)
+
+
+def _recover_elsewhere(cluster: Cluster, hosts) -> None:
+    cluster.insist("volume backup -job db")
+    cluster.machines[0].run("cp", "/etc/encamp/cluster.key", ".")
+    recipe = section(
+        read_page("operations.md", {"/mnt/backups/encamp": "/mnt/share/backups"}), "Rehearse a recovery"
+    )
+    restore_state = blocks_in(recipe.replace("-job db state.snap", f"-job {_JOB} state.snap"))[0]
+    with cluster.spare_machine() as spare:
+        Reader(cluster, spare).follow(restore_state)
+        expect("the image to run in the recovered cluster", lambda: hosts(spare))

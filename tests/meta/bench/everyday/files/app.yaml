@@ -1,0 +1,9 @@
+services:
+  web:
+    build: .
+    ports: ["8080"]
+    deploy: {replicas: 2}
+    healthcheck:
+      test: wget -qO /dev/null 127.0.0.1:8080
+      interval: 1s
+      timeout: 5s
