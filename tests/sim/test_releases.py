@@ -170,29 +170,31 @@ async def test_a_release_may_fail_until_two_minutes_after_its_deployment(user, d
 
 @thorough
 @story(ONE)
-async def test_a_release_on_probation_is_not_the_one_to_return_to(user):
-    await begin(user)
-    await user.run_job(release(ONE, "doubtful"))
-    await user.until_deployed()
-    await user.run_job(release(ONE, "bad", run_for="1s"))
-    await asyncio.sleep(50)
-    assert images(user) == ["good"]
-    await user.run_job(release(ONE, "worse", run_for="1s"))
-    await asyncio.sleep(50)
-    assert images(user) == ["good"]
-
-
-@thorough
-@story(ONE)
-async def test_the_version_to_return_to_outlasts_many_quick_releases(user):
+async def test_a_failure_after_many_quick_releases_undoes_only_itself(user):
     await begin(user)
     for number in range(8):
         await user.run_job(release(ONE, f"quick {number}"))
         await user.until_deployed()
         await user.call(api.SYSTEM_GC, api.Write())
-    await user.run_job(release(ONE, "bad", run_for="1s"))
-    await asyncio.sleep(50)
-    assert images(user) == ["good"]
+    await asyncio.sleep(15)
+    [serving] = user.tasks
+    for image in ("bad", "worse"):
+        await user.run_job(release(ONE, image, run_for="1s"))
+        await asyncio.sleep(50)
+        assert user.tasks == [serving] and images(user) == ["quick 7"]
+
+
+@thorough
+@story(ONE)
+async def test_a_scaling_does_not_end_a_probation(user):
+    await begin(user)
+    await user.run_job(release(ONE, "bad"))
+    await user.until_deployed()
+    await user.run_job(release(TWO, "bad"))
+    await user.until_deployed()
+    await crash(user, 3)
+    await asyncio.sleep(60)
+    assert set(images(user)) == {"good"}
 
 
 @thorough

@@ -29,7 +29,6 @@ from daemon.state.apply.plain_draft import PlainDraft
 from daemon.state.changes import Changes
 from daemon.state.commands.base import Command
 from daemon.state.failures import with_failures
-from daemon.state.fallback import possible_fallbacks
 from daemon.state.former_nodes import former_nodes
 from daemon.state.job_status import derived_status
 from daemon.state.job_versions import VERSIONS_KEPT, last_releases, trimmed_versions
@@ -336,7 +335,6 @@ class Draft(PlainDraft):
             # comparing versions takes too long for each report of a node
             releases = last_releases((job, *old)) if key in self._jobs else old
             needed |= {version.version for version in releases if version.stable}
-            needed |= possible_fallbacks(old, tables.deployments.of_job(key), self.time_ns)
         kept = trimmed_versions(old, needed, keeps_revert=tables.feature_level >= 4)
         if len(kept) != len(old):
             tables.old_versions.put(key, kept)

@@ -26,7 +26,7 @@ from daemon.model.start_order import starts_first
 from daemon.scheduler.explain.explain import explain_metric
 from daemon.scheduler.reconcile.reschedule import due_at_ns
 from daemon.server.controllers.deployments.rules import Fail
-from daemon.state.fallback import fallback_version
+from daemon.state.job_versions import newest_stable, same_release
 from daemon.state.state import State
 
 #: so many crashes of one instance fail its release.
@@ -44,9 +44,13 @@ class Release:
 
     @cached_property
     def fallback(self) -> Job | None:
-        """The version to return to."""
+        """The version to return to. A scaling or a revert does not end the probation of the release that it repeats."""
+        deployments = self._state.deployments_by_job(*self.job.key)
+        unproven = {row.job_version for row in deployments if row.is_on_probation(self._now_ns)}
         older = (old for old in self._state.job_versions(*self.job.key) if old.version < self.job.version)
-        return fallback_version(older, self._state.deployments_by_job(*self.job.key), self._now_ns)
+        return newest_stable(
+            tuple(old for old in older if not (old.version in unproven and same_release(old, self.job)))
+        )
 
     @cached_property
     def outlines(self) -> list[Allocation]:
