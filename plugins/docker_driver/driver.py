@@ -38,6 +38,7 @@ from plugins.docker_driver.facts import (
     engine_id,
     exit_result,
     exposed_port,
+    health_of,
     oom_kills,
     stats_of,
     unhealthy,
@@ -634,6 +635,11 @@ class DockerDriver(Driver):
     async def image_health(self, task_id: str) -> str:
         """The result of the HEALTHCHECK that the engine runs."""
         return unhealthy(await self.engine.inspect(self._tracked(task_id).state.container_id))
+
+    async def is_image_unhealthy(self, task_id: str) -> bool:
+        """Whether the engine has given up on the HEALTHCHECK."""
+        inspected = await self.engine.inspect(self._tracked(task_id).state.container_id)
+        return health_of(inspected).get("Status") == "unhealthy"
 
     async def exec(
         self, task_id: str, argv: list[str], *, tty: bool, io: ExecIO, env: dict[str, str] | None = None

@@ -147,9 +147,14 @@ def _gateway(pool: dict[str, Any]) -> str:
         return ""
 
 
+def health_of(container: dict[str, Any]) -> dict[str, Any]:
+    """What the engine knows from the health check of an inspected container."""
+    return (container.get("State") or {}).get("Health") or {}
+
+
 def unhealthy(container: dict[str, Any]) -> str:
     """Why the engine's health check of an inspected container does not pass; "": it does, or there is none."""
-    health = (container.get("State") or {}).get("Health") or {}
+    health = health_of(container)
     if health.get("Status") not in ("starting", "unhealthy"):
         return ""
     last = (health.get("Log") or [{}])[-1].get("Output") or ""

@@ -146,6 +146,16 @@ def test_edition_2_rolls_back_a_failing_healthcheck_and_a_crash_after_the_deploy
     wait_for("the old page", lambda: shop.page() == "good", 60)
 
 
+def test_a_release_fails_when_the_engine_gives_up_on_the_healthcheck_of_its_image(shop, private_engine):
+    with closing(api(private_engine.endpoint)) as client:
+        check = "HEALTHCHECK --interval=1s --retries=2 CMD false"
+        import_image(client, "shop:unhealthy", busybox_tar(), [check])
+    app = service("exec sleep 9999", restart="always")
+    assert shop.run({"app": app}, edition=3)[0] == 0
+    exit_code, output = shop.run({"app": app | {"image": "shop:unhealthy"}}, "-timeout", "90s", edition=3)
+    assert exit_code == 1 and "HEALTHCHECK is unhealthy" in output
+
+
 @pytest.mark.parametrize(
     ("replicas", "volumes"),
     [
