@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shlex
 import time
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
@@ -70,6 +69,8 @@ def _write_needed(session: Session, job: Job, needs: Needs) -> None:
 
 def with_commit(job: Job, file: str) -> Job:
     """The job with the git commit of its file's folder, if that has one."""
+    from pathlib import Path
+
     from daemon.cli.apply.git import commit_of
 
     return replace(job, commit=commit_of(Path(file).parent)) if file != "-" else job
