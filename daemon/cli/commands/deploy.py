@@ -15,6 +15,7 @@ from daemon.cli.framework import command, option, settings_of, verbose_option
 from daemon.cli.images.shipment import ImageOptions, Shipment
 from daemon.cli.session import Session
 from daemon.cli.submission import FOLLOW_S, prepare_project, submit, with_commit
+from daemon.cli.uploads.folders import upload_folders
 from daemon.compose.build import Build
 from daemon.model.editions import RELEASES_EDITION
 from daemon.model.errors import InvalidInput
@@ -65,7 +66,7 @@ def deploy(ctx: click.Context, /, file: str, pull: bool, prefer: str | None, **w
     options = ImageOptions(builds=True, pulls=pull, is_deploy=True)
     with connect.session(settings, console) as session:
         if needs is None:
-            job = _prepare_job(session, job, file, options)
+            job = _prepare_job(session, upload_folders(session, job, file), file, options)
         else:
             from daemon.cli.compose.rights import require_rights
             from daemon.cli.compose.updates import require_admission

@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.harness import wait_for
 from tests.support.images import BUSYBOX
-from tests.support.shipping import IDLE, REGISTRY, make_site
+from tests.support.shipping import IDLE, REGISTRY, make_site, write_context
 
 __all__ = ["make_site"]
 pytestmark = [pytest.mark.root, pytest.mark.docker, pytest.mark.timeout(400)]
@@ -194,3 +194,33 @@ def test_an_image_for_other_machines_is_refused_before_the_build(make_site):
     refusal = site.run("deploy", code=1)
     assert "is for s390x, but the job's nodes have" in refusal and "Building" not in refusal
     assert not site.agent.json("job", "status", "-json")
+
+
+def test_deploy_builds_the_image_of_a_job_file_and_uploads_its_folder(make_site):
+    site = make_site()
+    with_folder = JOB.replace("env {", 'artifact { source = "./dist" }\n      env {')
+    for code in ("one", "two"):
+        write_context(site.project, code)
+        (site.project / "dist").mkdir(exist_ok=True)
+        (site.project / "dist/page").write_text(f"page {code}")
+        (site.project / "shop.hcl").write_text(with_folder % ("default", "upload://shop", 0))
+        site.run("deploy")
+    assert site.contents() == {"app": "two"}
+    site.run("rollback", "shop")
+    ((_, container),) = site.engines["n1"].containers()
+    assert site.engines["n1"].docker("exec", container, "cat", "/content", "/local/page") == "onepage one"
+
+
+def test_apply_keeps_the_pins_and_the_edition_of_a_deployed_project(make_site):
+    site = make_site()
+    name = f"{REGISTRY}/cache:latest"
+    site.publish(name, "old")
+    site.write("one", {"web": BUILT, "cache": IDLE | {"image": name, "environment": {"KEY": "${KEY}"}}})
+    (site.project / ".env").write_text("KEY=secret\n")
+    site.run("deploy")
+    site.publish(name, "new")
+    before = site.version(), alloc_ids(site)
+    site.run("apply", "-yes", "-adopt", ".")
+    site.run("apply", "-check", ".")
+    assert (site.version(), alloc_ids(site)) == before
+    assert site.contents() == {"web": "one", "cache": "old"}
