@@ -16,7 +16,7 @@ from ipaddress import ip_address
 from daemon.ingress import proxies
 from daemon.ingress.site import PROXIES, STREAMS, Json, Site
 from daemon.model.ingress import Frontend, IngressConfig, Transport, Upstream
-from daemon.model.route import BY_ADDRESS, BY_COOKIE, Route
+from daemon.model.route import BY_ADDRESS, BY_COOKIE, UPSTREAMS_REFRESH_MS, Route
 
 #: in Caddy's working directory.
 CLIENT_FILE = "client.pem"
@@ -133,7 +133,7 @@ def _handler(frontend: Frontend, subset: str, config: IngressConfig, site: Site)
         "dynamic_upstreams": {
             "source": "srv",
             "name": f"{subset}{frontend.pool}{kind}.{ZONE}",
-            "refresh": "250ms",
+            "refresh": f"{UPSTREAMS_REFRESH_MS}ms",
             "resolver": _resolver(site),
         },
         "transport": _transport(frontend.transport, config, site) | _timeout(route),

@@ -13,6 +13,8 @@ BY_COOKIE, BY_ADDRESS = "cookie", "address"
 PORT_PREFIX = "encamp-route-"
 #: the identity of the ingress nodes in the service mesh. No service can have an underscore in its name.
 INGRESS_IDENTITY = "default/_ingress"
+#: for how long Caddy uses the upstreams that it has looked up.
+UPSTREAMS_REFRESH_MS = 250
 #: the default `shutdown_delay` with a route: the ingress nodes need a moment to learn that an instance stops.
 ROUTE_DELAY_NS = 3 * NS_PER_S
 #: with that default, the signal then waits for open requests, until this much time has passed in all.

@@ -40,6 +40,7 @@ from daemon.model.enums import ClientStatus, DeploymentStatus
 from daemon.model.errors import DeadlineExceeded, EncampError, NotFound, NotLeader, Unavailable
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import COMPOSE_META, Job
+from daemon.model.route import UPSTREAMS_REFRESH_MS
 
 A = TypeVar("A")
 POLL_S = 1.0
@@ -57,6 +58,14 @@ _WAITING_JOBS_MAX = 5
 _REASONS_MAX = 10
 #: how long the servers may need to fail a release that has no room.
 _ROOM_VERDICT_S = 3.0
+#: how long old allocations may take to be stopped after a deployment, and the ingress nodes to leave them out.
+_HANDOVER_S = 5.0
+_INGRESS_LAG_S = 2 * UPSTREAMS_REFRESH_MS / 1000
+
+
+def _has_overlap(allocs: Sequence[Allocation]) -> bool:
+    wanted = {alloc.id: alloc for alloc in allocs if not alloc.terminal}
+    return any(alloc.overlaps in wanted for alloc in wanted.values())
 
 
 class Follower:
@@ -281,7 +290,17 @@ class Follower:
             return verdict
 
         verdict = self._until(job.id, step, limit_s)
+        has_started_first = any(alloc.overlaps and alloc.create_index >= since_index for alloc in self.allocs)
+        if verdict is not None and verdict.exit_code == 0 and job.claims and has_started_first:
+            self._await_handover(job.id)
         return verdict or self._late(job.id, "healthy", limit_s, self._reasons(job))
+
+    def _await_handover(self, job_id: str) -> None:
+        """Whoever looks at the site after this command expects the new version, and none of the old allocations."""
+        until = time.monotonic() + _HANDOVER_S
+        while _has_overlap(self.allocs) and time.monotonic() < until:
+            self.allocs = self.changed(ALLOC_LIST, job=job_id).allocations
+        time.sleep(_INGRESS_LAG_S)
 
     def _reasons(self, job: Job) -> list[str]:
         """The first few problems that the servers see in the job."""

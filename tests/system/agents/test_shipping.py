@@ -220,7 +220,7 @@ def test_apply_keeps_the_pins_and_the_edition_of_a_deployed_project(make_site):
     site.run("deploy")
     site.publish(name, "new")
     before = site.version(), alloc_ids(site)
-    site.run("apply", "-yes", "-adopt", ".")
+    site.run("apply", "-yes", ".")
     site.run("apply", "-check", ".")
     assert (site.version(), alloc_ids(site)) == before
     assert site.contents() == {"web": "one", "cache": "old"}
