@@ -6,10 +6,12 @@ import re
 import subprocess
 import sys
 from contextlib import ExitStack
+from functools import partial
 
 import pytest
 
 from contrib.cluster import local
+from tests.released.sources import unpack
 from tests.support.engine import new_engine
 from tests.support.harness import environment, wait_for
 from tests.support.images import BUSYBOX
@@ -66,7 +68,8 @@ def write_context(folder, content):
 
 
 class Site:
-    def __init__(self, stack, make_agent, folder, nodes):
+    def __init__(self, stack, make_agent, folder, nodes=1, released=()):
+        """`released`: the names of the agents that run the last release. n1 is also the server."""
         self._stack = stack
         self._folder = folder
         self.project = folder / "shop"
@@ -75,10 +78,19 @@ class Site:
         plugins = {
             name: f'name = "{name}"\n' + _PLUGIN % engine.endpoint for name, engine in self.engines.items()
         }
-        self.agent = make_agent(plugins.pop("n1"), name="n1").start()
+        self.agents = {}
+
+        def start(name, config, **options):
+            agent = self.agents[name] = make_agent(config, name=name, **options)
+            if name in released:
+                source = unpack(folder / f"source-{name}", 5) or pytest.skip("this clone has no history")
+                agent.prefix = ("env", f"PYTHONPATH={source}")
+            return agent.start()
+
+        self.agent = start("n1", plugins.pop("n1"))
         address = re.search(r"tcp://(127\.0\.0\.1:\d+)", self.agent.log.read_text())[1]
         for name, config in plugins.items():
-            make_agent(config + _NODE % address, dev=False, name=name).start()
+            start(name, config + _NODE % address, dev=False)
         wait_for("all nodes", lambda: len(self.agent.json("node", "status", "-json")) == nodes)
 
     def _engine(self):
@@ -144,6 +156,5 @@ class Site:
 
 @pytest.fixture
 def make_site(make_agent, tmp_path):
-    """Takes the number of nodes."""
     with ExitStack() as stack:
-        yield lambda nodes=1: Site(stack, make_agent, tmp_path, nodes)
+        yield partial(Site, stack, make_agent, tmp_path)
