@@ -206,8 +206,20 @@ def ship_and_lose(cluster: Cluster) -> None:
         _recover_elsewhere(cluster, hosts)
 
 
+def _back_up_state(cluster: Cluster) -> None:
+    """A change of the target starts a backup, which would else take up to an hour."""
+    snapshots = cluster.share / "backups/servers.global/snapshots"
+    target = cluster.share / "offsite.backup-target.hcl"
+    original = target.read_text()
+    for text in (original.replace('"1h"', '"59m"'), original):
+        before = set(snapshots.iterdir())
+        target.write_text(text)
+        cluster.insist(f"backup-target apply {target.name}")
+        expect("a backup of the state", lambda before=before: set(snapshots.iterdir()) - before)
+
+
 def _recover_elsewhere(cluster: Cluster, hosts) -> None:
-    cluster.insist("volume backup -job db")
+    _back_up_state(cluster)
     cluster.machines[0].run("cp", "/etc/encamp/cluster.key", ".")
     recipe = section(
         read_page("operations.md", {"/mnt/backups/encamp": "/mnt/share/backups"}), "Rehearse a recovery"
