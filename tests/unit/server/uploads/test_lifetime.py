@@ -12,6 +12,7 @@ from daemon.cli.uploads import transfer
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import VolumeRequest
 from daemon.model.volume import DynamicVolume
+from daemon.model.write import WriteId
 from daemon.server.controllers.volumes.repositories import Repositories, repository_of
 from daemon.state.commands import BackupRepositoryUpdate, JobRegister, UploadsCollect
 from tests.support.serverkit import make_job
@@ -62,6 +63,15 @@ def test_an_old_version_keeps_its_upload_and_the_grace_begins_at_the_purge(serve
     assert ids(servers) == {upload.id}
     servers.sleep(60)
     assert not ids(servers)
+
+
+def test_a_deletion_that_arrives_twice_spares_the_earlier_upload_of_that_name(servers):
+    session = servers.start().session()
+    earlier = push(session, b"one")
+    push(session, b"two")
+    request = api.UploadDeleteRequest(id="shop:1", write_id=WriteId(writer="laptop", number=1))
+    assert servers.call(api.UPLOAD_DELETE, request) == servers.call(api.UPLOAD_DELETE, request)
+    assert ids(servers) == {earlier.id}
 
 
 def test_abandoned_blobs_expire(servers):
