@@ -8,7 +8,7 @@ from daemon.api.base import Answer, Empty, IdQuery, Query, Write
 from daemon.api.jobs import JobRegisterResponse
 from daemon.api.operation import Kind, Operation
 from daemon.jobspec.difftypes import JobDiff
-from daemon.model.deployment import Deployment
+from daemon.model.deployment import Deployment, KeptData
 from daemon.model.job import Job, VersionTag
 
 
@@ -91,6 +91,10 @@ class RollbackPlan(Answer, frozen=True, kw_only=True):
     submit_time_ns: int
     current_version: int
     diff: JobDiff
+    #: the names whose encrypted values stay, although that version had others.
+    kept_values: tuple[str, ...] = ()
+    #: the data that would get an older image, which may be unable to read it.
+    data_at_risk: tuple[KeptData, ...] = ()
 
 
 class JobStableRequest(Write, frozen=True, kw_only=True):

@@ -19,7 +19,12 @@ def confirm_plan(console: Console, what: str, steps: Iterable[str], *, yes: bool
     if dry_run:
         return False
     if not yes:
-        if not sys.stdin.isatty():
-            raise InvalidInput("nothing was changed; without a terminal, add -yes to go on")
-        click.confirm("Continue?", default=False, abort=True, err=True)
+        confirm()
     return True
+
+
+def confirm() -> None:
+    """Raises: InvalidInput without a terminal; click.Abort."""
+    if not sys.stdin.isatty():
+        raise InvalidInput("nothing was changed; without a terminal, add -yes to go on")
+    click.confirm("Continue?", default=False, abort=True, err=True)

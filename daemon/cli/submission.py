@@ -120,7 +120,8 @@ def submit(
             verdict = _follow(follower, job, answer, wait, until == "healthy", timeout_s)
         except (KeyboardInterrupt, NotLeader, Unavailable, DeadlineExceeded):
             session.console.note(
-                f'\nJob "{job.id}" stays submitted; `encamp job status {shlex.quote(job.id)}` shows it'
+                f'\nJob "{job.id}" stays submitted, and the servers go on with it; '
+                f"`encamp job status {shlex.quote(job.id)}` shows it"
             )
             raise
     urls = _urls(session, job, waits=not detach) if job.claims and not verdict.exit_code else []

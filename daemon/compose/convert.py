@@ -32,6 +32,7 @@ from daemon.model.job import IMAGE_REVISION, KILL_TIMEOUT_MAX_S, Task
 from daemon.model.levels import ATTRIBUTE
 from daemon.model.seeds import SEEDS_SINCE
 from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, BackupPolicy, DynamicVolume
+from daemon.model.wording import some_names
 from plugins.durations import format_duration
 from plugins.images import UPLOAD_SCHEME
 
@@ -503,7 +504,20 @@ def _task(out: Writer, service: Service, storage: Storage, network_mode: str, ro
             out.set(command=next(iter(words), ""), args=words[1:] or None)
 
 
+def _check_env_file(service: Service) -> None:
+    """As in Compose, `-env-file` does not replace an `env_file`. A staging copy would get production's secrets."""
+    names = service.project.contradicted.get(service.name)
+    if names:
+        report = service.error if service.edition >= RELEASES_EDITION else service.warn
+        report(
+            "environment",
+            f"`env_file` would take {some_names(names)} from .env, although -env-file gives other values",
+            "write `env_file: ${ENV_FILE:-.env}`, and let the other file name itself, as in ENV_FILE=staging.env",
+        )
+
+
 def _environment(out: Writer, service: Service, needs: Needs) -> None:
+    _check_env_file(service)
     values = service.get("environment", {})
     private = {name: str(value) for name, value in values.items() if isinstance(value, Private)}
     needs.private_names[service.name] = frozenset(private)

@@ -142,6 +142,8 @@ class Project:
     unread: tuple[str, ...]
     #: the services that are left out, each with a profile that would enable it.
     disabled: Mapping[str, str]
+    #: by service: the names that its `env_file` takes from `.env`, although `-env-file` gives them other values.
+    contradicted: Mapping[str, list[str]]
 
     def section(self, name: str) -> dict[str, Value]:
         """The services, the volumes, and so on."""
@@ -157,7 +159,8 @@ def entries(value: Value, key: str) -> dict[str, Value]:
 def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
     """The project of a file. Raises: DiagnosticError."""
     files, folder = Files(options.root), os.path.dirname(source.name) or "."
-    environment = _environment(files, folder, options.env_files, options.environment, found)
+    of_files = _environment(files, folder, options.env_files, options.environment, found)
+    environment = of_files | dict(options.environment)
     sources = [source, *(files.text(each, None) for each in options.overrides)]
     documents = [document for each in sources for document in read_yaml(each)]
     unread = _unread_files(source.name, options.overrides, environment)
@@ -174,7 +177,8 @@ def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
         )
     environment["COMPOSE_PROJECT_NAME"] = name
     profiles = options.profiles or environment.get("COMPOSE_PROFILES", "").split(",")
-    whole = _Loader(files, environment, found, ()).project(documents, folder)
+    loader = _Loader(files, environment, found, (), chosen=of_files if options.env_files else {})
+    whole = loader.project(documents, folder)
     services = {
         label: service
         for label, service in entries(whole, "services").items()
@@ -192,7 +196,7 @@ def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
         if label not in services
     }
     whole.data["services"].data = services
-    return Project(name, whole, environment, files, folder, unread, disabled)
+    return Project(name, whole, environment, files, folder, unread, disabled, loader.contradicted)
 
 
 def _is_enabled(service: Value, profiles: Sequence[str]) -> bool:
@@ -219,7 +223,7 @@ def _environment(
     # a folder of that name is usually a virtual environment
     for path in env_files or ([usual] if files.exists(usual, None) and not Path(usual).is_dir() else []):
         values |= read_env_file(files.text(path, None), values | dict(outer), found)
-    return values | dict(outer)
+    return values
 
 
 @dataclass
@@ -229,6 +233,9 @@ class _Loader:
     found: list[Diagnostic]
     #: the files that include this one.
     chain: tuple[str, ...]
+    #: the variables of the files that the command names in place of `.env`.
+    chosen: Mapping[str, str] = field(default_factory=dict)
+    contradicted: dict[str, list[str]] = field(default_factory=dict)
     #: files that are extended.
     _bases: dict[str, Value] = field(default_factory=dict)
 
@@ -242,8 +249,11 @@ class _Loader:
                 one = merged(self._included(each), one)
             whole = merged(whole, one)
         whole = _without_nulls(whole)
-        for service in entries(whole, "services").values():
-            self._resolve_environment(service)
+        for name, service in entries(whole, "services").items():
+            of_dot_env = self._resolve_environment(service, os.path.abspath(f"{folder}/.env"))
+            self.contradicted[name] = [
+                key for key, text in of_dot_env.items() if self.chosen.get(key, text) != text
+            ]
         return whole
 
     def _file(self, document: Value, folder: str) -> Value:
@@ -284,9 +294,10 @@ class _Loader:
                 include, f"these files include each other in a cycle, or more than {_CHAIN_MAX} deep"
             )
         folder = wanted.get("project_directory") or str(Path(paths[0]).parent)
-        environment = _environment(
+        of_files = _environment(
             self.files, folder, wanted.get("env_file") or (), self.environment, self.found
         )
+        environment = of_files | dict(self.environment)
         documents = [
             document for each in paths for document in read_yaml(self.files.text(each, include.range))
         ]
@@ -301,8 +312,11 @@ class _Loader:
     def _passed_on(self, name: str) -> str | None:
         return Private(self.environment[name]) if name in self.environment else None
 
-    def _resolve_environment(self, service: Value) -> None:
-        """Fold `env_file` into `environment`, and give the names without a value that of the command's environment."""
+    def _resolve_environment(self, service: Value, dot_env: str) -> dict[str, str]:
+        """Fold `env_file` into `environment`, and give the names without a value that of the command's environment.
+
+        Returns the values that the service gets from the file `dot_env`.
+        """
         own = {
             name: self._passed_on(name) if each.data is None else each.data
             for name, each in (
@@ -310,19 +324,23 @@ class _Loader:
             ).items()
         }
         values: dict[str, Any] = {}
+        origins: dict[str, str] = {}
         missing = []
         for entry in service.data.pop("env_file").data if "env_file" in service.data else ():
             wanted = entry.plain()
             path = wanted.get("path") or forms.refuse(entry, "an env_file needs a path")
             if self.files.exists(path, entry.range):
                 source = self.files.text(path, entry.range)
+                assigned: Mapping[str, str | None]
                 if wanted.get("format") == "raw":
                     lines = (
                         each for each in source.text.split("\n") if "=" in each and not each.startswith("#")
                     )
-                    values |= dict(map(forms.assignment, lines))
+                    assigned = dict(map(forms.assignment, lines))
                 else:
-                    values |= read_env_file(source, values | dict(self.environment), self.found)
+                    assigned = read_env_file(source, values | dict(self.environment), self.found)
+                values |= assigned
+                origins |= dict.fromkeys(assigned, os.path.abspath(path))
             elif wanted.get("required", True):
                 missing.append(entry)
         if missing:
@@ -331,6 +349,7 @@ class _Loader:
         values = {name: text if text is None else Private(text) for name, text in values.items()}
         values = {name: each for name, each in (values | own).items() if each is not None}
         service.data["environment"] = wrap(values, service.keys.get("environment", service.range))
+        return {name: text for name, text in values.items() if name not in own and origins[name] == dot_env}
 
 
 def merged(base: Value, over: Value, key: str = "") -> Value:

@@ -68,7 +68,3 @@ class Facts:
 
     def ago(self, time_ns: int) -> str:
         return f"{span(max(0, self.now_ns - time_ns) / NS_PER_S)} old"
-
-
-def some_names(names: Sequence[str]) -> str:
-    return ", ".join(sorted(names)[:5]) + (f" and {len(names) - 5} more" if len(names) > 5 else "")

@@ -18,11 +18,10 @@ from daemon.health.facts import (
     Facts,
     Found,
     Level,
-    some_names,
 )
 from daemon.model.base import NS_PER_S, Wire
 from daemon.model.rebalance import REPAIR_ADVICE
-from daemon.model.wording import iso, many, span
+from daemon.model.wording import iso, many, some_names, span
 
 _SKEW_S = 5.0
 

@@ -12,14 +12,13 @@ from daemon.health.facts import (
     Facts,
     Found,
     Level,
-    some_names,
 )
 from daemon.jobspec.cron import next_launch_ns
 from daemon.model.backup import BackupRepository, BackupTarget
 from daemon.model.policies import PeriodicConfig
 from daemon.model.snapshots import BackupWriter
 from daemon.model.volume import UNAVAILABLE
-from daemon.model.wording import many, size
+from daemon.model.wording import many, size, some_names
 
 
 def disks(facts: Facts) -> Found:

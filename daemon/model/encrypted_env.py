@@ -107,6 +107,20 @@ def with_values_of(earlier: Job, present: Job) -> Job:
     return earlier.with_tasks(updated)
 
 
+def changed_names(one: Job, other: Job) -> list[str]:
+    """The names that have an encrypted value in a task of either, and not the same in the other."""
+    ours, theirs = (
+        {
+            (group.name, task.name, *pair)
+            for group in job.task_groups
+            for task in group.tasks
+            for pair in task.encrypted_ids.items()
+        }
+        for job in (one, other)
+    )
+    return sorted({name for _, _, name, _ in ours ^ theirs})
+
+
 def encrypted_names(job: Job) -> list[tuple[str, ...]]:
     """Those of each task."""
     return [task.encrypted_env for task in job.tasks]

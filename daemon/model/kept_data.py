@@ -10,11 +10,12 @@ from daemon.model.deployment import Deployment, KeptData
 
 def why_not_reverted(kept: Sequence[KeptData]) -> str:
     """The end of the deployment's status description."""
+    return f"; the job is left as it is now, and not rolled back, because {risk(kept)}"
+
+
+def risk(kept: Sequence[KeptData]) -> str:
     places = (f'the volume "{data.volume}"' if data.volume else data.path for data in kept)
-    return (
-        f"; nothing was stopped or rolled back, because the new image of {_groups(kept)} "
-        f"may have begun to convert the data in {_joined(places)}"
-    )
+    return f"the new image of {_groups(kept)} may have begun to convert the data in {_joined(places)}"
 
 
 def choices(deployment: Deployment, *, is_compose: bool) -> list[str]:

@@ -73,6 +73,10 @@ class _Alice:
             if not page.startswith(f"{greeting},"):
                 raise Failure(f"{machine.name} serves {page!r}, and not {greeting!r}")
 
+    def add_replica(self) -> None:
+        self.shell("sed -i 's/^    x-encamp:/    deploy: {replicas: 2}\\n&/' compose.yaml && encamp deploy")
+        self._differences["web      1 of 1"] = "web      2 of 2"
+
     def ship_changes(self) -> None:
         """Ten changes, a release that crashes, and a rollback."""
         greetings = []
@@ -171,9 +175,7 @@ def ship(cluster: Cluster) -> None:
         alice.deploy_first()
         with _no_failed_request(cluster):
             alice.ship_changes()
-            alice.shell(
-                "sed -i 's/^    x-encamp:/    deploy: {replicas: 2}\\n&/' compose.yaml && encamp deploy"
-            )
+            alice.add_replica()
             alice.ship_changes()
             alice.follow("6. Update the database's image")
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import click
 
-from daemon.api.deployments import JOB_REVERT, JOB_ROLLBACK_PLAN
+from daemon.api.deployments import JOB_REVERT, JOB_ROLLBACK_PLAN, RollbackPlan
 from daemon.api.jobs import JOB_GET
 from daemon.cli import complete, resolve
+from daemon.cli.confirm import confirm
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.images.shipment import fetch_for_revert
 from daemon.cli.session import Session
@@ -16,38 +17,44 @@ from daemon.cli.views.plan import diff_lines
 from daemon.cli.with_session import with_session
 from daemon.compose.hidden import hidden_in_history
 from daemon.model.enums import JobType
+from daemon.model.errors import NotFound
+from daemon.model.job import Job
+from daemon.model.kept_data import risk
+from daemon.model.wording import some_names
 
 
 @command("rollback", example="encamp rollback shop\nencamp rollback -dry-run shop")
 @click.argument("job", shell_complete=complete.jobs)
 @option("-dry-run", is_flag=True, help="Only show what would change.")
+@option("-yes", is_flag=True, help="Do not ask before a service with data gets an older image.")
 @option("-detach", is_flag=True, help="Do not follow the release.")
 @verbose_option
 @json_option
 @with_session
-def rollback(session: Session, job: str, dry_run: bool, detach: bool, verbose: bool, as_json: bool) -> int:
+def rollback(
+    session: Session, job: str, dry_run: bool, yes: bool, detach: bool, verbose: bool, as_json: bool
+) -> int:
     """Return to the last stable version that differs from the current one in more than its counts.
 
     The job keeps its numbers of replicas, its encrypted values and its data. Migrations do not run again. To choose
     the version, use `encamp job revert`.
     """
     stub = resolve.job(session, job)
+    if stub.id != job:
+        raise NotFound(
+            f'no job has the id "{job}", and a rollback takes no prefix. Did you mean "{stub.id}"?'
+        )
     console = session.console
     console.progress_to_stderr = as_json
     plan = session.call(JOB_ROLLBACK_PLAN, id=stub.id, namespace=stub.namespace)
     target = plan.job
-    commit = f", commit {target.commit[:12]}" if target.commit else ""
-    about = f"version {target.version} ({iso(plan.submit_time_ns)}{commit})"
-    verb = "would go" if dry_run else "goes"
-    console.progress(
-        [clean(f'==> Job "{stub.id}" {verb} from version {plan.current_version} back to {about}')]
-    )
-    current = session.call(JOB_GET, id=stub.id, namespace=stub.namespace).job
-    console.progress(diff_lines(hidden_in_history(plan.diff, current, target), brief=True))
+    _show_plan(session, plan, "would go" if dry_run else "goes")
     if dry_run:
         if as_json:
             console.json(plan)
         return 0
+    if plan.data_at_risk and not yes:
+        confirm()
     fetch_for_revert(session, target)
     answer = session.call(
         JOB_REVERT,
@@ -70,3 +77,21 @@ def rollback(session: Session, job: str, dry_run: bool, detach: bool, verbose: b
         return follower.end(verdict).exit_code
     restored = follower.fetch(JOB_GET, id=stub.id).job
     return follower.health(restored, answer.version, FOLLOW_S, since_index=answer.eval_create_index).exit_code
+
+
+def _show_plan(session: Session, plan: RollbackPlan, verb: str) -> None:
+    console, target = session.console, plan.job
+    current = session.call(JOB_GET, id=target.id, namespace=target.namespace).job
+    origin, goal = _version(current, current.submit_time_ns), _version(target, plan.submit_time_ns)
+    console.progress([clean(f'==> Job "{target.id}" {verb} from {origin} back to {goal}')])
+    console.progress(diff_lines(hidden_in_history(plan.diff, current, target), brief=True))
+    if plan.kept_values:
+        names = some_names(plan.kept_values)
+        console.warn(clean(f"these keep their current values, which that version did not have: {names}"))
+    if plan.data_at_risk:
+        console.warn(clean(f"{risk(plan.data_at_risk)}; go on only if the old image can read that"))
+
+
+def _version(job: Job, submit_time_ns: int) -> str:
+    commit = f", commit {job.commit[:12]}" if job.commit else ""
+    return f"version {job.version} ({iso(submit_time_ns)}{commit})"

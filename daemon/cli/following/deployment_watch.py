@@ -8,7 +8,7 @@ wants to see the rest.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from msgspec import Struct, field
 
@@ -16,9 +16,29 @@ from daemon.cli.following.judge import Outcome, Verdict, why_bad
 from daemon.cli.following.watch import Line
 from daemon.cli.text import clean, short
 from daemon.model.alloc import Allocation
+from daemon.model.condition import Cause, Phase
 from daemon.model.deployment import Deployment
 from daemon.model.enums import DeploymentStatus
 from daemon.model.kept_data import choices
+from daemon.model.wording import some_names
+
+
+def _is_working(alloc: Allocation) -> bool:
+    is_ready = alloc.condition is None or alloc.condition.phase is Phase.READY
+    return is_ready and alloc.all_run and not (alloc.terminal or _is_failing(alloc))
+
+
+def _is_failing(alloc: Allocation) -> bool:
+    """Also between two crashes on probation."""
+    condition = alloc.condition
+    if condition is None:
+        return False
+    return condition.phase is Phase.FAILING or (condition.trial is not None and condition.trial.crashes > 1)
+
+
+def _is_at_work(alloc: Allocation) -> bool:
+    """Its node reports a crash a moment before the end of the allocation."""
+    return alloc.condition is None or alloc.condition.cause not in (Cause.CRASH, Cause.SETUP)
 
 
 class DeploymentWatch(Struct):
@@ -88,23 +108,33 @@ class DeploymentWatch(Struct):
             f'Job "{self.job_id}": the deployment of version {self.version} {how}',
             (
                 clean(deployment.status_description),
-                *self._running_on(allocs),
                 *why_bad(allocs, self.version, deployment.status_description),
+                *self.running_migrations(allocs),
+                *self._what_runs(allocs),
                 *map(clean, choices(deployment, is_compose=self.is_compose)),
                 f"`encamp deployment status {id_}` and `encamp job status {shlex.quote(self.job_id)}` show more.",
             ),
         )
 
-    def _running_on(self, allocs: Sequence[Allocation]) -> list[str]:
-        """The end of a deployment does not end its migrations."""
+    def running_migrations(self, allocs: Sequence[Allocation]) -> list[str]:
+        """Neither the end of a deployment nor a revert ends a migration."""
         return [
-            f'The migration "{clean(alloc.task_group)}" keeps running, and the next deployment waits for it; '
-            f"`encamp alloc stop {alloc.id[:8]}` ends it."
+            f'The migration "{clean(alloc.task_group)}" of version {alloc.job_version} keeps running, and the next '
+            f"deployment waits for it; `encamp alloc stop {alloc.id[:8]}` ends it."
             for alloc in allocs
-            if alloc.task_group in self.migrations
-            and alloc.job_version >= self.version
-            and not alloc.terminal
+            if alloc.task_group in self.migrations and not alloc.terminal and _is_at_work(alloc)
         ]
+
+    def _what_runs(self, allocs: Sequence[Allocation]) -> Iterator[str]:
+        services = [alloc for alloc in allocs if alloc.task_group not in self.migrations]
+        working = [alloc for alloc in services if _is_working(alloc)]
+        if older := {alloc.task_group for alloc in working if alloc.job_version < self.version}:
+            yield clean(f"The previous version still runs in: {some_names(list(older))}.")
+        failing = {
+            alloc.task_group for alloc in services if alloc.job_version == self.version and _is_failing(alloc)
+        }
+        if down := failing - {alloc.task_group for alloc in working}:
+            yield clean(f"No instance works now in: {some_names(list(down))}.")
 
     def _promotable(self, deployment: Deployment) -> Verdict:
         count = sum(group.desired_canaries for group in deployment.task_groups.values())

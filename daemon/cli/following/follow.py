@@ -9,9 +9,11 @@ from __future__ import annotations
 
 import shlex
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
+
+from msgspec.structs import replace
 
 from daemon.api.allocs import ALLOC_CHECKS, ALLOC_LIST, EVAL_GET
 from daemon.api.deployments import DEPLOYMENT_GET, JOB_DEPLOYMENTS
@@ -262,6 +264,9 @@ class Follower:
                 ),
                 None,
             )
+            if row is not None and row.status is DeploymentStatus.FAILED:
+                # the report that has failed it may be newer than the list
+                self.allocs = self.fetch(ALLOC_LIST, job=job.id).allocations
             if row is not None and row.scaled_groups:
                 scaled = self.fetch(JOB_GET, id=job.id).job
                 judge.job = scaled if scaled.version == version else judge.job
@@ -287,6 +292,8 @@ class Follower:
                 groups = self.fetch(JOB_WHY, id=job.id).groups
                 lines, verdict = confirmation.step(time.monotonic(), verdict, groups)
                 self.say(lines)
+                if verdict is not None and (notes := deployment.running_migrations(self.allocs)):
+                    verdict = replace(verdict, lines=(*verdict.lines, *notes))
             return verdict
 
         verdict = self._until(job.id, step, limit_s)
@@ -302,11 +309,12 @@ class Follower:
             self.allocs = self.changed(ALLOC_LIST, job=job_id).allocations
         time.sleep(_INGRESS_LAG_S)
 
-    def _reasons(self, job: Job) -> list[str]:
-        """The first few problems that the servers see in the job."""
+    def _reasons(self, job: Job, finished: Container[str] = ()) -> list[str]:
+        """The first few problems that the servers see in the job, outside of the `finished` groups."""
         with suppress(EncampError):
             answer = self._session.call(JOB_WHY, id=job.id, namespace=self._namespace)
-            return [clean(line) for group in answer.groups for line in group.lines][:_REASONS_MAX]
+            groups = (group for group in answer.groups if group.group not in finished)
+            return [clean(line) for group in groups for line in group.lines][:_REASONS_MAX]
         return []
 
     def _await_change_of(self, deployment: Deployment) -> None:

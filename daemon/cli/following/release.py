@@ -1,4 +1,4 @@
-"""Follows a release with one line for each service. The usual details are held back until something fails."""
+"""Follows a release with one line for each service. If it fails, the verdict has the details."""
 
 from __future__ import annotations
 
@@ -40,7 +40,10 @@ def standing(job: Job, group: TaskGroup, allocs: Sequence[Allocation], since_ind
             return Standing("completed", is_final=True)
     live = [alloc for alloc in current if not alloc.terminal]
     if group.once:
-        return Standing("running" if live else "waiting")
+        if any(not alloc.terminal for alloc in allocs):
+            return Standing("running")
+        # a revert does not repeat it
+        return Standing(UNCHANGED, is_final=True) if job.reverts_to >= 0 else Standing("waiting")
     if not live:
         return Standing("waiting")
     if not is_new and len(live) >= group.count:
@@ -51,15 +54,20 @@ def standing(job: Job, group: TaskGroup, allocs: Sequence[Allocation], since_ind
     return Standing(f"{healthy} of {group.count} healthy", is_final=healthy >= group.count)
 
 
-def has_trouble(alloc: Allocation) -> bool:
-    has_crashed = alloc.condition is not None and alloc.condition.crash is not None
-    return has_crashed or alloc.is_unhealthy or alloc.client_status is ClientStatus.FAILED
+def trouble(alloc: Allocation) -> str:
+    """One line about why a new allocation does not work, or ""."""
+    condition = alloc.condition
+    if condition is None or not (condition.crash or condition.trial or alloc.is_unhealthy):
+        return ""
+    return condition.explanation
 
 
 class ReleaseFollower(Follower):
     def __init__(self, session: Session, namespace: str) -> None:
         super().__init__(session, namespace)
-        self._details: deque[Line] | None = deque(maxlen=_DETAILS_MAX)
+        #: the usual lines about its evaluation, which say why a job cannot be placed.
+        self._placement: deque[Line] = deque(maxlen=_DETAILS_MAX)
+        self._troubled: set[str] = set()
         self._meter = Meter()
         self._job: Job | None = None
         self._since_index = 0
@@ -76,34 +84,31 @@ class ReleaseFollower(Follower):
         return super().health(job, version, limit_s, since_index=since_index, until_healthy=until_healthy)
 
     def say(self, lines: Iterable[Line]) -> None:
-        if any(alloc.create_index >= self._since_index and has_trouble(alloc) for alloc in self.allocs):
-            self._show_details()
-        if self._details is None:
-            super().say(lines)
-            return
-        self._details.extend(lines)
-        if self._job is not None:
+        if self._job is None:
+            self._placement.extend(lines)
+        else:
+            self._show_trouble(self._job)
             self._show_services(self._job)
 
     def end(self, verdict: Verdict) -> Verdict:
-        if verdict.exit_code:
-            self._show_details()
-        if self._details is None:
-            return super().end(verdict)
-        if self._job is not None:
+        self._meter.clear()
+        if verdict.exit_code and self._job is None:
+            super().say(self._placement)
+        if not verdict.exit_code and self._job is not None:
             for name, state in self._unfinished(self._job).items():
                 self._finish(self._job, name, UNCHANGED if state.text == "waiting" else state.text)
-        self._meter.clear()
         self._session.console.progress(
             [f"==> {verdict.headline}", *(f"    {text}" for text in verdict.lines)]
         )
         return verdict
 
-    def _show_details(self) -> None:
-        if self._details is not None:
-            details, self._details = self._details, None
-            self._meter.clear()
-            super().say(details)
+    def _show_trouble(self, job: Job) -> None:
+        """Once for each service."""
+        for alloc in self.allocs:
+            is_news = alloc.create_index >= self._since_index and alloc.task_group not in self._troubled
+            if is_news and (text := trouble(alloc)):
+                self._troubled.add(alloc.task_group)
+                self._show(job, alloc.task_group, text)
 
     def _unfinished(self, job: Job) -> dict[str, Standing]:
         return {
@@ -135,7 +140,7 @@ class ReleaseFollower(Follower):
             self._explain_wait(job)
 
     def _explain_wait(self, job: Job) -> None:
-        reasons = [self._progress, *self._budget_waits, *self._reasons(job)]
+        reasons = [self._progress, *self._budget_waits, *self._reasons(job, self._finished)]
         self._meter.clear()
         self._session.console.progress(
             [f"    {text}" for text in reasons if text and text not in self._said_reasons]
@@ -144,6 +149,9 @@ class ReleaseFollower(Follower):
 
     def _finish(self, job: Job, name: str, text: str) -> None:
         self._finished.add(name)
+        self._show(job, name, text)
+
+    def _show(self, job: Job, name: str, text: str) -> None:
         width = max(len(group.name) for group in job.task_groups)
         self._meter.clear()
         self._session.console.progress([clean(f"    {name:<{width}}  {text}")])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -48,11 +47,17 @@ class Shipment:
         options: ImageOptions,
         builds: Sequence[Build] = (),
     ) -> None:
-        self._session = _in_namespace(session, job.namespace)
+        self._session = session.within(job.namespace)
         self._job = job
         self._needs = needs
         self._options = options
-        self._builds = needs.builds if needs is not None else builds
+        of_services = {
+            task.pinnable_image for group in job.task_groups if not group.once for task in group.tasks
+        }
+        # an image with several names is known by the first, which should not be that of a migration
+        self._builds = sorted(
+            needs.builds if needs is not None else builds, key=lambda build: build.image not in of_services
+        )
         self._cleanup = ExitStack()
         self._unpublished: list[Built] = []
         #: by name.
@@ -234,11 +239,3 @@ def fetch_for_revert(session: Session, earlier: Job) -> None:
 def _needs_upload(task: TaskImage) -> bool:
     """A job whose image has been uploaded may move, so it relies on uploads from then on."""
     return not task.shares_engine or (task.pin is not None and bool(task.pin.upload))
-
-
-def _in_namespace(session: Session, namespace: str) -> Session:
-    """Uploads belong to the job's namespace, which its file may name."""
-    scoped = copy.copy(session)
-    scoped.settings = copy.copy(session.settings)
-    scoped.settings.namespace = namespace
-    return scoped

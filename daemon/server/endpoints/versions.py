@@ -8,12 +8,14 @@ from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
-from daemon.model.encrypted_env import encrypted_names, has_encrypted_env
+from daemon.model.encrypted_env import changed_names, encrypted_names, has_encrypted_env
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job
 from daemon.model.job_kinds import is_parent
+from daemon.model.wording import some_names
 from daemon.rpc.dispatch import Call, handles, require
+from daemon.server.controllers.deployments.rollback import data_under_other_image
 from daemon.server.controllers.launches.periodic import next_ns
 from daemon.server.endpoints.base import AdmittingEndpoints
 from daemon.server.submission import Purpose
@@ -97,22 +99,36 @@ class VersionEndpoints(AdmittingEndpoints):
         call.require("revert-job", call.target.namespace)
         current, *older = self._context.state.job_versions(*call.target.key)
         running = replace(current, stop=False)
+        quoted = shlex.quote(current.id)
+        changed_values: list[str] = []
         for version in older:
             if not version.stable or version.stop or same_release(version, running):
                 continue
             wish = api.JobRequest(job=_with_counts_of(current, version))
             restored = self._admission.admit(Purpose.REVERT, wish, call).job
-            if not same_release(restored, running):
-                diff = await in_thread(diff_jobs, current, restored)
+            kept_values = changed_names(version, restored)
+            if same_release(restored, running):
+                changed_values = changed_values or kept_values
+            elif changed_values:
+                # whether the values or the code before them are at fault, only the user knows
+                raise Conflict(
+                    f"{_only_values(current, changed_values)}. To return to the code before that, with the current "
+                    f"values, run `encamp job revert {quoted} {version.version}`"
+                )
+            else:
                 return api.RollbackPlan(
                     job=restored,
                     submit_time_ns=version.submit_time_ns,
                     current_version=current.version,
-                    diff=diff,
+                    diff=await in_thread(diff_jobs, current, restored),
+                    kept_values=tuple(kept_values),
+                    data_at_risk=tuple(data_under_other_image(current, restored)),
                 )
+        if changed_values:
+            raise Conflict(_only_values(current, changed_values))
         raise Conflict(
             f'job "{current.id}" has no earlier stable version that differs from this one in more than its counts; '
-            f"`encamp job history {shlex.quote(current.id)}` lists the versions"
+            f"`encamp job history {quoted}` lists the versions"
         )
 
     @handles(api.JOB_STABLE)
@@ -155,3 +171,10 @@ class VersionEndpoints(AdmittingEndpoints):
         return api.JobTagResponse(
             index=changes.index, version=tagged, tag=found.version_tag if found else None
         )
+
+
+def _only_values(job: Job, names: list[str]) -> str:
+    return (
+        f'the last release of "{job.id}" has changed only {some_names(names)}, and a rollback keeps encrypted values; '
+        "correct them in their file, and deploy again"
+    )

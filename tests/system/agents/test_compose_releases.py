@@ -201,6 +201,8 @@ def test_a_new_image_on_a_shared_volume_is_rolled_back_only_if_a_service_says_so
     assert release(BUSYBOX, "exec sleep 9999")[0] == 0
     exit_code, output = release("shop:2", "exit 3")
     assert exit_code == 1 and 'the new image of "web" and "worker"' in output
+    assert "No instance works now in: web." in output
+    assert "add -yes" in shop.agent.run("rollback", "shop", check=False).stderr
     for text in (output, shop.agent.run("alerts", check=False).stdout):
         assert "`encamp rollback shop`" in text and "`encamp volume restore shop-data`" in text
     _, output = release("shop:2", "exit 4", deploy={"update_config": {"failure_action": "rollback"}})

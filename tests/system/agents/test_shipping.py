@@ -271,3 +271,23 @@ def test_a_project_on_a_node_of_the_last_release_is_pinned_after_its_upgrade(mak
     )
     site.run("job", "restart", "-yes", "shop")
     assert site.contents() == {"web": "one"} and alloc_ids(site) == before
+
+
+def test_a_failed_release_says_what_has_failed_and_what_still_runs(make_site):
+    site = make_site()
+
+    def deploy(migration, code):
+        migrate = IDLE | {"image": BUSYBOX, "command": ["sh", "-c", migration], "restart": "no"}
+        waits = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
+        site.write(migration, {"migrate": migrate, "web": BUILT | waits})
+        return site.run("deploy", *(["-detach"] if code is None else []), code=code or 0)
+
+    deploy("true", 0)
+    failure = deploy("echo no such table >&2; exit 3", 1)
+    assert failure.count("| no such table") == 1 and "previous version still runs in: web" in failure
+    assert "keeps running" not in failure and "Evaluation" not in failure
+
+    deploy("sleep 999", None)
+    wait_for("the migration", lambda: len(site.engines["n1"].containers()) == 2)
+    assert "takes no prefix" in site.run("rollback", "sho", code=1)
+    assert 'The migration "migrate" of version 2 keeps running' in site.run("rollback", "shop")

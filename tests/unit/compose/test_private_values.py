@@ -100,3 +100,21 @@ def test_printed_differences_have_no_private_value(tmp_path, older, newer):
     assert "hunter" not in plan and '"debug"' in plan and "[REMOVED]" in plan and "[ADDED]" in plan
     if newer > 1:
         assert "hunter" not in render_diff(hidden_in_history(diff, before.job, after.job))
+
+
+@pytest.mark.parametrize(
+    ("keys", "is_mixed_up"),
+    [
+        ("env_file: .env", True),
+        ("env_file: [staging.env, ./.env]", True),
+        ("env_file: [.env, staging.env]", False),
+        ("env_file: ${ENV_FILE:-.env}", False),
+        ("env_file: .env\nenvironment: {PASSWORD: $PASSWORD}", False),
+    ],
+)
+@pytest.mark.parametrize("edition", [2, 3])
+def test_a_staging_copy_does_not_get_the_values_of_dot_env_unnoticed(tmp_path, keys, is_mixed_up, edition):
+    files = "--- .env\nPASSWORD=real\nSAME=1\n--- staging.env\nPASSWORD=test\nSAME=1\nENV_FILE=staging.env\n"
+    result = read(tmp_path, one(keys, files), default_edition=edition, env_files=[f"{tmp_path}/staging.env"])
+    reports = [report for report in result.diagnostics if "would take PASSWORD from .env" in report.summary]
+    assert [report.is_error for report in reports] == [edition == 3] * is_mixed_up

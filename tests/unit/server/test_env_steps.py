@@ -180,13 +180,21 @@ async def rollback_target(kit):
     return (await kit.call(api.JOB_ROLLBACK_PLAN, api.IdQuery(id="web"))).job.version
 
 
-async def test_a_rollback_finds_the_earlier_code_after_many_changed_values(cluster, kit):
+async def test_after_changed_values_a_rollback_refuses_and_names_the_earlier_code(cluster, kit):
     await cluster.release(project({"A": "first"}, env={"CODE": "1"}))
     for number in range(VERSIONS_KEPT + 2):
         await kit.beat(cluster.node)
         await cluster.release(project({"A": str(number)}, env={"CODE": "2"}))
     await kit.call(api.SYSTEM_GC, api.SYSTEM_GC.request())
-    assert await rollback_target(kit) == 0
+    with pytest.raises(Conflict, match="has changed only A, .* `encamp job revert web 0`"):
+        await rollback_target(kit)
+
+
+async def test_a_rollback_names_the_values_that_it_keeps(cluster, kit):
+    await cluster.release(project({"A": "first", "B": "same"}, env={"CODE": "1"}))
+    await cluster.release(project({"A": "rotated", "B": "same"}, env={"CODE": "2"}))
+    plan = await kit.call(api.JOB_ROLLBACK_PLAN, api.IdQuery(id="web"))
+    assert (plan.job.version, plan.kept_values) == (0, ("A",))
 
 
 async def test_a_rollback_of_a_failed_change_of_values_keeps_the_code(cluster, kit):

@@ -6,7 +6,7 @@ it reverted if a new image has started on protected data, which the old image ma
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from daemon.jobspec.updates import changes_pin
 from daemon.model.deployment import Deployment, DeploymentChange, KeptData
@@ -59,33 +59,46 @@ def failure_command(
     )
 
 
+def data_under_other_image(job: Job, earlier: Job) -> list[KeptData]:
+    """The data on which a return to the earlier version would start another image, unless the job accepts that."""
+    exposed = (data for group, task, _ in _changed_tasks(job, earlier) for data in _data_of(job, group, task))
+    return _without_accepted(job, exposed)
+
+
 def _data_at_risk(state: State, release: Release, fallback: Job) -> list[KeptData]:
     """The protected data on which another image than that of `fallback` has been started."""
     job = release.job
     at_risk: list[KeptData] = []
-    unprotected: set[tuple[str, str]] = set()
+    for group, task, old in _changed_tasks(job, fallback):
+        numbers = {alloc.job_version for alloc in release.outlines if alloc.task_group == group.name}
+        placed = (
+            state.job_version(*job.key, number) for number in sorted(numbers) if number > fallback.version
+        )
+        has_started = any(_has_other_image(old, _task_in(version, group, task)) for version in placed)
+        if has_started and group.update is not None and group.update.protect_data:
+            at_risk += _data_of(job, group, task)
+    return _without_accepted(job, at_risk)
+
+
+def _changed_tasks(job: Job, earlier: Job) -> Iterator[tuple[TaskGroup, Task, Task]]:
+    """The tasks that had another image in the earlier version, each with its group and its earlier form."""
     for group in job.task_groups:
-        rules = group.update
-        if rules is not None and rules.protect_data:
-            at_risk += _converted_data(state, release, fallback, group)
-        elif rules is not None and rules.auto_revert:
-            # this group accepts a revert on its data, which therefore holds for all that share the data
-            own = (data for task in group.tasks for data in _data_of(job, group, task))
-            unprotected.update((data.volume, data.path) for data in own)
-    return [data for data in dict.fromkeys(at_risk) if (data.volume, data.path) not in unprotected]
+        for task in group.tasks:
+            old = earlier.task(group.name, task.name)
+            if old is not None and _has_other_image(old, task):
+                yield group, task, old
 
 
-def _converted_data(state: State, release: Release, fallback: Job, group: TaskGroup) -> Iterator[KeptData]:
-    job = release.job
-    old_group = fallback.group(group.name)
-    numbers = {alloc.job_version for alloc in release.outlines if alloc.task_group == group.name}
-    placed = [state.job_version(*job.key, number) for number in sorted(numbers) if number > fallback.version]
-    for task in group.tasks:
-        old = old_group.task(task.name) if old_group is not None else None
-        if old_group is None or old is None or not _has_other_image(old, task):
-            continue
-        if any(_has_other_image(old, _task_in(version, group, task)) for version in placed):
-            yield from _data_of(job, group, task)
+def _without_accepted(job: Job, places: Iterable[KeptData]) -> list[KeptData]:
+    """A group that accepts a revert on its data speaks for all that share the data."""
+    accepted = {
+        (data.volume, data.path)
+        for group in job.task_groups
+        if group.update is not None and group.update.auto_revert and not group.update.protect_data
+        for task in group.tasks
+        for data in _data_of(job, group, task)
+    }
+    return [data for data in dict.fromkeys(places) if (data.volume, data.path) not in accepted]
 
 
 def _task_in(version: Job | None, group: TaskGroup, task: Task) -> Task:

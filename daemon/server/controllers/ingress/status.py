@@ -7,7 +7,6 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from daemon.api.ingress import CertificateStatus, IngressNode, RouteStatus
-from daemon.health.facts import some_names
 from daemon.health.job_health import Assessment
 from daemon.model.addresses import host_port, is_loopback
 from daemon.model.alert import Alert
@@ -17,6 +16,7 @@ from daemon.model.ingress import CHALLENGE_PATH, PROBES_SINCE, HostCertificate, 
 from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.route import ACME, NO_TLS, TLS_MODES, Claim, Route
+from daemon.model.wording import some_names
 from daemon.server.controllers.ingress.backends import Backend, address_of
 from daemon.server.controllers.ingress.failures import error_share, failed_probes, hanging_instances
 from daemon.server.controllers.ingress.routes import RouteController

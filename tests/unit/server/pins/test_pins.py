@@ -150,6 +150,17 @@ async def test_a_rollback_skips_any_number_of_changed_counts_and_keeps_the_last(
     assert (job.tasks[0].image_pin, job.task_groups[0].count) == (pin("c"), 11)
 
 
+@pytest.mark.parametrize("has_other_image", [True, False])
+async def test_a_rollback_names_the_data_that_would_get_an_older_image(kit, has_other_image):
+    await add_node(kit)
+    for text in "ab":
+        job = app(pin(text if has_other_image else "a"))
+        config = job.tasks[0].config | {"volumes": ["/srv/db:/data"], "args": [text]}
+        await release(kit, job.with_tasks(lambda _, task, config=config: replace(task, config=config)))
+    plan = await kit.call(api.JOB_ROLLBACK_PLAN, api.IdQuery(id="web"))
+    assert [data.path for data in plan.data_at_risk] == ["/srv/db"] * has_other_image
+
+
 async def test_a_node_keeps_the_images_of_the_job_and_of_its_previous_release(kit):
     node = await add_node(kit)
     for text in "abc":
