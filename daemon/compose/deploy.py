@@ -106,8 +106,7 @@ def _on_failure(service: Service, action: str | None, *, once: bool) -> dict[str
     """The keys that say when a release has failed, and what follows."""
     is_release = service.edition >= RELEASES_EDITION
     values: dict[str, Any] = {}
-    # the services that wait for a migration have not changed when it fails
-    if action == "rollback" or (is_release and action is None and not once):
+    if action == "rollback" or (is_release and action is None):
         values["auto_revert"] = True
     if is_release or (action == "rollback" and service.edition > 1 and service.has_probation and not once):
         values["probation"] = _PROBATION

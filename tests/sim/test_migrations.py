@@ -221,6 +221,26 @@ async def test_a_written_deadline_fails_the_deployment_and_a_retry_adopts_the_mi
 
 
 @story(BYSTANDER)
+async def test_on_probation_a_failed_migration_is_reverted_but_a_late_one_is_not(user):
+    stack = Stack(user)
+    release = {"auto_revert": "true", "limit": 'probation = "2m"\nhealthy_deadline = "1m"'}
+
+    async def marks():
+        job = (await user.call(api.JOB_GET, api.IdQuery(id="stack"))).job
+        return job.task("web", "web").env["MARK"], stack.running("migrate"), stack.running("web")
+
+    await stack.deploy("1", **release)
+    for _ in range(2):
+        await stack.submit("2", **release)
+        await stack.finish(exit_code=1)
+        assert await marks() == ("1", [], ["1"])
+    await stack.submit("2", **release)
+    await asyncio.sleep(70)
+    assert await marks() == ("2", ["2"], ["1"])
+    assert "may still complete" in (await stack.deployment()).status_description
+
+
+@story(BYSTANDER)
 async def test_a_revert_neither_awaits_nor_stops_a_migration_but_job_stop_does(user):
     stack = Stack(user)
     await stack.deploy("1")

@@ -65,6 +65,15 @@ _HANDOVER_S = 5.0
 _INGRESS_LAG_S = 2 * UPSTREAMS_REFRESH_MS / 1000
 
 
+def _deployment_of(listed: Iterable[Deployment], version: int, since_index: int) -> Deployment | None:
+    """That of a submission, and no earlier one of the same version."""
+    for row in listed:
+        is_recent = row.modify_index >= since_index and not row.retried
+        if row.job_version == version and (row.active or is_recent):
+            return row
+    return None
+
+
 def _has_overlap(allocs: Sequence[Allocation]) -> bool:
     wanted = {alloc.id: alloc for alloc in allocs if not alloc.terminal}
     return any(alloc.overlaps in wanted for alloc in wanted.values())
@@ -254,16 +263,7 @@ class Follower:
         def step() -> Verdict | None:
             # Read after the allocations, so that they include all health reports that the deployment counts. A job that
             # was reverted already has a newer deployment.
-            listed = self.fetch(JOB_DEPLOYMENTS, id=job.id).deployments
-            row = next(
-                (
-                    each
-                    for each in listed
-                    if each.job_version == version
-                    and (each.active or (each.modify_index >= since_index and not each.retried))
-                ),
-                None,
-            )
+            row = _deployment_of(self.fetch(JOB_DEPLOYMENTS, id=job.id).deployments, version, since_index)
             if row is not None and row.status is DeploymentStatus.FAILED:
                 # the report that has failed it may be newer than the list
                 self.allocs = self.fetch(ALLOC_LIST, job=job.id).allocations

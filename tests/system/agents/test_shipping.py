@@ -286,8 +286,11 @@ def test_a_failed_release_says_what_has_failed_and_what_still_runs(make_site):
     failure = deploy("echo no such table >&2; exit 3", 1)
     assert failure.count("| no such table") == 1 and "previous version still runs in: web" in failure
     assert "keeps running" not in failure and "Evaluation" not in failure
+    site.run("job", "stop", "shop")
+    site.run("job", "start", "shop")
+    assert site.contents() == {"web": "true"}
 
     deploy("sleep 999", None)
     wait_for("the migration", lambda: len(site.engines["n1"].containers()) == 2)
     assert "takes no prefix" in site.run("rollback", "sho", code=1)
-    assert 'The migration "migrate" of version 2 keeps running' in site.run("rollback", "shop")
+    assert re.search(r'The migration "migrate" of version \d keeps running', site.run("rollback", "shop"))

@@ -70,7 +70,7 @@ def test_which_services_of_edition_3_start_first(tmp_path, keys, old_pin, new_pi
         (3, "", True, True),
         (3, update_config("failure_action: pause"), False, True),
         (3, update_config("failure_action: rollback"), True, False),
-        (3, "x-encamp: {once: true}", False, True),
+        (3, "x-encamp: {once: true}", True, True),
         (2, update_config("failure_action: rollback"), True, False),
     ],
 )

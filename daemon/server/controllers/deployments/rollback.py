@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from daemon.health.migrations import running_migrations
 from daemon.jobspec.updates import changes_pin
 from daemon.model.deployment import Deployment, DeploymentChange, KeptData
 from daemon.model.enums import DeploymentStatus
@@ -44,6 +45,8 @@ def failure_command(
             description += "; there is no earlier version to return to"
         elif fail.group and not release.is_to_blame(fail.group):
             description += "; the job was not reverted, because this version is not the cause"
+        elif any(running.group.name == fail.group for running in running_migrations(state, job, now_ns)):
+            description += "; the job was not reverted, because the migration may still complete"
         elif kept_data := _data_at_risk(state, release, release.fallback):
             description += why_not_reverted(kept_data)
         else:
