@@ -15,6 +15,7 @@ from daemon.compose.edition import META, SINCE, Edition
 from daemon.compose.folders import Homes, folder_name, relative_mounts, seeded_name, volume_name
 from daemon.compose.in_place import choose_place
 from daemon.compose.keys import REFUSED
+from daemon.compose.leaks import check_build
 from daemon.compose.network import Network
 from daemon.compose.project import Options, Project
 from daemon.compose.service import Service
@@ -81,6 +82,8 @@ def convert(
     for service in services:
         _check(service)
         differences.check_service(service)
+        if service.get("build") is not None:
+            check_build(service)
         if service.group != service.name:
             _check_guest(service, services)
     owners = [each for each in services if each.group == each.name]

@@ -143,6 +143,8 @@ def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic], de
         running = 0 if job is None else edition_of(job)
         number = named or running or _for_new_project(project, deployed, default, found)
         _require_support(project, deployed, number, running)
+        if not named and running == USUAL < default:
+            found.append(_older_than_asked(project, default))
         is_first = not running or (number == 1) != (running == 1)
         chosen = Edition(
             number,
@@ -168,6 +170,15 @@ def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic], de
         place = project.whole.keys.get("services", project.whole.range)
         found.append(warning(message, place, suggestion=f"{advice}; that replaces all its containers"))
     return chosen
+
+
+def _older_than_asked(project: Project, default: int) -> Diagnostic:
+    message = (
+        f'the project "{project.name}" keeps edition {USUAL}: old containers stop first, a failed release is not '
+        "rolled back, and the values from .env are not encrypted"
+    )
+    advice = f"set `x-encamp: {{edition: {default}}}` at the top level; that replaces its containers once"
+    return warning(message, None, suggestion=advice)
 
 
 def _for_new_project(project: Project, deployed: Deployed, default: int, found: list[Diagnostic]) -> int:

@@ -33,6 +33,8 @@ class Files:
         self._reads = 0
         #: the real paths of the Compose files that others include.
         self.included: set[str] = set()
+        #: the real paths of the files from which variables were read.
+        self.env_files: set[str] = set()
 
     def _checked(self, path: str, place: Range | None) -> Path:
         self._reads += 1
@@ -69,6 +71,12 @@ class Files:
         source, found = decode_text(self.data(path, place), path)
         if found:
             raise DiagnosticError(*found)
+        return source
+
+    def env_text(self, path: str, place: Range | None) -> Source:
+        """A file with variables. Raises: DiagnosticError."""
+        source = self.text(path, place)
+        self.env_files.add(os.path.realpath(path))
         return source
 
     def below(
@@ -222,7 +230,7 @@ def _environment(
     values: dict[str, str] = {}
     # a folder of that name is usually a virtual environment
     for path in env_files or ([usual] if files.exists(usual, None) and not Path(usual).is_dir() else []):
-        values |= read_env_file(files.text(path, None), values | dict(outer), found)
+        values |= read_env_file(files.env_text(path, None), values | dict(outer), found)
     return values
 
 
@@ -330,7 +338,7 @@ class _Loader:
             wanted = entry.plain()
             path = wanted.get("path") or forms.refuse(entry, "an env_file needs a path")
             if self.files.exists(path, entry.range):
-                source = self.files.text(path, entry.range)
+                source = self.files.env_text(path, entry.range)
                 assigned: Mapping[str, str | None]
                 if wanted.get("format") == "raw":
                     lines = (

@@ -19,6 +19,7 @@ from daemon.compose import forms
 from daemon.compose.build import Build
 from daemon.compose.folders import SENT_BYTES_MAX, SENT_FILES_MAX, Filling, Home
 from daemon.compose.in_place import InPlace
+from daemon.compose.leaks import check_mounted
 from daemon.compose.service import Service
 from daemon.compose.writer import Writer
 from daemon.jobspec.body import Value
@@ -230,6 +231,7 @@ class Storage:
         seed = None if home.filling is Filling.NONE else f"local/seed-{zlib.crc32(home.volume.encode()):08x}"
         if seed and home.filling is Filling.SEED and home.volume not in self.volumes:
             for inner, data, facts in self.service.project.files.below(str(home.path), entry.range):
+                check_mounted(self.service, entry, f"{home.path}{inner}")
                 self._file(entry, seed + inner, data, _exact_access(facts))
         self._use(entry, mount, (home.volume, home.volume, str(home.path)), is_own=True, populate=False)
         self.blocks[-1][2].update(subpath=home.subpath(path) or None, seed=seed)
@@ -358,6 +360,7 @@ class Storage:
         folder, before = f"local/{len(self.blocks)}-{label}", len(self.blocks)
         try:
             for inner, data, facts in service.project.files.below(path, entry.range):
+                check_mounted(service, entry, path + inner)
                 # otherwise the job would differ with the user and the umask of each checkout
                 is_exact = service.edition > 1 and not (read_only and facts.st_mode & stat.S_IROTH)
                 access = _exact_access(facts) if is_exact else _usual_access(facts)

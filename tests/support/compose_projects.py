@@ -90,8 +90,8 @@ TAG=loses
                "services:\n  a: *base\n  b:\n    <<: [*base, *more]\n    environment: {<<: *env, B: 2}",
     "extends": one("environment: {A: 1}\nports: ['80']", "  b: {extends: app, environment: [B=2], ports: ['81']}"),
     "extends_file": "services:\n  app:\n    extends: {file: lib/base.yaml, service: base}\n    command: own\n"
-                    "--- lib/base.yaml\nservices:\n  base: {image: b, command: [other, one], env_file: e, volumes: ['./e:/e:ro']}\n"
-                    "--- lib/e\nA=1\n",
+                    "--- lib/base.yaml\nservices:\n  base: {image: b, command: [other, one], env_file: vars, volumes: ['./e:/e:ro']}\n"
+                    "--- lib/e\nA=1\n--- lib/vars\nA=1\n",
     "include": "include: [db/compose.yaml]\n" + one("depends_on: [db]") +
                "--- db/compose.yaml\nservices: {db: {image: 'db:$V', volumes: ['data:/d']}}\nvolumes: {data: }\n--- db/.env\nV=2\n",
     "override": one("command: a b\nports: ['80:80']\nvolumes: ['/a:/x', '/b:/y']\nenvironment: [A=1, B=1]\ndns: [192.0.2.1]",

@@ -51,13 +51,7 @@ class Shipment:
         self._job = job
         self._needs = needs
         self._options = options
-        of_services = {
-            task.pinnable_image for group in job.task_groups if not group.once for task in group.tasks
-        }
-        # an image with several names is known by the first, which should not be that of a migration
-        self._builds = sorted(
-            needs.builds if needs is not None else builds, key=lambda build: build.image not in of_services
-        )
+        self._builds = _services_first(needs.builds if needs is not None else builds, job)
         self._cleanup = ExitStack()
         self._unpublished: list[Built] = []
         #: by name.
@@ -239,3 +233,10 @@ def fetch_for_revert(session: Session, earlier: Job) -> None:
 def _needs_upload(task: TaskImage) -> bool:
     """A job whose image has been uploaded may move, so it relies on uploads from then on."""
     return not task.shares_engine or (task.pin is not None and bool(task.pin.upload))
+
+
+def _services_first(builds: Sequence[Build], job: Job) -> list[Build]:
+    """An image is known by the first of its names, which should not be a migration's. Other images keep their order."""
+    of_services = {task.pinnable_image for group in job.task_groups if not group.once for task in group.tasks}
+    recipes = [build.recipe for build in builds]
+    return sorted(builds, key=lambda build: (recipes.index(build.recipe), build.image not in of_services))

@@ -115,3 +115,11 @@ def test_an_absolute_path_to_a_folder_that_becomes_a_volume_is_named(tmp_path):
     text = "services: {a: {image: 'a:1', volumes: ['./data:/data', '%s:/same']}}"
     for path, is_named in ((tmp_path / "data/x", True), (tmp_path, True), ("/", False)):
         assert ("does not show what" in render(read(tmp_path, text % path).warnings)) is is_named
+
+
+@pytest.mark.parametrize(
+    ("top", "default", "is_warned"), [("", 3, True), ("", 2, False), ("x-encamp: {edition: 2}", 3, False)]
+)
+def test_deploy_says_what_a_project_of_edition_2_lacks(tmp_path, top, default, is_warned):
+    result = read(tmp_path, one("restart: always", top), lambda *_: Deployed(NEW, 6), default_edition=default)
+    assert ("keeps edition 2" in render(result.warnings)) is is_warned

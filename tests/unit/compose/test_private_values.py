@@ -118,3 +118,30 @@ def test_a_staging_copy_does_not_get_the_values_of_dot_env_unnoticed(tmp_path, k
     result = read(tmp_path, one(keys, files), default_edition=edition, env_files=[f"{tmp_path}/staging.env"])
     reports = [report for report in result.diagnostics if "would take PASSWORD from .env" in report.summary]
     assert [report.is_error for report in reports] == [edition == 3] * is_mixed_up
+
+
+@pytest.mark.parametrize(
+    ("dockerfile", "ignored", "is_leaked"),
+    [
+        ("COPY . .", "", True),
+        ("copy --chown=1 ./ /app", "*.pyc", True),
+        ("COPY . .", "*\n!.env", True),
+        ("COPY . .", ".env", False),
+        ("COPY . .", "/.env*", False),
+        ("COPY . .", "**/.env", False),
+        ("COPY app app", "", False),
+        ("COPY --from=first . .", "", False),
+    ],
+)
+def test_a_build_that_copies_dot_env_gets_a_warning(tmp_path, dockerfile, ignored, is_leaked):
+    files = f"--- .env\nA=1\n--- Dockerfile\nFROM a\n{dockerfile}\n--- .dockerignore\n{ignored}\n"
+    result = read(tmp_path, one("build: .", files))
+    assert ("copies .env into the image" in render(result.diagnostics)) == is_leaked
+
+
+@pytest.mark.parametrize("mount", [".:/app", ".:/app:ro", "./.env:/app/.env:ro"])
+@pytest.mark.parametrize("edition", [2, 3])
+def test_edition_3_stores_no_env_file_in_the_job(tmp_path, mount, edition):
+    result = read(tmp_path, one(f"volumes: ['{mount}']", "--- .env\nA=1\n"), default_edition=edition)
+    assert ("would store .env in the job" in render(result.diagnostics)) == (edition == 3)
+    assert (result.job is None) == (edition == 3)

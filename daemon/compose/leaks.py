@@ -1,0 +1,61 @@
+"""Finds how a file with private values would reach the cluster unencrypted: in an image, or in a mount."""
+
+from __future__ import annotations
+
+import os
+import re
+from contextlib import suppress
+from fnmatch import fnmatch
+
+from daemon.compose.forms import is_remote
+from daemon.compose.project import Files
+from daemon.compose.service import Service
+from daemon.jobspec.body import Value
+from daemon.jobspec.diagnostics import DiagnosticError
+from daemon.model.editions import RELEASES_EDITION
+
+_COPIES_ALL = re.compile(r"(?im)^[ \t]*(?:COPY|ADD)[ \t]+(?:--(?!from=)\S+[ \t]+)*\./?[ \t]")
+
+
+def check_mounted(service: Service, mount: Value, path: str) -> None:
+    """`path`: of a file that the mount sends with the job."""
+    if service.edition >= RELEASES_EDITION and os.path.realpath(path) in service.project.files.env_files:
+        service.error(
+            mount,
+            f"this would store {os.path.basename(path)} in the job, unencrypted",
+            "remove a mount that is meant for development; a service that reads the file can get it with `secrets`",
+        )
+
+
+def check_build(service: Service) -> None:
+    given, files = service.get("build"), service.project.files
+    context = given.get("context", service.project.folder)
+    if is_remote(context):
+        return
+    names = (os.path.relpath(path, os.path.realpath(context)) for path in sorted(files.env_files))
+    inside = [name for name in names if not name.startswith("../")]
+    if not inside:
+        return
+    path = os.path.join(context, given.get("dockerfile", "Dockerfile"))
+    if not _COPIES_ALL.search(given.get("dockerfile_inline") or _text(files, path)):
+        return
+    patterns = (_text(files, f"{path}.dockerignore") or _text(files, f"{context}/.dockerignore")).split()
+    for name in inside:
+        if not _is_ignored(name, patterns):
+            message = f"the Dockerfile copies {name} into the image, where it is not encrypted"
+            service.warn("build", message, f"add the line {name} to .dockerignore")
+
+
+def _text(files: Files, path: str) -> str:
+    with suppress(DiagnosticError):
+        return files.text(path, None).text
+    return ""
+
+
+def _is_ignored(name: str, patterns: list[str]) -> bool:
+    """The last pattern that matches the file, or a folder above it, decides."""
+    for pattern in reversed(patterns):
+        plain = os.path.normpath(pattern.removeprefix("!")).lstrip("/").replace("**/", "*")
+        if fnmatch(name, plain) or fnmatch(name, f"{plain}/*"):
+            return not pattern.startswith("!")
+    return False
