@@ -131,7 +131,11 @@ prefer_option = option(
     type=click.Choice(["folder", "service"]),
     help="Compose: whose version to use of a mounted file that both have changed.",
 )
-pull_option = option("-pull", is_flag=True, help="Take the newest image of each name from its registry.")
+pull_option = option(
+    "-pull",
+    is_flag=True,
+    help="Take the newest image of each name from its registry, also as the base of a build.",
+)
 
 
 def _complete_file(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[Any]:

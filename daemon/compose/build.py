@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Hashable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from graphlib import CycleError, TopologicalSorter
 
 from daemon.compose.forms import is_remote
@@ -54,6 +54,9 @@ class Build:
     def recipe(self) -> Hashable:
         """Equal for builds that differ only in their names."""
         return self.options, self.context, self.platforms, self.inline, tuple(self.environment.items())
+
+    def with_newest_base(self) -> Build:
+        return replace(self, options=(*self.options, "--pull"))
 
     def command(self, tags: Sequence[str], platform: str) -> list[str]:
         """The words after `docker`."""

@@ -33,6 +33,13 @@ def hidden_in_history(diff: JobDiff, older: Job, newer: Job) -> JobDiff:
     return _hidden(diff, lambda *_: hides_old, lambda *_: hides_new)
 
 
+def changed_values(diff: JobDiff) -> list[str]:
+    """The names of the encrypted values that are added, changed or removed."""
+    fields = (field for group in diff.task_groups for task in group.tasks for field in task.fields)
+    prefix = "EncryptedEnv["
+    return sorted({field.name[len(prefix) : -1] for field in fields if field.name.startswith(prefix)})
+
+
 def _hidden(diff: JobDiff, hides_old: _IsHidden, hides_new: _IsHidden) -> JobDiff:
     def of_field(task: str, field: FieldDiff) -> FieldDiff:
         name = field.name.removeprefix("Env[").removesuffix("]")

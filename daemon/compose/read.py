@@ -121,7 +121,7 @@ def _update(
     if result.job is None or options.discards:
         return result
     result.needs.covered = covered(result.job, edition)
-    advice = "undo that change; or copy the data yourself, and run `encamp job run -discard`"
+    advice = "undo that change; or copy the data yourself, and add -discard"
     refusals = [error(text, None, suggestion=advice) for text in abandoned(result.job, result.needs, edition)]
     return ComposeResult(None, ordered(refusals), JobSource()) if refusals else result
 

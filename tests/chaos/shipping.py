@@ -21,6 +21,7 @@ from tests.support import images
 _JOB = "guestbook"
 _SITE = f"https://{_JOB}.example.com/"
 _POSTGRES = f"{REGISTRY}/postgres:17"
+_PYTHON = f"{REGISTRY}/python:3.13-slim"
 _CHANGES = 10
 #: where `make chaos` leaves the self-contained file for the round `ship`.
 INSTALLER_FOLDER = "chaos/dist"
@@ -58,6 +59,7 @@ class _Alice:
     def deploy_first(self) -> None:
         self.follow("2. Describe the project")
         self.shell(f"sed -i s,postgres:17,{_POSTGRES}, compose.yaml")
+        self.shell(f"sed -i s,python:3.13-slim,{_PYTHON}, Dockerfile")
         self.follow("3. Deploy")
         retry(lambda: self.require_greeting("Hello"), 60)
 
@@ -100,12 +102,11 @@ def _alice(cluster: Cluster, *, installs: bool) -> Iterator[_Alice]:
     with Laptop.of(cluster) as laptop, registry_for(*cluster.machines, laptop):
         _import(
             laptop,
-            "python:3.13-slim",
+            _PYTHON,
             django_images.python_tar(cluster.engine.cache),
             django_images.PYTHON_CHANGES,
         )
         _import(laptop, _POSTGRES, *images.postgres_image())
-        laptop.shell(f"docker push {_POSTGRES}")
         try:
             invite(cluster, "-management")
             alice = _Alice(cluster, laptop)
@@ -119,6 +120,7 @@ def _import(laptop: Laptop, name: str, archive: bytes, changes: list[str]) -> No
     laptop.write("image.tar", archive)
     options = [word for change in changes for word in ("--change", change)]
     laptop.shell(shlex.join(["docker", "import", *options, "image.tar", name]))
+    laptop.shell(f"docker push {name}")
 
 
 def _clean_up(cluster: Cluster) -> None:
@@ -184,7 +186,7 @@ def ship_and_lose(cluster: Cluster) -> None:
     """An uploaded image starts on a node that never had it, without the laptop and a server; and from the backups."""
     with cluster.operation("ship-and-lose"), _alice(cluster, installs=False) as alice:
         alice.laptop.write(
-            f"{_JOB}/Dockerfile", 'FROM python:3.13-slim\nCMD ["python", "-m", "http.server", "4321"]\n'
+            f"{_JOB}/Dockerfile", f'FROM {_PYTHON}\nCMD ["python", "-m", "http.server", "4321"]\n'
         )
         alice.laptop.write(f"{_JOB}/compose.yaml", "services: {web: {build: ., init: true}}\n")
         alice.shell("encamp deploy")

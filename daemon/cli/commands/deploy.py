@@ -15,8 +15,10 @@ from daemon.cli.framework import command, option, settings_of, verbose_option
 from daemon.cli.images.shipment import ImageOptions, Shipment
 from daemon.cli.session import Session
 from daemon.cli.submission import FOLLOW_S, prepare_project, submit, with_commit
+from daemon.cli.text import clean
 from daemon.cli.uploads.folders import upload_folders
 from daemon.compose.build import Build
+from daemon.compose.hidden import changed_values
 from daemon.model.editions import RELEASES_EDITION
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job
@@ -72,7 +74,10 @@ def deploy(ctx: click.Context, /, file: str, pull: bool, prefer: str | None, **w
             from daemon.cli.compose.updates import require_admission
 
             require_rights(session, job, needs, follows=not wishes["detach"])
-            require_admission(session, job)
+            diff = require_admission(session, job)
+            # before the build, so that there is time to notice an outdated .env
+            if diff is not None and (names := changed_values(diff)):
+                console.progress([clean(f"==> These values change: {', '.join(names)}")])
             job, source = prepare_project(session, job, source, needs, options, prefer or "")
         console.progress([f'==> Releasing "{job.id}"'])
         fixed: dict[str, Any] = {"check_index": None, "wait": False, "until": "promotable", "priority": None}

@@ -89,7 +89,7 @@ def _check_covered(session: Session, job: Job, needs: Needs) -> None:
                 clean(
                     f'the job "{job.id}" was not updated: a new mount would hide the data at {folders[folder]}. '
                 )
-                + clean(f"Copy it with `{export}`, and use `encamp job run -discard`")
+                + clean(f"Copy it with `{export}`, and add -discard")
             )
 
 

@@ -18,6 +18,7 @@ from daemon.cli.ports import features
 from daemon.cli.session import CALL_S, Session
 from daemon.cli.text import clean
 from daemon.compose.edition import META, Deployed, Registered
+from daemon.jobspec.difftypes import JobDiff
 from daemon.jobspec.updates import changes_pin, is_destructive
 from daemon.model.alloc import Allocation
 from daemon.model.base import decode
@@ -75,8 +76,11 @@ def deployed(session: Session, namespace: str, name: str) -> Deployed:
     )
 
 
-def require_admission(session: Session, job: Job, check_index: int | None = None) -> None:
-    """Raises what the servers would refuse the job for. Call it before anything is created or changed for the job."""
+def require_admission(session: Session, job: Job, check_index: int | None = None) -> JobDiff | None:
+    """Raises what the servers would refuse the job for. Call it before anything is created or changed for the job.
+
+    Returns how it differs from the stored job, if there is one and the servers say so.
+    """
     try:
         answer = session.call(
             JOB_PLAN, job=job, only_diff=True, namespace=job.namespace, timeout_s=_ADMISSION_S
@@ -85,7 +89,7 @@ def require_admission(session: Session, job: Job, check_index: int | None = None
         # a token may have register-job without plan-job
         if error.details.get("capability") == "plan-job":
             _require_valid(session, job)
-            return
+            return None
         raise
     except InvalidInput as error:
         problems = error.details.get("problems", ())
@@ -95,6 +99,7 @@ def require_admission(session: Session, job: Job, check_index: int | None = None
         raise InvalidInput(f"the project is refused (each service is a group):{listed}") from None
     if conflict := index_conflict(job.id, check_index, answer.job_modify_index):
         raise conflict
+    return answer.diff if answer.job_modify_index else None
 
 
 def _require_valid(session: Session, job: Job) -> None:

@@ -51,7 +51,8 @@ class Shipment:
         self._job = job
         self._needs = needs
         self._options = options
-        self._builds = _services_first(needs.builds if needs is not None else builds, job)
+        builds = _services_first(needs.builds if needs is not None else builds, job)
+        self._builds = [build.with_newest_base() for build in builds] if options.pulls else builds
         self._cleanup = ExitStack()
         self._unpublished: list[Built] = []
         #: by name.

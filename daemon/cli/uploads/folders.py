@@ -76,4 +76,6 @@ def _path(source: str, file: str, root: str) -> str:
         raise InvalidInput(
             f"{file}: the artifact {source} must be a folder, relative to the job file, but {path} is none; {advice}"
         )
+    if not os.listdir(path):
+        raise InvalidInput(f"{file}: the artifact {source} is an empty folder; build it first")
     return path

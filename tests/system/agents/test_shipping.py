@@ -294,3 +294,20 @@ def test_a_failed_release_says_what_has_failed_and_what_still_runs(make_site):
     wait_for("the migration", lambda: len(site.engines["n1"].containers()) == 2)
     assert "takes no prefix" in site.run("rollback", "sho", code=1)
     assert re.search(r'The migration "migrate" of version \d keeps running', site.run("rollback", "shop"))
+
+
+def test_deploy_names_changed_values_and_takes_a_newer_base_only_with_pull(make_site):
+    site = make_site()
+    base = f"{REGISTRY}/base:latest"
+    site.write("", {"web": BUILT | {"env_file": ".env"}})
+    (site.project / "Dockerfile").write_text(f"FROM {base}\n")
+    (site.project / ".env").write_text("KEPT=1\nKEY=first\n")
+    site.publish(base, "old")
+    assert "values change" not in site.run("deploy")
+    # on another engine, so that the laptop keeps the old one
+    site.engines["n1"].build(base, "new", site.project.parent / "base")
+    site.engines["n1"].docker("push", base)
+    (site.project / ".env").write_text("KEPT=1\nKEY=second\n")
+    assert "These values change: KEY\n" in site.run("deploy") and site.contents() == {"web": "old"}
+    site.run("deploy", "-pull")
+    assert site.contents() == {"web": "new"}
