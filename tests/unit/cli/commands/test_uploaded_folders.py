@@ -93,6 +93,8 @@ def test_a_missing_folder_is_named(servers, encamp, project):
     (project / "dist").rename(project / "build")
     assert "./dist must be a folder" in encamp("job", "run", str(project / "site.nomad.hcl")).err
     assert encamp("job", "validate", str(project / "site.nomad.hcl")).code == 0
+    (project / "dist").mkdir()
+    assert "./dist is an empty folder" in encamp("job", "run", str(project / "site.nomad.hcl")).err
 
 
 def test_the_folder_goes_to_the_namespace_of_the_job_even_if_that_is_restricted(servers, encamp, project):
