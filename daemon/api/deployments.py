@@ -95,6 +95,8 @@ class RollbackPlan(Answer, frozen=True, kw_only=True):
     kept_values: tuple[str, ...] = ()
     #: the data that would get an older image, which may be unable to read it.
     data_at_risk: tuple[KeptData, ...] = ()
+    #: the failed version whose automatic revert the current one is; -1: it is none.
+    failed_version: int = -1
 
 
 class JobStableRequest(Write, frozen=True, kw_only=True):

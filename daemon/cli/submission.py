@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec.structs import replace
 
 from daemon.api.allocs import ALLOC_LIST, EVAL_GET
+from daemon.api.deployments import JOB_DEPLOYMENTS
 from daemon.api.jobs import JOB_GET, JOB_REGISTER, JobRegisterResponse
 from daemon.cli.following import follow
 from daemon.cli.following.judge import Outcome, Verdict
@@ -118,6 +119,8 @@ def submit(
         try:
             follower = follower_for(session, job.namespace, verbose=verbose, is_brief=is_brief)
             verdict = _follow(follower, job, answer, wait, until == "healthy", timeout_s)
+            if is_brief and verdict.outcome is Outcome.FAILED:
+                _follow_revert(session, job, answer.version, verbose=verbose, timeout_s=timeout_s)
         except (KeyboardInterrupt, NotLeader, Unavailable, DeadlineExceeded):
             session.console.note(
                 f'\nJob "{job.id}" stays submitted, and the servers go on with it; '
@@ -214,6 +217,23 @@ def _follow(
     return follower.end(
         Verdict(Outcome.PLACED, f'Job "{job.id}" is placed; use -wait to wait until it is complete')
     )
+
+
+def _follow_revert(
+    session: Session, job: Job, failed_version: int, *, verbose: bool, timeout_s: float
+) -> None:
+    """If the servers have reverted the release, say how that ends. Otherwise the user would roll back once more."""
+    follower = follower_for(session, job.namespace, verbose=verbose, is_brief=True)
+    current = follower.fetch(JOB_GET, id=job.id).job
+    deployments = follower.fetch(JOB_DEPLOYMENTS, id=job.id).deployments
+    if not any(row.job_version == failed_version and row.has_reverted(current) for row in deployments):
+        return
+    session.console.progress([f"==> Rolling back to version {current.reverts_to}"])
+    verdict = follower.health(current, current.version, timeout_s, since_index=current.job_modify_index)
+    if not verdict.exit_code:
+        session.console.progress(
+            ["==> The release has failed, and the previous one is back. Fix it, and deploy again."]
+        )
 
 
 def _result(session: Session, job: Job, answer: JobRegisterResponse, verdict: Verdict) -> dict[str, Any]:

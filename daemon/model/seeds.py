@@ -7,7 +7,6 @@ known whether the job has changed a file, or the service, or both.
 from __future__ import annotations
 
 import base64
-import hashlib
 import re
 from collections.abc import Iterator, Mapping
 from enum import Enum
@@ -57,6 +56,9 @@ def verbatim(data: bytes) -> dict[str, str]:
 
 def sent_digests(task: Task, folder: str) -> dict[str, str]:
     """The digests of the verbatim templates at or below `folder`, by their paths in a seeded volume."""
+    # every `job run` loads this module
+    import hashlib
+
     found = {}
     for template in task.templates:
         if f"{template.destination}/".startswith(f"{folder}/") and not template.directory:

@@ -80,7 +80,7 @@ class _Alice:
         self._differences["web      1 of 1"] = "web      2 of 2"
 
     def ship_changes(self) -> None:
-        """Ten changes, a release that crashes, and a rollback."""
+        """Ten changes, a release that crashes, its repair, and a rollback."""
         greetings = []
         for _ in range(_CHANGES):
             greetings.append(self.edit())
@@ -91,8 +91,9 @@ class _Alice:
             self.shell("encamp deploy")
             raise Failure("`encamp deploy` of a release that crashes exited with 0")
         self.shell(f"sed -i /missing_module/d {_JOB}/wsgi.py")
-        retry(lambda: self.shell(f"encamp job status -json {_JOB} | grep -q '\"Stable\": true'"), 120)
         self.require_greeting(greetings[-1])
+        greetings.append(self.edit())
+        self.follow("4. Ship a change")
         self.follow("5. When a release is bad")
         self.require_greeting(greetings[-2])
 

@@ -19,6 +19,7 @@ from daemon.cli.text import clean
 from daemon.cli.uploads.folders import upload_folders
 from daemon.compose.build import Build
 from daemon.compose.hidden import changed_values
+from daemon.jobspec.difftypes import JobDiff
 from daemon.model.editions import RELEASES_EDITION
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job
@@ -75,13 +76,19 @@ def deploy(ctx: click.Context, /, file: str, pull: bool, prefer: str | None, **w
 
             require_rights(session, job, needs, follows=not wishes["detach"])
             diff = require_admission(session, job)
-            # before the build, so that there is time to notice an outdated .env
-            if diff is not None and (names := changed_values(diff)):
-                console.progress([clean(f"==> These values change: {', '.join(names)}")])
+            if diff is not None:
+                console.progress(_notable_changes(diff))
             job, source = prepare_project(session, job, source, needs, options, prefer or "")
         console.progress([f'==> Releasing "{job.id}"'])
         fixed: dict[str, Any] = {"check_index": None, "wait": False, "until": "promotable", "priority": None}
         return submit(session, job, source, is_brief=True, **fixed, **wishes)
+
+
+def _notable_changes(diff: JobDiff) -> list[str]:
+    """Shown before the build, so that there is time to notice an outdated .env or checkout."""
+    removed = [group.name for group in diff.task_groups if group.type == "Deleted"]
+    lists = {"These values change": changed_values(diff), "These services are removed": removed}
+    return [clean(f"==> {title}: {', '.join(names)}") for title, names in lists.items() if names]
 
 
 def _job_file_in(folder: Path) -> str:

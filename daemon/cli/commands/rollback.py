@@ -26,7 +26,11 @@ from daemon.model.wording import some_names
 @command("rollback", example="encamp rollback shop\nencamp rollback -dry-run shop")
 @click.argument("job", shell_complete=complete.jobs)
 @option("-dry-run", is_flag=True, help="Only show what would change.")
-@option("-yes", is_flag=True, help="Do not ask before a service with data gets an older image.")
+@option(
+    "-yes",
+    is_flag=True,
+    help="Do not ask, as it would after an automatic rollback, or before data gets an older image.",
+)
 @option("-detach", is_flag=True, help="Do not follow the release.")
 @verbose_option
 @json_option
@@ -53,7 +57,7 @@ def rollback(
         if as_json:
             console.json(plan)
         return 0
-    if plan.data_at_risk and not yes:
+    if (plan.data_at_risk or plan.failed_version >= 0) and not yes:
         confirm()
     fetch_for_revert(session, target)
     answer = session.call(
@@ -88,6 +92,10 @@ def _show_plan(session: Session, plan: RollbackPlan, verb: str) -> None:
     if plan.kept_values:
         names = some_names(plan.kept_values)
         console.warn(clean(f"these keep their current values, which that version did not have: {names}"))
+    if plan.failed_version >= 0:
+        console.warn(
+            f"the failed version {plan.failed_version} was rolled back already; this goes back one more release"
+        )
     if plan.data_at_risk:
         console.warn(clean(f"{risk(plan.data_at_risk)}; go on only if the old image can read that"))
 

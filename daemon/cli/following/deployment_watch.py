@@ -110,7 +110,7 @@ class DeploymentWatch(Struct):
                 clean(deployment.status_description),
                 *why_bad(allocs, self.version, deployment.status_description),
                 *self.running_migrations(allocs),
-                *self._what_runs(allocs),
+                *(self._what_runs(allocs) if deployment.status == DeploymentStatus.FAILED else ()),
                 *map(clean, choices(deployment, is_compose=self.is_compose)),
                 f"`encamp deployment status {id_}` and `encamp job status {shlex.quote(self.job_id)}` show more.",
             ),
@@ -128,7 +128,8 @@ class DeploymentWatch(Struct):
     def _what_runs(self, allocs: Sequence[Allocation]) -> Iterator[str]:
         services = [alloc for alloc in allocs if alloc.task_group not in self.migrations]
         working = [alloc for alloc in services if _is_working(alloc)]
-        if older := {alloc.task_group for alloc in working if alloc.job_version < self.version}:
+        # a revert gives them a newer number
+        if older := {alloc.task_group for alloc in working if alloc.job_version != self.version}:
             yield clean(f"The previous version still runs in: {some_names(list(older))}.")
         failing = {
             alloc.task_group for alloc in services if alloc.job_version == self.version and _is_failing(alloc)

@@ -252,7 +252,8 @@ class Pinner:
                     raise Unavailable(f"node {node_id[:8]} has not said whether it has the image {name}")
                 progress = decode(frame, ImageProgress)
                 if progress.problem:
-                    raise NoImage(progress.problem)
+                    node = next((host.name for host in known.hosts if host.id == node_id), node_id[:8])
+                    raise NoImage(f"on node {node}: {progress.problem}")
                 if progress.pin is not None:
                     self._present |= {(node_id, content) for content in progress.pin.contents.values()}
                     return progress.pin

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
+from daemon.health.job_health import reverted_deployment
 from daemon.model.encrypted_env import changed_names, encrypted_names, has_encrypted_env
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound
@@ -116,6 +117,7 @@ class VersionEndpoints(AdmittingEndpoints):
                     f"values, run `encamp job revert {quoted} {version.version}`"
                 )
             else:
+                failed = reverted_deployment(self._context.state, current)
                 return api.RollbackPlan(
                     job=restored,
                     submit_time_ns=version.submit_time_ns,
@@ -123,6 +125,7 @@ class VersionEndpoints(AdmittingEndpoints):
                     diff=await in_thread(diff_jobs, current, restored),
                     kept_values=tuple(kept_values),
                     data_at_risk=tuple(data_under_other_image(current, restored)),
+                    failed_version=failed.job_version if failed is not None else -1,
                 )
         if changed_values:
             raise Conflict(_only_values(current, changed_values))

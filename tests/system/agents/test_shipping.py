@@ -282,10 +282,13 @@ def test_a_failed_release_says_what_has_failed_and_what_still_runs(make_site):
         site.write(migration, {"migrate": migrate, "web": BUILT | waits})
         return site.run("deploy", *(["-detach"] if code is None else []), code=code or 0)
 
+    deploy("echo", 0)
     deploy("true", 0)
     failure = deploy("echo no such table >&2; exit 3", 1)
     assert failure.count("| no such table") == 1 and "previous version still runs in: web" in failure
     assert "keeps running" not in failure and "Evaluation" not in failure
+    assert "the previous one is back" in failure
+    assert "was rolled back already" in site.run("rollback", "shop", code=1)
     site.run("job", "stop", "shop")
     site.run("job", "start", "shop")
     assert site.contents() == {"web": "true"}

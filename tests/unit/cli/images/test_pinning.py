@@ -115,7 +115,7 @@ def test_a_missing_image_stops_a_submission_that_would_stop_something_or_promise
     cluster = Cluster({"a": None, "b": None})
     assert cluster.submit(RUN) is None and "the registry refuses" in cluster.warnings[0]
     for rules, running_hosts in ((RUN, 1), (DEPLOY, 0)):
-        with pytest.raises(InvalidInput, match="not available: the registry refuses"):
+        with pytest.raises(InvalidInput, match="not available: on node a: the registry refuses"):
             cluster.submit(rules, running_hosts=running_hosts)
     with pytest.raises(InvalidInput, match="not connected"):
         Cluster({}).submit(PULL, pin=replace(pin("old"), node_id="a"), running_hosts=1)
