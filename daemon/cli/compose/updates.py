@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from functools import partial
 from types import MappingProxyType
+from zlib import crc32
 
 from msgspec.structs import replace
 
@@ -23,6 +24,7 @@ from daemon.jobspec.updates import changes_pin, is_destructive
 from daemon.model.alloc import Allocation
 from daemon.model.base import decode
 from daemon.model.defaults import canonicalize
+from daemon.model.editions import RELEASES_EDITION, edition_of
 from daemon.model.enclosure import Enclosure
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import (
@@ -34,6 +36,7 @@ from daemon.model.errors import (
 )
 from daemon.model.job import IMAGE_REVISION, Job, Task, TaskGroup
 from daemon.model.resources import Network
+from daemon.model.volume import anonymous_name
 from plugins.images import UPLOAD_SCHEME
 
 _ADMISSION_S = 30.0
@@ -131,14 +134,36 @@ def has_new_images(job: Job, marked: Job, before: Job | None) -> bool:
     )
 
 
-def with_migrations_due(job: Job, before: Job | None) -> Job:
-    """As after `docker compose down`, a stopped project repeats its migrations: its data may have been restored."""
-    if before is None or not before.stop:
+def with_migrations_due(job: Job, before: Job | None, data_mark: str = "") -> Job:
+    """A project repeats its migrations after a stop, as after `docker compose down`, and when `data_mark` changes."""
+    if before is None:
         return job
-    revision = {IMAGE_REVISION: str(before.job_modify_index)}
-    return job.with_tasks(
-        lambda group, task: replace(task, meta=task.meta | revision) if group.once else task
-    )
+
+    def revised(group: TaskGroup, task: Task) -> Task:
+        earlier = task.meta.get(IMAGE_REVISION, "").partition("+")[0]
+        revision = (str(before.job_modify_index) if before.stop else earlier) + (
+            data_mark and f"+{data_mark}"
+        )
+        return replace(task, meta=task.meta | {IMAGE_REVISION: revision}) if group.once and revision else task
+
+    return job.with_tasks(revised)
+
+
+def data_mark(session: Session, job: Job) -> str:
+    """It changes when a volume gets another directory, as by a restore, which may bring back an old schema."""
+    if not job.has_migrations or edition_of(job) < RELEASES_EDITION:
+        return ""
+    names = {request.source for group in job.task_groups for request in group.volumes.values()}
+    names |= {anonymous_name(job.id, group.name) for group in job.task_groups}
+    directories = []
+    with suppress(PermissionDenied):
+        volumes = (
+            volume for page in session.pages(VOLUME_LIST, allow_stale=False) for volume in page.volumes
+        )
+        directories = sorted(
+            volume.directory for volume in volumes if volume.name in names and volume.directory
+        )
+    return f"{crc32(repr(directories).encode()):08x}" if directories else ""
 
 
 def _outline(session: Session, namespace: str, name: str) -> Job | None:

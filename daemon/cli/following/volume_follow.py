@@ -248,6 +248,10 @@ def _result(latest: VolumeResponse, operation: VolumeOperation, node: str) -> li
     done = "has moved to" if operation.kind == MOVE else f"is restored from snapshot {snapshot}{taken} on"
     lines = [f'Volume "{volume.name}" {done} node {node}, at {clean(volume.host_path)}.']
     lines += [f"`encamp job status {clean(job)}` shows the job starting there." for job in operation.jobs]
+    if operation.kind != MOVE and operation.jobs:
+        lines.append(
+            "The job keeps its version. If a migration has run since that snapshot, deploy again, or revert the job."
+        )
     if latest.superseded:
         lines.append(f"The earlier data stays until `encamp volume delete {latest.superseded[-1]}`.")
     return lines

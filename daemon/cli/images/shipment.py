@@ -156,9 +156,9 @@ class Shipment:
         if needs is None:
             self._warn_of_unpinnable()
             return pinned
-        from daemon.cli.compose.updates import with_migrations_due
+        from daemon.cli.compose.updates import data_mark, with_migrations_due
 
-        return with_migrations_due(pinned, needs.deployed_job)
+        return with_migrations_due(pinned, needs.deployed_job, data_mark(self._session, job))
 
     def _free_uploaded_groups(self, job: Job) -> Job:
         """A group was bound to its node only because no other one could get its image."""

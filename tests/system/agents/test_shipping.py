@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 
 import pytest
 
@@ -314,3 +315,27 @@ def test_deploy_names_changed_values_and_takes_a_newer_base_only_with_pull(make_
     assert "These values change: KEY\n" in site.run("deploy") and site.contents() == {"web": "old"}
     site.run("deploy", "-pull")
     assert site.contents() == {"web": "new"}
+
+
+@pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")
+def test_the_first_deployment_after_a_restore_repeats_the_migration(make_site, tmp_path):
+    site = make_site()
+    (tmp_path / "backups").mkdir()
+    site.agent.run(
+        "backup-target", "apply", site.agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"')
+    )
+    with_data = {"volumes": ["data:/data"]}
+    migrate = BUILT | with_data | {"command": "cp /content /data/schema", "restart": "no"}
+    web = BUILT | with_data | {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
+
+    def deploy(code):
+        backup = {"x-encamp": {"backup": {"target": "nas"}}}
+        site.write(code, {"migrate": migrate, "web": web}, volumes={"data": {}}, **backup)
+        return re.search(r"migrate +(completed|unchanged)", site.run("deploy"))[1]
+
+    deploy("one")
+    site.run("volume", "backup", "-job", "shop")
+    deploy("two")
+    assert "deploy again" in site.run("volume", "restore", "-job", "shop")
+    assert [deploy("two"), deploy("two")] == ["completed", "unchanged"]
+    site.run("job", "plan", ".")
