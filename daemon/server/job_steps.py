@@ -207,5 +207,5 @@ def warn_of_undone_scaling(submission: Submission) -> Iterator[str]:
         if scaled is not None and submitted is not None and submitted.count == written_count != scaled.count:
             yield (
                 f'the group "{name}" was scaled to {scaled.count}, and this sets it back to {written_count}, as in its '
-                "file; `encamp job run -preserve-counts` keeps the current counts"
+                "file; the option -preserve-counts keeps the current counts"
             )

@@ -9,6 +9,7 @@ from typing import Any
 import click
 
 from daemon.cli import connect, job_file
+from daemon.cli.confirm import confirm
 from daemon.cli.console import Console
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, option, settings_of, verbose_option
@@ -31,6 +32,7 @@ _JOB_FILES = ("*.nomad.hcl", "*.nomad", "*.hcl")
 @command("deploy", example="encamp deploy\nencamp deploy -name staging -env-file staging.env ~/shop")
 @job_file.file_options
 @job_file.pull_option
+@option("-yes", is_flag=True, help="Do not ask before a host name is no longer served.")
 @option("-detach", is_flag=True, help="Do not follow the release.")
 @option(
     "-timeout",
@@ -46,7 +48,7 @@ _JOB_FILES = ("*.nomad.hcl", "*.nomad", "*.hcl")
 @option("-json-output", is_flag=True, help="Print the result as JSON. Progress goes to stderr.")
 @verbose_option
 @click.pass_context
-def deploy(ctx: click.Context, /, file: str, pull: bool, prefer: str | None, **wishes: Any) -> int:
+def deploy(ctx: click.Context, /, file: str, pull: bool, yes: bool, prefer: str | None, **wishes: Any) -> int:
     """Build a project's images, upload them to the cluster, and release them.
 
     FILE is a Compose file, a job file, or a folder with one of them; by default the current folder. The new version
@@ -78,6 +80,7 @@ def deploy(ctx: click.Context, /, file: str, pull: bool, prefer: str | None, **w
             diff = require_admission(session, job)
             if diff is not None:
                 console.progress(_notable_changes(diff))
+            _confirm_lost_hosts(console, needs.deployed_job, job, yes=yes)
             job, source = prepare_project(session, job, source, needs, options, prefer or "")
         console.progress([f'==> Releasing "{job.id}"'])
         fixed: dict[str, Any] = {"check_index": None, "wait": False, "until": "promotable", "priority": None}
@@ -89,6 +92,20 @@ def _notable_changes(diff: JobDiff) -> list[str]:
     removed = [group.name for group in diff.task_groups if group.type == "Deleted"]
     lists = {"These values change": changed_values(diff), "These services are removed": removed}
     return [clean(f"==> {title}: {', '.join(names)}") for title, names in lists.items() if names]
+
+
+def _confirm_lost_hosts(console: Console, before: Job | None, job: Job, *, yes: bool) -> None:
+    """With the values of a staging copy but without its -name, production would turn into that copy."""
+    if before is None or before.stop:
+        return
+    lost = {claim.route.host for claim in before.claims} - {claim.route.host for claim in job.claims}
+    if lost:
+        names = ", ".join(sorted(lost))
+        console.warn(
+            clean(f'"{job.id}" will no longer serve {names}; a second copy of a project needs its own -name')
+        )
+        if not yes:
+            confirm()
 
 
 def _job_file_in(folder: Path) -> str:

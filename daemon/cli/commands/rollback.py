@@ -91,7 +91,7 @@ def _show_plan(session: Session, plan: RollbackPlan, verb: str) -> None:
     console.progress(diff_lines(hidden_in_history(plan.diff, current, target), brief=True))
     if plan.kept_values:
         names = some_names(plan.kept_values)
-        console.warn(clean(f"these keep their current values, which that version did not have: {names}"))
+        console.warn(clean(f"these values were different in that version, and stay as they are now: {names}"))
     if plan.failed_version >= 0:
         console.warn(
             f"the failed version {plan.failed_version} was rolled back already; this goes back one more release"

@@ -185,7 +185,9 @@ class Builder:
         held = self._new_tag()
         tags = [*dict.fromkeys(same.tag for same in builds), held]
         about = f"the image {build.image}" + (f" for {platform}" if platform else "")
-        self._console.progress([clean(f"==> Building {about}")])
+        others = dict.fromkeys(same.image for same in builds if same.image != build.image)
+        also = f" (also {', '.join(others)})" if others else ""
+        self._console.progress([clean(f"==> Building {about}{also}")])
         words = build.command(tags, platform)
         if not run_visibly(words, stdin=build.inline, environment=build.environment):
             advice = (

@@ -339,3 +339,17 @@ def test_the_first_deployment_after_a_restore_repeats_the_migration(make_site, t
     assert "deploy again" in site.run("volume", "restore", "-job", "shop")
     assert [deploy("two"), deploy("two")] == ["completed", "unchanged"]
     site.run("job", "plan", ".")
+
+
+def test_deploy_asks_before_a_project_loses_its_host_name(make_site):
+    site = make_site()
+
+    def deploy(host, *options, code=0):
+        routed = {"image": BUSYBOX, "x-encamp": {"route": {"host": host, "port": 80}}}
+        site.write("", {"web": routed})
+        return site.run("deploy", "-detach", *options, code=code)
+
+    deploy("shop.example.com")
+    assert "no longer serve shop.example.com" in deploy("staging.example.com", code=1) and site.version() == 0
+    deploy("staging.example.com", "-yes")
+    assert site.version() > 0
