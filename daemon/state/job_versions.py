@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from daemon.jobspec.updates import changes_pin
 from daemon.model.enums import JobStatus
-from daemon.model.job import Job, TaskGroup
+from daemon.model.job import IMAGE_REVISION, Job, Task, TaskGroup
 from daemon.model.summary import JobSummary
 
 #: versions kept, including the latest.
@@ -23,7 +23,7 @@ def same_spec(one: Job, other: Job) -> bool:
 
 
 def same_release(one: Job, other: Job) -> bool:
-    """True when both ask for the same but for their counts, and for where they get the same images."""
+    """True when both ask for the same but for their counts, repeated migrations, and where they get their images."""
     pairs = ((task, other.task(group.name, task.name)) for group in one.task_groups for task in group.tasks)
     return _release(one) == _release(other) and not any(changes_pin(*pair) for pair in pairs)
 
@@ -138,7 +138,12 @@ def _same_code(one: Job, other: Job) -> bool:
 
 
 def _release(job: Job) -> Job:
-    unpinned = _bare(job).with_tasks(lambda group, task: replace(task, image_pin=None))
+    def plain(group: TaskGroup, task: Task) -> Task:
+        # the revision of a migration only makes it run again
+        meta = {key: text for key, text in task.meta.items() if not (group.once and key == IMAGE_REVISION)}
+        return replace(task, image_pin=None, meta=meta)
+
+    unpinned = _bare(job).with_tasks(plain)
     return replace(unpinned, task_groups=tuple(replace(group, count=0) for group in unpinned.task_groups))
 
 

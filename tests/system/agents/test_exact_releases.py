@@ -15,6 +15,7 @@ __all__ = ["make_site"]
 pytestmark = [pytest.mark.root, pytest.mark.docker, pytest.mark.timeout(900)]
 
 DATABASE = f"{REGISTRY}/db:latest"
+BASE = f"{REGISTRY}/base:latest"
 SERVICES = {"web": IDLE | {"build": "."}, "db": IDLE | {"image": DATABASE, "volumes": ["data:/data"]}}
 
 
@@ -30,6 +31,7 @@ class History:
         self.published = "db 0"
         self.expected = {}
         site.publish(DATABASE, self.published)
+        site.publish(BASE, "base")
 
     @property
     def now(self):
@@ -39,6 +41,7 @@ class History:
         self.edits += 1
         here = {"x-encamp": {"node": "n1"}} if self.builds_on_node else {}
         self.site.write(f"code {self.edits}", SERVICES, volumes={"data": {}}, **here)
+        (self.site.project / "Dockerfile").write_text(f"FROM {BASE}\nCOPY content /content\n")
         return f"code {self.edits}"
 
     def submit(self, *words, **contents):
@@ -94,7 +97,7 @@ class History:
     def roll_back(self):
         others = [contents for contents in self.expected.values() if contents != self.now]
         if others:
-            self._go_back(("rollback", "shop"), others[-1])
+            self._go_back(("rollback", "-yes", "shop"), others[-1])
 
     def _go_back(self, words, contents):
         output = self.site.run(*words, code=None)

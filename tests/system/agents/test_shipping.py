@@ -339,6 +339,8 @@ def test_the_first_deployment_after_a_restore_repeats_the_migration(make_site, t
     assert "deploy again" in site.run("volume", "restore", "-job", "shop")
     assert [deploy("two"), deploy("two")] == ["completed", "unchanged"]
     site.run("job", "plan", ".")
+    site.run("rollback", "-yes", "shop")
+    assert site.contents() == {"web": "one"}
 
 
 def test_deploy_asks_before_a_project_loses_its_host_name(make_site):
