@@ -28,6 +28,8 @@ class ImagePin(Wire, frozen=True, kw_only=True):
     was_running: bool = False
     #: the node in whose engine the name was looked up; "": none.
     node_id: str = ""
+    #: the job's own submission has built it. What others push under its name is no update for it.
+    is_built: bool = False
 
     @property
     def short(self) -> str:

@@ -64,19 +64,19 @@ def outdated(session: Session, job: str | None, as_json: bool) -> int:
 
 def _statuses(session: Session, job: Job) -> Iterator[ImageStatus]:
     users = {
-        (task.pinnable_image, task.image_pin and task.image_pin.digest): (group.name, task.name)
+        (task.pinnable_image, task.image_pin and task.image_pin.digest): (group.name, task)
         for group in job.task_groups
         for task in group.tasks
         if _is_from_registry(task)
     }
-    for (image, _), (group_name, task_name) in users.items():
+    for (image, _), (group_name, task) in users.items():
         try:
             answer = session.call(
                 IMAGE_CHECK,
                 id=job.id,
                 namespace=job.namespace,
                 group=group_name,
-                task=task_name,
+                task=task.name,
                 timeout_s=_CHECK_S,
             )
         except (Unavailable, DeadlineExceeded) as error:
@@ -87,7 +87,7 @@ def _statuses(session: Session, job: Job) -> Iterator[ImageStatus]:
             namespace=job.namespace,
             job_id=job.id,
             image=image,
-            status=_judge(answer),
+            status=_judge(answer, is_built=task.image_pin is not None and task.image_pin.is_built),
             digest=answer.digest,
             newest_digest=answer.newest.digest,
             problem=answer.newest.problem,
@@ -101,7 +101,7 @@ def _is_from_registry(task: Task) -> bool:
     return is_pulled and bool(task.pinnable_image) and not task.pinnable_image.startswith(UPLOAD_SCHEME)
 
 
-def _judge(answer: ImageCheckResponse) -> str:
+def _judge(answer: ImageCheckResponse, *, is_built: bool) -> str:
     if answer.newest.is_denied:
         return "denied"
     if answer.newest.is_missing or (answer.own is not None and answer.own.is_missing):
@@ -109,7 +109,7 @@ def _judge(answer: ImageCheckResponse) -> str:
     if not answer.newest.digest:
         return "unknown"
     # without a pin or a container, the next start takes what the registry has
-    return "current" if answer.digest in ("", answer.newest.digest) else "moved"
+    return "current" if is_built or answer.digest in ("", answer.newest.digest) else "moved"
 
 
 def _view(statuses: list[ImageStatus]) -> Report:

@@ -27,6 +27,7 @@ from daemon.model.pins import ImagePin
 from plugins.docker_driver.content import registry_digests
 from plugins.docker_driver.facts import engine_id
 from plugins.docker_driver.kept import HOST
+from plugins.docker_driver.units import split_image
 from plugins.fingerprint.cpu import ARCHES
 from plugins.images import UPLOAD_SCHEME
 
@@ -79,6 +80,7 @@ class Built:
             volumes=tuple(sorted({path for image in self.variants for path in image.facts.volumes})),
             digest=digest,
             upload=upload,
+            is_built=True,
         )
 
 
@@ -226,6 +228,20 @@ def push(session: Session, name: str, image: LocalImage) -> str:
     if not digests:
         raise Conflict(f"another build has replaced the image {name} during its push; run the command again")
     return digests[0]
+
+
+def push_lasting_tag(session: Session, name: str, image: LocalImage) -> None:
+    """The name moves on with the next push, and many registries delete the images that have no tag."""
+    tag = f"{split_image(name)[0]}:encamp-{image.facts.content[:12]}"
+    docker("tag", image.id, tag)
+    try:
+        docker("push", "--quiet", "--", tag, timeout_s=TRANSFER_S)
+    except Conflict as error:
+        session.console.warn(
+            clean(f"the registry may delete this image once {name} has moved: {error.message}")
+        )
+    finally:
+        _remove_tag(tag)
 
 
 def _merged(built: list[Built]) -> list[Built]:

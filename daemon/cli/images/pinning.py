@@ -112,6 +112,8 @@ class Pinner:
             current = _running_elsewhere(name, built.get(name), earlier)
         if name in built:
             return _successor(current, built[name])
+        if current is not None and current.is_built and self._rules.pulls:
+            return current
         if current is not None and (current.upload or policy != "always"):
             return self._local_successor(known, current, policy)
         if known.containers and policy != "always":

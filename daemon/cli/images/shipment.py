@@ -101,7 +101,7 @@ class Shipment:
 
     def publish(self, meanwhile: Callable[[], None] = lambda: None) -> None:
         """Push or upload what was built. Raises: EncampError."""
-        from daemon.cli.images.building import push
+        from daemon.cli.images.building import push, push_lasting_tag
 
         while self._unpublished:
             built = self._unpublished[0]
@@ -109,6 +109,8 @@ class Shipment:
             for name in filter(registry_of, built.names):
                 is_pushed = is_shipped or any(task.has_other_engines for task in built.tasks)
                 digest = push(self._session, name, built.variants[0]) if is_pushed else ""
+                if is_shipped:
+                    push_lasting_tag(self._session, name, built.variants[0])
                 self._built[name] = built.pin(name, digest=digest)
             if names := [name for name in built.names if not registry_of(name)]:
                 is_uploaded = is_shipped or any(map(_needs_upload, built.tasks)) or UPLOAD_SCHEME in names[0]

@@ -355,3 +355,15 @@ def test_deploy_asks_before_a_project_loses_its_host_name(make_site):
     assert "no longer serve shop.example.com" in deploy("staging.example.com", code=1) and site.version() == 0
     deploy("staging.example.com", "-yes")
     assert site.version() > 0
+
+
+def test_pull_does_not_take_the_build_of_another_project(make_site):
+    site = make_site()
+    for job, code in (("shop", "good"), ("staging", "untested")):
+        site.write(code, {"web": BUILT | {"image": f"{REGISTRY}/app"}})
+        site.run("deploy", "-name", job)
+    assert "All images are current" in site.run("job", "outdated", "shop")
+    site.run("job", "run", "-pull", ".")
+    assert site.contents() == {"web": "good"}
+    tags = site.project.parent / "registry/docker/registry/v2/repositories/app/_manifests/tags"
+    assert len(list(tags.glob("encamp-*"))) == 2
