@@ -56,7 +56,7 @@ def parsed(text: str) -> Job:
 def blocks_of(block: BlockDef, seen: set[str]) -> Iterator[str]:
     """Names of all blocks that a job file may have; those without keys of their own (`policy`) are data."""
     for child in block.children:
-        if child.name not in seen and child.name != "policy":
+        if child.name not in seen and child.name != "policy" and not child.hidden:
             seen.add(child.name)
             yield child.name
             if child.block is not None:
