@@ -34,8 +34,9 @@ def hidden_in_history(diff: JobDiff, older: Job, newer: Job) -> JobDiff:
 
 
 def changed_values(diff: JobDiff) -> list[str]:
-    """The names of the encrypted values that are added, changed or removed."""
-    fields = (field for group in diff.task_groups for task in group.tasks for field in task.fields)
+    """The names of the encrypted values that are added to, changed in or removed from a task that stays."""
+    tasks = (task for group in diff.task_groups for task in group.tasks if task.type == "Edited")
+    fields = (field for task in tasks for field in task.fields)
     prefix = "EncryptedEnv["
     return sorted({field.name[len(prefix) : -1] for field in fields if field.name.startswith(prefix)})
 
