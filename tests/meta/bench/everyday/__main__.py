@@ -68,7 +68,7 @@ def _measure_all(options, installed, cgroup):
     run("tar", "-rf", SHARE / "image.tar", "-C", FILES, "serve.sh")
     samples = defaultdict(lambda: defaultdict(list))
     for name in options.products * options.repeats:
-        with _machines(name, installed, cgroup, options.journals) as machines:
+        with _machines(name, installed, cgroup, options) as machines:
             product = PRODUCTS[name](machines, partial(_spare_machine, installed, cgroup))
             product.set_up()
             for work in (work for work in _ALL if work in options.work and work in product.workloads):
@@ -81,15 +81,15 @@ def _measure_all(options, installed, cgroup):
 
 
 @contextmanager
-def _machines(name, installed, cgroup, journals):
+def _machines(name, installed, cgroup, options):
     machines = [Machine(number, WORK, cgroup, installed) for number in network.MACHINES]
     try:
-        at_once(_prepare, machines)
+        at_once(partial(_prepare, has_registry="change" in options.work), machines)
         yield machines
     finally:
-        if journals:
+        if options.journals:
             for machine in machines:
-                (journals / f"{name}-{machine.name}.log").write_text(machine.journal())
+                (options.journals / f"{name}-{machine.name}.log").write_text(machine.journal())
         at_once(Machine.remove, machines)
 
 
@@ -103,9 +103,10 @@ def _spare_machine(installed, cgroup):
         machine.remove()
 
 
-def _prepare(machine):
-    # otherwise Swarm would ask a registry for the image before each start
-    (machine.root_disk.place / "etc/default/docker").write_text("DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1\n")
+def _prepare(machine, *, has_registry=False):
+    if not has_registry:
+        # otherwise Swarm would ask a registry for the image before each start
+        (machine.root_disk.place / "etc/default/docker").write_text("DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1\n")
     machine.boot()
     machine.run("systemctl", "start", "docker")
     machine.run("docker", "import", "--change", 'CMD ["/serve.sh"]', "image.tar", "web:1")

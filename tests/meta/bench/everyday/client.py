@@ -1,25 +1,36 @@
 """The client that takes all times. It asks no product where the instances are, but tries the machines' open ports."""
 
+import re
 import socket
 import time
 from contextlib import suppress
 
-from tests.chaos.programs import Failure, pause
+from tests.chaos.programs import Failure, pause, run
 
 #: all products choose higher ports for containers, and listen on lower ones themselves.
 _FIRST_PORT = 20000
 _LISTENING = "0A"
 _POLL_S = 0.05
 _DEADLINE_S = 420
+#: a port is mapped before its container starts, which takes longer than this.
+_MAPS_POLL_S = 0.3
 
 
-def wait_for_instances(machines, version, count, ports=()):
-    """Returns when so many different instances of a version have responded. Raises: Failure."""
+def wait_for_instances(machines, version, count, ports=(), *, reads_maps=False):
+    """Returns when so many different instances of a version have responded. Raises: Failure.
+
+    `reads_maps`: also try the ports that the kernel forwards without a listener.
+    """
     deadline_s = time.monotonic() + _DEADLINE_S
     found = {}
+    mapped = dict.fromkeys(machines, ())
+    maps_due_s = 0.0
     while True:
+        if reads_maps and time.monotonic() > maps_due_s:
+            mapped = {machine: _mapped_ports(machine) for machine in machines}
+            maps_due_s = time.monotonic() + _MAPS_POLL_S
         for machine in machines:
-            for port in ports or _open_ports(machine):
+            for port in ports or (*_open_ports(machine), *mapped[machine]):
                 address = machine.private_address, port
                 if address not in found and (page := _fetch(address)).startswith(f"version {version} "):
                     found[address] = page
@@ -41,6 +52,11 @@ def _open_ports(machine):
                 break
             ports.add(int(local.partition(":")[2], 16))
     return [port for port in ports if port >= _FIRST_PORT]
+
+
+def _mapped_ports(machine):
+    maps = run("nsenter", "--net", f"--target={machine.pid}", "nft", "list", "maps", "ip")
+    return [int(port) for port in re.findall(r"tcp \. (\d+) :", maps)]
 
 
 def _fetch(address):

@@ -41,7 +41,7 @@ def change(product):
         for version in range(_CHANGES + 1):
             (folder / "start.sh").write_text(f"VERSION={version} exec /serve.sh\n")
             before_mb = _sent_mb(laptop)
-            wait = partial(wait_for_instances, product.machines, version, 2)
+            wait = partial(wait_for_instances, product.machines, version, 2, reads_maps=True)
             samples.append((*timed(partial(product.ship, laptop), wait), _sent_mb(laptop) - before_mb))
             pause(5)
     (folder / "large").unlink()
