@@ -129,6 +129,8 @@ class RepositoryOrder(Wire, frozen=True, kw_only=True):
     measured: tuple[str, ...] = ()
     #: the one to restore; "": the newest.
     snapshot: str = ""
+    #: no container uses the volume, so it stays empty if it has no snapshots.
+    may_be_empty: bool = False
     #: the parts of the data that the check reads.
     parts: tuple[str, ...] = ()
     checks_with_cache: bool = True

@@ -70,6 +70,11 @@ def anonymous_paths(group: TaskGroup, task: Task) -> list[str]:
     return [*(str(block.get("target")) for block in unnamed), *of_image]
 
 
+def leaves_anonymous_volume_unused(group: TaskGroup) -> bool:
+    """Whether its pins prove that none of its containers has an anonymous volume."""
+    return all(task.image_pin is not None and not anonymous_paths(group, task) for task in group.tasks)
+
+
 def _is_shared(volume: VolumeRequest) -> bool:
     if volume.sticky or (volume.type == "csi" and not volume.access_mode.startswith("multi-node")):
         return False

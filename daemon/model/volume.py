@@ -38,6 +38,7 @@ VOLUME_STATES = (PENDING, READY, UNAVAILABLE, DELETING)
 MKDIR = "mkdir"
 #: ends the name of the volume that is the folder of a Compose project.
 FOLDER_SUFFIX = "..folder"
+ANONYMOUS_SUFFIX = ".anonymous"
 MOUNTED_AT_MAX = 50
 #: the kinds of operations, and the feature level that has added them and bindings.
 MOVE, RESTORE, BACKUP = "move", "restore", "backup"
@@ -428,7 +429,7 @@ def modes(request: VolumeRequest) -> tuple[str, str]:
 
 def anonymous_name(job_id: str, group: str) -> str:
     """The name of the volume in which a group keeps the anonymous volumes of its containers."""
-    return f"{job_id}.{group}.anonymous"
+    return f"{job_id}.{group}{ANONYMOUS_SUFFIX}"
 
 
 def bound_id(job: Job) -> str:

@@ -20,7 +20,7 @@ from daemon.cli.text import clean, iso, pairs
 from daemon.cli.views import volumes as view
 from daemon.cli.with_session import with_session
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
-from daemon.model.volume import DELETING, DynamicVolume
+from daemon.model.volume import ANONYMOUS_SUFFIX, DELETING, DynamicVolume
 
 #: how long a new leader may wait for nodes before it marks them as down.
 _UNHEARD_S = 300.0
@@ -156,6 +156,7 @@ def restore(
         volumes = _with_snapshot(session, _without(own, options["excluded"]), options["snapshot"])
         if not with_linked:
             _require_unlinked(session, job, own)
+        _warn_of_lost_exclusions(session, options["excluded"])
         _run_one_at_a_time(session, _one_of_each_set(session, volumes), begin, detach=detach)
         return
     begin(id=volume)
@@ -227,6 +228,19 @@ def _without(volumes: list[DynamicVolume], excluded: Sequence[str]) -> list[Dyna
     return [volume for volume in volumes if volume.name not in excluded]
 
 
+def _warn_of_lost_exclusions(session: Session, excluded: Sequence[str]) -> None:
+    if not excluded:
+        return
+    for summary in _summaries(session, session.namespace):
+        name = summary.volume.name
+        if summary.is_lost and name in excluded:
+            session.console.warn(
+                f'the job cannot start while the volume "{name}" is on a lost node. `encamp volume restore -force '
+                f"{name}` restores its own newest snapshot; to start without its data, use `encamp volume delete "
+                f"-force {name}`, and create it again"
+            )
+
+
 def _require_unlinked(session: Session, job: str, own: Sequence[DynamicVolume]) -> None:
     """Raises Conflict, if the job's volumes are backed up together with those of another job."""
     linked = {name for each in own for name in session.call(VOLUME_GET, id=each.id).backed_up_with}
@@ -254,7 +268,9 @@ def _one_of_each_set(session: Session, volumes: Iterable[DynamicVolume]) -> list
     """One volume of each set that is backed up together, preferably one with `stop_tasks`."""
     representatives = []
     covered: set[tuple[str, str, str]] = set()
-    for volume in sorted(volumes, key=lambda each: not (each.backup and each.backup.stop_tasks)):
+    # the result names this volume, which should be one that the user knows
+    named_first = sorted(volumes, key=lambda volume: volume.name.endswith(ANONYMOUS_SUFFIX))
+    for volume in sorted(named_first, key=lambda each: not (each.backup and each.backup.stop_tasks)):
         if volume.key not in covered:
             representatives.append(volume)
             covered |= _keys_of_set(session, volume)

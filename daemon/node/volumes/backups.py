@@ -134,6 +134,9 @@ class Backups:
         except ResticError as error:
             if not (member.record.copy_of and is_missing(error)):
                 raise
+            if member.order.may_be_empty:
+                self.listings[member.record.storage_id] = ()
+                return
             raise ResticError(
                 f'volume "{member.record.copy_of}" has no repository: it was never backed up, or the storage is not '
                 f"mounted. With -job, -exclude leaves it out ({error.message})"
@@ -287,6 +290,8 @@ class Backups:
         needs = {}
         sources = {}
         for member in self._members.values():
+            if member.order.may_be_empty and not member.order.snapshot:
+                continue
             path = await self._path(member)
             snapshot = member.order.snapshot or await self._newest(member)
             sources[path] = snapshot, await in_thread(directories.clear, path)
@@ -296,6 +301,8 @@ class Backups:
 
         async def restore(member: _Member) -> None:
             path = await self._path(member)
+            if path not in sources:
+                return
             snapshot, target = sources[path]
             await member.restic.restore(snapshot, target, partial(self._note_progress, member))
             await in_thread(directories.unwrap, path)

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from datetime import UTC
+from functools import cached_property
 
 from msgspec.structs import replace
 
 from daemon.api.volume_data import RepositoryOrder
 from daemon.model.backup import BackupRepository, RepositoryAccess
 from daemon.model.errors import Conflict, NotFound
+from daemon.model.local_data import leaves_anonymous_volume_unused
 from daemon.model.snapshots import OWN_SCHEDULE, Snapshot, of_one_cluster, taken_together
-from daemon.model.volume import BACKUP, RESTORE, DynamicVolume, VolumeOperation
+from daemon.model.volume import BACKUP, RESTORE, DynamicVolume, VolumeOperation, anonymous_name
+from daemon.model.wording import iso
 from daemon.server.controllers.volumes.repositories import find_target
 from daemon.state.state import State
 
@@ -43,7 +47,8 @@ class Members:
         measured = tuple(each.id for each in row.details if each.size_bytes is not None)
         order = RepositoryOrder(storage_id=record.storage_id, access=access, measured=measured)
         if self._operation.kind != BACKUP:
-            return replace(order, snapshot=record.operation.snapshot)
+            may_be_empty = record.copy_of in self._unused
+            return replace(order, snapshot=record.operation.snapshot, may_be_empty=may_be_empty)
         target = find_target(self._state, row.target)
         verifies = bool(target.verify_data) or row.is_damaged
         schedule, keep = self._retention(record)
@@ -111,21 +116,47 @@ class Members:
         return [row for row in rows if row.folder in error and _CORRUPT.search(error)]
 
     def to_restore(self) -> tuple[dict[str, str], str]:
-        """By volume, the snapshots to restore; and a warning. Raises: Conflict, NotFound."""
+        """By volume, the snapshots to restore, with "" for one that stays empty; and a warning.
+
+        Raises: Conflict, NotFound.
+        """
         wanted = self._operation.snapshot
         listings = self._listings()
         if wanted and len(listings) == 1:
             return dict.fromkeys(listings, wanted), ""
+        used = {name: listing for name, listing in listings.items() if name not in self._unused}
         if wanted:
-            return {name: each.id for name, each in _same_backup(listings, wanted).items()}, ""
-        return self._newest_to_restore(self._of_one_cluster(listings))
+            named = _find(listings, wanted)
+            chosen, warning = _same_backup(used, named), ""
+        else:
+            chosen, warning = self._newest_to_restore(self._of_one_cluster(used))
+        snapshots = {name: snapshot.id for name, snapshot in chosen.items()}
+        for name in listings.keys() - chosen.keys():
+            snapshots[name] = _closest_to(listings[name], chosen)
+        return dict(sorted(snapshots.items())), warning
 
-    def _newest_to_restore(self, listings: dict[str, list[Snapshot]]) -> tuple[dict[str, str], str]:
+    @cached_property
+    def _unused(self) -> set[str]:
+        """The anonymous volumes of services that have none. They have no say in which backup is restored."""
+        jobs = (job for job in self._state.jobs() if job.namespace == self._performer.namespace)
+        unused = {
+            anonymous_name(job.id, group.name)
+            for job in jobs
+            for group in job.task_groups
+            if group.keep_anonymous_volumes and leaves_anonymous_volume_unused(group)
+        }
+        names = {record.copy_of for record in self.records}
+        # with nothing else to restore, the user wants the old data of these
+        return set() if names <= unused else names & unused
+
+    def _newest_to_restore(self, listings: dict[str, list[Snapshot]]) -> tuple[dict[str, Snapshot], str]:
         """By volume, the snapshots to restore if the user has named none; and a warning. Raises: Conflict."""
         needs_one_moment = len(listings) > 1 and any(
             each.backup and each.backup.stop_tasks for each in self._all
         )
         chosen = taken_together(listings) if needs_one_moment else {}
+        if chosen:
+            _require_newest_pause(listings, chosen)
         # volumes without a pause have schedules of their own, so their last common backup may be very old
         chosen = chosen or {name: listing[-1] for name, listing in listings.items()}
         warning = ""
@@ -137,8 +168,9 @@ class Members:
         elif newer := [name for name, listing in listings.items() if listing[-1] != chosen[name]]:
             warning = f"this is the newest backup that has all volumes; there are newer snapshots of {', '.join(newer)}"
         for record in self.records:
-            _require_unsuspicious(self.repository(record), chosen[record.copy_of])
-        return {name: each.id for name, each in chosen.items()}, warning
+            if record.copy_of in chosen:
+                _require_unsuspicious(self.repository(record), chosen[record.copy_of])
+        return chosen, warning
 
     def _listings(self) -> dict[str, list[Snapshot]]:
         return {each.copy_of or each.name: self.repository(each).listed for each in self.records}
@@ -155,18 +187,57 @@ class Members:
         return found
 
 
-def _same_backup(listings: Mapping[str, Sequence[Snapshot]], wanted: str) -> dict[str, Snapshot]:
-    """By volume, the snapshots that were taken together with the wanted one. Raises: NotFound, Conflict."""
-    named = next((each for listing in listings.values() for each in listing if each.id == wanted[:8]), None)
-    if named is None:
-        raise NotFound(f"none of the volumes {', '.join(listings)} has the snapshot {wanted}")
-    found = taken_together(listings, named.backup_id) if named.backup_id else {}
-    if not found:
+def _find(listings: Mapping[str, Sequence[Snapshot]], wanted: str) -> Snapshot:
+    """Raises: NotFound."""
+    for listing in listings.values():
+        for snapshot in listing:
+            if snapshot.id == wanted[:8]:
+                return snapshot
+    raise NotFound(f"none of the volumes {', '.join(listings)} has the snapshot {wanted}")
+
+
+def _same_backup(listings: Mapping[str, Sequence[Snapshot]], named: Snapshot) -> dict[str, Snapshot]:
+    """By volume, the snapshots that were taken together with the named one. Raises: Conflict."""
+    chosen = taken_together(listings, named.backup_id) if named.backup_id else {}
+    if not chosen:
         raise Conflict(
-            f"not all of the volumes {', '.join(listings)} have a snapshot from the same backup as {wanted}; choose "
+            f"not all of the volumes {', '.join(listings)} have a snapshot from the same backup as {named.id}; choose "
             "another one, or leave out the newer volumes with -exclude"
         )
-    return found
+    return chosen
+
+
+def _closest_to(listing: Sequence[Snapshot], chosen: Mapping[str, Snapshot]) -> str:
+    """The id of a volume's last snapshot up to the chosen backup, or ""."""
+    backup_ids = {snapshot.backup_id for snapshot in chosen.values()} - {""}
+    clusters = {snapshot.cluster for snapshot in chosen.values()}
+    until_ns = max(snapshot.time_ns for snapshot in chosen.values())
+    for snapshot in reversed(listing):
+        if snapshot.backup_id in backup_ids or (
+            snapshot.cluster in clusters and snapshot.time_ns <= until_ns
+        ):
+            return snapshot.id
+    return ""
+
+
+def _require_newest_pause(listings: Mapping[str, Sequence[Snapshot]], chosen: Mapping[str, Snapshot]) -> None:
+    """Refuse to pass over a newer backup of the application. Raises: Conflict.
+
+    Only the user knows whether that one was cut off, or whether the job had fewer volumes then.
+    """
+    newer = []
+    for name, listing in listings.items():
+        newest_ns = max((snapshot.time_ns for snapshot in listing if snapshot.was_paused), default=0)
+        if newest_ns > chosen[name].time_ns:
+            newer.append(f"{name} ({iso(newest_ns, UTC)})")
+    if not newer:
+        return
+    whole = min(chosen.values(), key=lambda snapshot: snapshot.time_ns)
+    raise Conflict(
+        f"the last backup that has all volumes is of {iso(whole.time_ns, UTC)}, but there are newer snapshots of "
+        f"{', '.join(newer)}. With -job, `-snapshot {whole.id}` restores that older backup. For the newer data, "
+        "add -exclude for each volume that the job has not used all the time since"
+    )
 
 
 def _require_unsuspicious(row: BackupRepository, chosen: Snapshot) -> None:
