@@ -75,6 +75,8 @@ NODE_WAS_REMOVED = Operation(
 REMOVAL_PREFLIGHT = Operation(
     "Machine.PreflightRemoval", IdQuery, PreflightResponse, Kind.LEADER_READ,
     needs=InCluster("cluster:manage"), http=None)
+DRAIN_PREFLIGHT = Operation(
+    "Node.PreflightDrain", IdQuery, PreflightResponse, Kind.LEADER_READ, needs=InCluster("node:write"), http=None)
 NODE_PREFLIGHT = Operation(
     "ClientTasks.Preflight", PreflightRequest, PreflightResponse, Kind.READ, served_by="node",
     needs=Servers(of=Target("node")), http=None)

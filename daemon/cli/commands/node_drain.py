@@ -8,16 +8,19 @@ import click
 
 from daemon.api.node_list import NodeStub
 from daemon.api.nodes import NODE_DRAIN, DrainSpec, NodeDrainResponse
+from daemon.api.removal import DRAIN_PREFLIGHT
 from daemon.cli import complete, resolve
 from daemon.cli.durations import DURATION
 from daemon.cli.following import drain_follow
 from daemon.cli.framework import command, json_option, meta_of, option, verbose_option
 from daemon.cli.session import Session
+from daemon.cli.text import clean
 from daemon.cli.with_session import with_session
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import InvalidInput
+from daemon.model.errors import Conflict, InvalidInput, PermissionDenied, Unavailable
 
 DEADLINE_S = 3600.0
+_PREFLIGHT_S = 30.0
 
 
 @command(
@@ -50,6 +53,7 @@ DEADLINE_S = 3600.0
 @option(
     "-move-volumes", is_flag=True, help="Also move the dynamic host volumes, by default without a deadline."
 )
+@option("-allow-outage", is_flag=True, help="Drain although another node cannot get a pinned image.")
 @option("-keep-ineligible", "keep", is_flag=True, help="With -disable: keep the node ineligible.")
 @option("-m", "message", default="", metavar="TEXT", help="Reason for the drain. `node status` shows it.")
 @option(
@@ -75,6 +79,7 @@ def drain(
     no_deadline: bool,
     ignore_system: bool,
     move_volumes: bool,
+    allow_outage: bool,
     keep: bool,
     message: str,
     meta: tuple[str, ...],
@@ -120,6 +125,8 @@ def drain(
         spec = DrainSpec(
             deadline_ns=int(length * NS_PER_S), ignore_system_jobs=ignore_system, move_volumes=move_volumes
         )
+        if not (force or allow_outage):
+            _require_images_elsewhere(session, found)
     answer = session.call(
         NODE_DRAIN, node_id=found.id, drain_spec=spec, mark_eligible=disable and not keep, meta=notes
     )
@@ -127,6 +134,25 @@ def drain(
     if disable or (detach and not monitor):
         return 0
     return drain_follow.follow(session, found, verbose=verbose)
+
+
+def _require_images_elsewhere(session: Session, node: NodeStub) -> None:
+    """The other nodes pull for this, which also shortens the outage. Raises: Conflict."""
+    try:
+        problems = session.call(DRAIN_PREFLIGHT, id=node.id, timeout_s=_PREFLIGHT_S).problems
+    except PermissionDenied:
+        return  # a node's own key may drain it, and sees no jobs
+    except Unavailable as error:
+        if error.details.get("too_old"):
+            return  # such servers have no pins
+        raise
+    if problems:
+        lines = [
+            f"{node.name} was not drained, and nothing was stopped:",
+            *(f"  - {problem}" for problem in problems),
+            "Give that node the image, use `encamp node eligibility -disable` on it, or add -allow-outage",
+        ]
+        raise Conflict("\n".join(map(clean, lines)))
 
 
 def _say(

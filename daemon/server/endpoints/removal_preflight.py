@@ -1,4 +1,4 @@
-"""Machine.PreflightRemoval: asks other nodes whether they could start the services that run on only one node."""
+"""Before a drain or a removal, asks other nodes whether they could start the services that run on only one node."""
 
 from __future__ import annotations
 
@@ -41,6 +41,20 @@ class RemovalPreflightEndpoints:
     @handles(api.REMOVAL_PREFLIGHT)
     async def preflight(self, request: api.IdQuery, call: Call) -> api.PreflightResponse:
         """Why the groups that run only on a node could not start elsewhere. `id` is that of the node."""
+        return await self._check(request.id, call, lambda instances: True)
+
+    @handles(api.DRAIN_PREFLIGHT)
+    async def preflight_drain(self, request: api.IdQuery, call: Call) -> api.PreflightResponse:
+        """Only for pinned images, which a registry may have dropped although their names still work."""
+
+        def is_checked(instances: LastInstances) -> bool:
+            return _is_pinned(instances) and call.rights.has("read-job", instances.job.namespace)
+
+        return await self._check(request.id, call, is_checked)
+
+    async def _check(
+        self, node_id: str, call: Call, is_checked: Callable[[LastInstances], bool]
+    ) -> api.PreflightResponse:
         from daemon.server.cluster.other_places import last_instances
 
         fleet = self._leader().volumes.planner().fleet
@@ -54,11 +68,12 @@ class RemovalPreflightEndpoints:
             except (TimeoutError, EncampError):
                 return ""
 
-        problems = await asyncio.gather(*map(check, last_instances(self._context.state, fleet, request.id)))
+        groups = filter(is_checked, last_instances(self._context.state, fleet, node_id))
+        problems = await asyncio.gather(*map(check, groups))
         return api.PreflightResponse(problems=tuple(filter(None, problems)))
 
     async def _problem(self, instances: LastInstances, call: Call) -> str:
-        """Why none of the candidates could start the group, or ""."""
+        """Why none of the candidates could start the group, or "". A pinned group must be able to start on each."""
         tasks = tasks_to_check(instances.job, instances.group, self._logins)
         if not tasks:
             return ""
@@ -66,7 +81,12 @@ class RemovalPreflightEndpoints:
         for node in instances.candidates:
             request = api.PreflightRequest(id=node.id, tasks=tasks)
             answer = await self._to_node.ask(api.NODE_PREFLIGHT, request, node, call)
-            if not answer.problems:
+            if answer.problems:
+                problem = f"on {node.name}, {answer.problems[0]}"
+            elif not _is_pinned(instances):
                 return ""
-            problem = f"on {node.name}, {answer.problems[0]}"
         return problem
+
+
+def _is_pinned(instances: LastInstances) -> bool:
+    return any(task.image_pin is not None for task in instances.group.tasks)

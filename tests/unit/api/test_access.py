@@ -226,6 +226,7 @@ Node.AddAnonymousVolume             -                            node
 Node.BeginVolumeStep                -                            node
 Node.Deregister                     node:write                   operator
 Node.Diagnose                       node:read                    operator reader
+Node.PreflightDrain                 node:write                   operator
 Node.Evaluate                       node:write                   operator
 LogArchive.List                     read-logs                    operator reader
 LogArchive.Read                     read-logs                    operator reader

@@ -426,7 +426,8 @@ class Planner:
         counts: Counter[str] = Counter()
         with self._without_reserved(slots):
             find_obstacles = self._obstacle_finder(slots)
-            for node in sorted(nodes, key=lambda node: (_crowding(first, others.of(node.id)), node.id)):
+            ranked = sorted(nodes, key=lambda node: (_crowding(first, others.of(node.id)), node.id))
+            for node in _after_failed_target(ranked, first):
                 why = refusal(node, find_obstacles)
                 if not why:
                     return node
@@ -475,6 +476,16 @@ class Planner:
                 yield "it has no room for all allocations that use the volume"
 
         return find_obstacles
+
+
+def _after_failed_target(nodes: list[Node], volume: DynamicVolume) -> list[Node]:
+    """The nodes in turn: only an attempt shows what one lacks, such as an image, so the next attempt goes further."""
+    last = volume.operation
+    node_ids = [node.id for node in nodes]
+    if last is None or not last.error or last.target_node_id not in node_ids:
+        return nodes
+    start = node_ids.index(last.target_node_id) + 1
+    return nodes[start:] + nodes[:start]
 
 
 def _crowding(volume: DynamicVolume, others: Sequence[DynamicVolume]) -> tuple[int, int]:

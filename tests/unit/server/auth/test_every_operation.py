@@ -110,6 +110,7 @@ LEAST = {
     "variables: destroy": "Variables.Delete",
     "node: read": "Node.Diagnose ClientStats.Stats Node.GetNode Node.List Node.Usage NodeMeta.Read Status.Members",
     "node: write": """Allocations.GarbageCollectAll Node.Deregister Node.Evaluate Node.UpdateDrain
+        Node.PreflightDrain
         Node.UpdateEligibility NodeMeta.Apply Alert.Dismiss""",
     "node_pool: read": "NodePool.GetNodePool NodePool.ListJobs NodePool.ListNodes",
     "node_pool: write": "NodePool.UpsertNodePool",

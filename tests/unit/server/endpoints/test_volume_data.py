@@ -289,6 +289,19 @@ async def test_a_volume_does_not_move_where_its_job_cannot_follow(site, group, w
         )
 
 
+async def test_each_attempt_to_move_tries_another_node(site):
+    await site.volume()
+    await site.kit.run_and_settle(using("pg"))
+    tried = []
+    for _ in range(3):
+        await site.call(api.VOLUME_MOVE, id="pg")
+        copy = await site.perform(Step.COPY)
+        tried.append(site.state.node(copy.node_id).name)
+        await site.report(copy, error="no such image")
+        await site.perform()
+    assert sorted(tried[:2]) == ["b", "c"] and tried[2] == tried[0]
+
+
 async def test_a_drain_does_not_advise_stopping_a_job_whose_volume_is_moving(site):
     await site.volume()
     await site.kit.run_and_settle(using("pg"))
