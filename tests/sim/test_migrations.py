@@ -268,6 +268,20 @@ async def test_a_drain_awaits_a_long_migration(user):
     assert len(stack.runs("migrate")) == 1
 
 
+@story(BYSTANDER)
+async def test_a_migration_that_a_quick_reboot_cuts_off_starts_again(user):
+    stack = Stack(user)
+    await stack.submit("1")
+    user.observer.on_sample.clear()
+    node = next(node for node in user.cluster.nodes if node.machine is stack.migration.machine)
+    node.reboot()
+    user.cluster.faults.boot(node)
+    await asyncio.sleep(30)
+    assert stack.running("migrate") == ["1"]
+    await stack.finish()
+    assert await stack.status() == "successful"
+
+
 @thorough
 @pytest.mark.parametrize("mark", ["1", "2"])
 @story(BYSTANDER)

@@ -49,7 +49,7 @@ class TaskSpec(msgspec.Struct, frozen=True, kw_only=True):
     policy: RestartPolicy = RestartPolicy()
     #: the task shall run for ever: it also restarts after a successful end.
     on_success: bool = True
-    #: it belongs to a service, so every replacement runs it again.
+    #: it belongs to a service or a migration, so every replacement runs it again.
     is_repeatable: bool = False
     #: it belongs to a service whose failed allocations are always replaced.
     is_rescheduled: bool = False
@@ -185,7 +185,7 @@ def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: in
         waits_for_checks=task.lifecycle is not None and task.lifecycle.wait_for_checks,
         policy=task.restart_policy or group.restart_policy,
         on_success=runs_for_ever(job, group, role),
-        is_repeatable=role is not Role.POSTSTOP and _is_service(job, group),
+        is_repeatable=role is not Role.POSTSTOP and (group.once or _is_service(job, group)),
         is_rescheduled=role is not Role.POSTSTOP and _is_always_replaced(job, group),
         kill_signal=task.kill_signal,
         kill_timeout_ns=min(task.kill_timeout_ns, max_kill_timeout_ns),
