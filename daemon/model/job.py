@@ -147,6 +147,15 @@ class PreStop(Wire, frozen=True, kw_only=True):
     timeout_ns: int = 30_000_000_000
 
 
+class MigrationBasis(Wire, frozen=True, kw_only=True):
+    """What a migration depends on besides its own settings. It runs again when this changes."""
+
+    #: the `job_modify_index` of the job's last stop.
+    stop_index: int = 0
+    #: the directories that moves and restores have given the job's volumes. A restore may bring back an old schema.
+    directories: tuple[str, ...] = ()
+
+
 class Task(Wire, frozen=True, kw_only=True):
     """One process that a driver runs."""
 
@@ -164,6 +173,7 @@ class Task(Wire, frozen=True, kw_only=True):
         "pre_stop": 4,
         "fail_on_oom": 6,
         "image_pin": PINS_SINCE,
+        "migration_basis": PINS_SINCE,
         "encrypted_env": ENCRYPTED_ENV_SINCE,
         "encrypted_ids": ENCRYPTED_ENV_SINCE,
     }
@@ -206,6 +216,8 @@ class Task(Wire, frozen=True, kw_only=True):
     fail_on_oom: bool = False
     #: not in Nomad, and in no job file: it is set at submission.
     image_pin: ImagePin | None = None
+    #: likewise, in the groups with `once` of a Compose project.
+    migration_basis: MigrationBasis | None = None
     #: not in Nomad: the names of further environment variables; see daemon/model/encrypted_env.py.
     encrypted_env: tuple[str, ...] = ()
     #: set by the servers: name -> the id of its value.

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from daemon.jobspec.updates import changes_pin
 from daemon.model.enums import JobStatus
-from daemon.model.job import IMAGE_REVISION, Job, Task, TaskGroup
+from daemon.model.job import Job, TaskGroup
 from daemon.model.summary import JobSummary
 
 #: versions kept, including the latest.
@@ -138,12 +138,7 @@ def _same_code(one: Job, other: Job) -> bool:
 
 
 def _release(job: Job) -> Job:
-    def plain(group: TaskGroup, task: Task) -> Task:
-        # the revision of a migration only makes it run again
-        meta = {key: text for key, text in task.meta.items() if not (group.once and key == IMAGE_REVISION)}
-        return replace(task, image_pin=None, meta=meta)
-
-    unpinned = _bare(job).with_tasks(plain)
+    unpinned = _bare(job).with_tasks(lambda _, task: replace(task, image_pin=None, migration_basis=None))
     return replace(unpinned, task_groups=tuple(replace(group, count=0) for group in unpinned.task_groups))
 
 

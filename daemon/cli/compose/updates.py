@@ -6,7 +6,6 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from functools import partial
 from types import MappingProxyType
-from zlib import crc32
 
 from msgspec.structs import replace
 
@@ -34,7 +33,7 @@ from daemon.model.errors import (
     Unavailable,
     index_conflict,
 )
-from daemon.model.job import IMAGE_REVISION, Job, Task, TaskGroup
+from daemon.model.job import IMAGE_REVISION, Job, MigrationBasis, Task, TaskGroup
 from daemon.model.resources import Network
 from daemon.model.volume import anonymous_name
 from plugins.images import UPLOAD_SCHEME
@@ -118,10 +117,13 @@ def _require_valid(session: Session, job: Job) -> None:
 
 def with_images_of(marked: Job, job: Job) -> Job:
     """The job with the pins and revisions that were given to another conversion of its file."""
-    tasks = {task.name: task for task in marked.tasks}
-    return job.with_tasks(
-        lambda group, task: replace(task, meta=tasks[task.name].meta, image_pin=tasks[task.name].image_pin)
-    )
+    marked_tasks = {task.name: task for task in marked.tasks}
+
+    def with_marks(group: TaskGroup, task: Task) -> Task:
+        twin = marked_tasks[task.name]
+        return replace(task, meta=twin.meta, image_pin=twin.image_pin, migration_basis=twin.migration_basis)
+
+    return job.with_tasks(with_marks)
 
 
 def has_new_images(job: Job, marked: Job, before: Job | None) -> bool:
@@ -134,36 +136,35 @@ def has_new_images(job: Job, marked: Job, before: Job | None) -> bool:
     )
 
 
-def with_migrations_due(job: Job, before: Job | None, data_mark: str = "") -> Job:
-    """A project repeats its migrations after a stop, as after `docker compose down`, and when `data_mark` changes."""
-    if before is None:
+def with_migration_basis(session: Session, job: Job, before: Job | None) -> Job:
+    """Migrations run again after a stop, as Compose has it after `down`. In edition 3, also after a restore."""
+    if before is None or not job.has_migrations:
         return job
+    directories = _directories(session, job) if edition_of(job) >= RELEASES_EDITION else None
 
-    def revised(group: TaskGroup, task: Task) -> Task:
-        earlier = task.meta.get(IMAGE_REVISION, "").partition("+")[0]
-        revision = (str(before.job_modify_index) if before.stop else earlier) + (
-            data_mark and f"+{data_mark}"
-        )
-        return replace(task, meta=task.meta | {IMAGE_REVISION: revision}) if group.once and revision else task
+    def with_basis(group: TaskGroup, task: Task) -> Task:
+        stored = before.task(group.name, task.name)
+        basis = (stored and stored.migration_basis) or MigrationBasis()
+        if before.stop:
+            basis = replace(basis, stop_index=before.job_modify_index)
+        if directories is not None:
+            basis = replace(basis, directories=directories)
+        return replace(task, migration_basis=basis) if group.once and basis != MigrationBasis() else task
 
-    return job.with_tasks(revised)
+    return job.with_tasks(with_basis)
 
 
-def data_mark(session: Session, job: Job) -> str:
-    """It changes when a volume gets another directory, as by a restore, which may bring back an old schema."""
-    if not job.has_migrations or edition_of(job) < RELEASES_EDITION:
-        return ""
+def _directories(session: Session, job: Job) -> tuple[str, ...] | None:
+    """None: the token may not list volumes."""
     names = {request.source for group in job.task_groups for request in group.volumes.values()}
     names |= {anonymous_name(job.id, group.name) for group in job.task_groups}
-    directories = []
-    with suppress(PermissionDenied):
-        volumes = (
+    try:
+        volumes = [
             volume for page in session.pages(VOLUME_LIST, allow_stale=False) for volume in page.volumes
-        )
-        directories = sorted(
-            volume.directory for volume in volumes if volume.name in names and volume.directory
-        )
-    return f"{crc32(repr(directories).encode()):08x}" if directories else ""
+        ]
+    except PermissionDenied:
+        return None
+    return tuple(sorted(volume.directory for volume in volumes if volume.name in names and volume.directory))
 
 
 def _outline(session: Session, namespace: str, name: str) -> Job | None:
@@ -231,12 +232,12 @@ def pull_first(
                 ):
                     renewed.add(task.config["image"])
     revision = {IMAGE_REVISION: str(before.job_modify_index)}
-    marked = job.with_tasks(
-        lambda group, task: (
-            replace(task, meta=task.meta | revision) if task.config["image"] in renewed else task
-        )
-    )
-    return with_migrations_due(marked, before)
+
+    def revised(group: TaskGroup, task: Task) -> Task:
+        is_due = task.config["image"] in renewed or (before.stop and group.once)
+        return replace(task, meta=task.meta | revision) if is_due else task
+
+    return job.with_tasks(revised)
 
 
 def _image(job: Job, like: Task) -> str:

@@ -158,9 +158,9 @@ class Shipment:
         if needs is None:
             self._warn_of_unpinnable()
             return pinned
-        from daemon.cli.compose.updates import data_mark, with_migrations_due
+        from daemon.cli.compose.updates import with_migration_basis
 
-        return with_migrations_due(pinned, needs.deployed_job, data_mark(self._session, job))
+        return with_migration_basis(self._session, pinned, needs.deployed_job)
 
     def _free_uploaded_groups(self, job: Job) -> Job:
         """A group was bound to its node only because no other one could get its image."""

@@ -70,6 +70,7 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Change(job_steps.preserve_resources),
     Change(job_steps.preserve_counts),
     Change(pins.pin_uploads),
+    Change(pins.keep_migration_basis),
     Change(pins.keep_pins),
     Check(job_steps.check_specification),
     Check(pins.check_pins),

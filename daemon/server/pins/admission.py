@@ -75,6 +75,21 @@ def keep_pins(submission: Submission) -> Job:
     return replace(job, task_groups=tuple(groups))
 
 
+def keep_migration_basis(submission: Submission) -> Job:
+    """A plan, or an older command, states no basis, and must not repeat a migration by that."""
+    job, current = submission.job, submission.current
+    if current is None or not job.has_migrations:
+        return job
+
+    def kept(group: TaskGroup, task: Task) -> Task:
+        stored = current.task(group.name, task.name)
+        if stored is None or task.migration_basis is not None or not group.once:
+            return task
+        return replace(task, migration_basis=stored.migration_basis)
+
+    return job.with_tasks(kept)
+
+
 def _applicable(pin: ImagePin | None, task: Task) -> ImagePin | None:
     return pin if pin is not None and pin.image == task.pinnable_image else None
 
