@@ -336,6 +336,9 @@ class Folder:
         # to Compose, a service without `replicas` has one
         declared.uncounted = ()
         declared.project = result.needs
+        if result.needs.builds:
+            # `apply` keeps the images that exist, so the code that runs may be of any commit
+            declared.job = replace(declared.job, commit="")
         is_exposed = any(self._mounted.get(folder) == file for folder in file.resolve().parents)
         if is_exposed and result.needs.place.directory == str(file.resolve().parent):
             raise InvalidInput(
