@@ -1,0 +1,199 @@
+"""Writes the task of a service: the settings, environment and resources of its container."""
+
+from __future__ import annotations
+
+import math
+import re
+from typing import Any
+
+from daemon.compose.build import image_of
+from daemon.compose.service import Service
+from daemon.compose.storage import Needs, Storage
+from daemon.compose.variables import Private
+from daemon.compose.writer import Writer
+from daemon.model.base import NS_PER_S
+from daemon.model.editions import RELEASES_EDITION
+from daemon.model.enclosure import TaskValues
+from daemon.model.job import IMAGE_REVISION, KILL_TIMEOUT_MAX_S, Task
+from daemon.model.wording import some_names
+from plugins.durations import format_duration
+
+#: key of a service -> the key of the driver that takes the same value.
+_SAME = {
+    **{key: key for key in "cap_add cap_drop security_opt init tty privileged runtime shm_size".split()},  # noqa: SIM905
+    **{key: key for key in ("group_add", "oom_score_adj", "userns_mode")},
+    **{key: f"{key}_mode" for key in ("pid", "ipc", "uts")},
+    "working_dir": "work_dir",
+    "stdin_open": "interactive",
+    "read_only": "readonly_rootfs",
+    "cpuset": "cpuset_cpus",
+    "cgroup": "cgroupns",
+}
+#: what a container without limits reserves.
+_MEMORY_MB = 64
+#: what one of `cpus` reserves.
+_CPU_MHZ = 1000
+#: what a container reserves in a project with more than so many services.
+_SMALL_MHZ, _MANY = 20, 16
+
+
+def write_task(
+    out: Writer, service: Service, storage: Storage, network_mode: str, routes: dict[str, str]
+) -> None:
+    out.set(service.at("user"), user=service.get("user"))
+    signal = service.get("stop_signal", "").upper()
+    out.set(
+        service.at("stop_signal"),
+        kill_signal=(signal if signal.startswith("SIG") else f"SIG{signal}") if signal else None,
+    )
+    out.set(
+        service.at("stop_grace_period"),
+        kill_timeout=format_duration(service.get("stop_grace_period", 10 * NS_PER_S)),
+    )
+    if service.edition > 1 and service.get("stop_grace_period", 0) > KILL_TIMEOUT_MAX_S * NS_PER_S:
+        out.set(full_kill_timeout=True)
+    with out.block("config"):
+        for key, values in _config(service, storage, network_mode):
+            out.set(
+                service.at(key), **{name: service.verbatim(each) for name, each in values.items() if each}
+            )
+        labels = {
+            key: each or ""
+            for key, each in service.get("labels", {}).items()
+            if not key.startswith("traefik.")
+        }
+        out.mapping("labels", service.verbatim(labels) | routes, service.at("labels"))
+        out.mapping("sysctl", service.get("sysctls", {}), service.at("sysctls"))
+        out.mapping("storage_opt", service.get("storage_opt", {}), service.at("storage_opt"))
+        limits = {
+            name: f"{each.get('soft')}:{each.get('hard')}"
+            for name, each in service.get("ulimits", {}).items()
+        }
+        out.mapping("ulimit", limits, service.at("ulimits"))
+        logging = {"type": service.get("logging.driver"), "config": service.get("logging.options")}
+        out.mapping("logging", {key: each for key, each in logging.items() if each}, service.at("logging"))
+        if service.get("healthcheck.test") or service.get("healthcheck.disable"):
+            out.mapping("healthchecks", {"disable": True})
+        elif service.edition > 1:
+            given = service.get("healthcheck", {}).items()
+            timings = {
+                key: each if key == "retries" else format_duration(each) for key, each in given if each
+            }
+            out.mapping("healthchecks", timings, service.at("healthcheck"))
+        for device in service.listed("devices"):
+            plain = device.plain()
+            with out.block("devices", place=device.range):
+                out.set(
+                    host_path=plain.get("source"),
+                    container_path=plain.get("target"),
+                    cgroup_permissions=plain.get("permissions"),
+                )
+        storage.write(out, "mount")
+    _environment(out, service, storage.needs)
+    if (before := storage.needs.deployed.get(service.name)) is not None and IMAGE_REVISION in before.meta:
+        out.mapping("meta", {IMAGE_REVISION: before.meta[IMAGE_REVISION]})
+    _resources(out, service, before)
+    storage.write(out, "volume_mount", "template")
+    for name, words in service.verbatim(service.get("x-encamp.actions", {})).items():
+        with out.block("action", name, service.at("x-encamp.actions")):
+            out.set(command=next(iter(words), ""), args=words[1:] or None)
+
+
+def _check_env_file(service: Service) -> None:
+    """As in Compose, `-env-file` does not replace an `env_file`. A staging copy would get production's secrets."""
+    names = service.project.contradicted.get(service.name)
+    if names:
+        report = service.error if service.edition >= RELEASES_EDITION else service.warn
+        report(
+            "environment",
+            f"`env_file` would take {some_names(names)} from .env, although -env-file gives other values",
+            "write `env_file: ${ENV_FILE:-.env}`, and let the other file name itself, as in ENV_FILE=staging.env",
+        )
+
+
+def _environment(out: Writer, service: Service, needs: Needs) -> None:
+    _check_env_file(service)
+    values = service.get("environment", {})
+    private = {name: str(value) for name, value in values.items() if isinstance(value, Private)}
+    needs.private_names[service.name] = frozenset(private)
+    if private and service.edition >= RELEASES_EDITION:
+        needs.encrypted.append(TaskValues(group=service.group, task=service.name, values=private))
+        out.comment("The servers keep these values encrypted. Only a run of the Compose file sends them.")
+        out.set(service.at("environment"), encrypted_env=sorted(private))
+        values = {name: value for name, value in values.items() if name not in private}
+    out.mapping("env", service.verbatim(values), service.at("environment"))
+
+
+def _config(service: Service, storage: Storage, network_mode: str) -> list[tuple[str, dict[str, Any]]]:
+    """The attributes of the driver's block, each with the key that it comes from."""
+    entrypoint = service.get("entrypoint")
+    return [
+        ("image", {"image": image_of(service) or "none"}),
+        ("pull_policy", _pull_policy(service)),
+        ("cpus", {"cpus": service.edition > 1 and _cpu_limit(service)}),
+        # the engine clears the image's entry point only for one empty word
+        ("entrypoint", {"entrypoint": [""] if entrypoint == [] else entrypoint}),
+        ("command", {"args": service.get("command")}),
+        ("network_mode", {"network_mode": network_mode if network_mode == "host" else ""}),
+        (
+            "extra_hosts",
+            {"extra_hosts": [each.replace("=", ":", 1) for each in service.get("extra_hosts", [])]},
+        ),
+        (
+            "pids_limit",
+            {"pids_limit": max(0, service.get("pids_limit", service.get("deploy.resources.limits.pids", 0)))},
+        ),
+        ("volumes", {"volumes": storage.host_paths}),
+        *((key, {name: service.get(key)}) for key, name in _SAME.items()),
+    ]
+
+
+def _pull_policy(service: Service) -> dict[str, Any]:
+    policy = service.get("pull_policy", "missing")
+    if service.edition == 1:
+        return {"force_pull": policy == "always"}
+    if not service.get("image"):
+        # a public registry may have another image of the name that is made up for a build
+        return {"pull_policy": "never"}
+    if re.fullmatch(r"daily|weekly|refresh|every_\w+", policy):
+        service.warn("pull_policy", f"pull_policy {policy} is treated as always")
+        policy = "always"
+    return {"pull_policy": "missing" if policy in ("if_not_present", "build") else policy}
+
+
+def _is_one_of_many(service: Service, deployed: Task | None) -> bool:
+    """A deployed service keeps its reservation, because another one would replace its container."""
+    if deployed is not None:
+        return deployed.resources.cpu == _SMALL_MHZ
+    return len(service.project.section("services")) > _MANY
+
+
+def _cpu_limit(service: Service) -> float:
+    return float(service.get("deploy.resources.limits.cpus") or service.get("cpus", 0))
+
+
+def _resources(out: Writer, service: Service, deployed: Task | None) -> None:
+    limits, reserved = (service.get(f"deploy.resources.{key}", {}) for key in ("limits", "reservations"))
+    most_mb = math.ceil(limits.get("memory", service.get("mem_limit", 0)) / 2**20)
+    least_mb = math.ceil(reserved.get("memory", service.get("mem_reservation", 0)) / 2**20)
+    cpus = reserved.get("cpus") or (service.edition == 1 and _cpu_limit(service))
+    with out.block("resources", place=service.at("deploy.resources")):
+        if cpus:
+            out.comment(f"A share of the processors, not a limit: {_CPU_MHZ} MHz for each of `cpus`.")
+            out.set(cpu=math.ceil(cpus * _CPU_MHZ))
+        elif _is_one_of_many(service, deployed):
+            out.set(cpu=_SMALL_MHZ)
+        if not most_mb:
+            out.comment("It reserves a little, and may use all free memory of the node.")
+        memory_mb = max(10, least_mb or min(_MEMORY_MB, most_mb or _MEMORY_MB))
+        out.set(memory=memory_mb, memory_max=max(10, most_mb) if most_mb else -1)
+        for gpu in (*reserved.get("devices", []), *service.get("gpus", [])):
+            count = gpu.get("count", "")
+            if not count.isdecimal():
+                service.warn(
+                    "gpus" if service.get("gpus") else "deploy.resources",
+                    "the service gets one GPU",
+                    "set count",
+                )
+            with out.block("device", f"{gpu['driver']}/gpu" if gpu.get("driver") else "gpu"):
+                out.set(count=int(count[:6]) if count.isdecimal() else 1)

@@ -1,0 +1,106 @@
+"""Writes the `service` blocks of a service, with its health check and its routes."""
+
+from __future__ import annotations
+
+import math
+import re
+import zlib
+from typing import Any
+
+from daemon.compose import traefik
+from daemon.compose.lifetime import may_end
+from daemon.compose.service import Service
+from daemon.compose.writer import Writer
+from daemon.model.base import NS_PER_S
+from plugins.durations import format_duration
+
+
+def _service_name(text: str) -> str:
+    return re.sub(r"[^A-Za-z0-9]+", "-", text)[:63].strip("-")
+
+
+def write_services(out: Writer, service: Service, route: traefik.Routing) -> None:
+    name = bare = _service_name(service.name)
+    if service.edition > 1:
+        whole = f"{service.project.name}-{service.name}"
+        name = _service_name(whole if len(whole) <= 63 else f"{whole[:54]}-{zlib.crc32(whole.encode()):08x}")
+    with out.block("service"):
+        out.set(name=name, port=route.port, address_mode=route.address_mode)
+        out.set(service.at("labels"), tags=route.tags or None)
+        if name != bare:
+            # Traefik would give a name without tags a router of its own, which has no middlewares
+            out.set(alias=bare, alias_tags=[traefik.DISABLED])
+        _healthcheck(out, service)
+    for port, routes in _routes(service).items():
+        # a service of its own, because the first one's address and port are those for other containers
+        with out.block("service", place=service.at("x-encamp.route")):
+            out.set(name=f"{name[:51]}-route-{port}", port=port, tags=[traefik.DISABLED])
+            _healthcheck(out, service)
+            for each in routes:
+                with out.block("route"):
+                    out.set(
+                        **{
+                            key: value
+                            for key, value in each.items()
+                            if key != "port" and not key.startswith("x-")
+                        }
+                    )
+
+
+def _routes(service: Service) -> dict[str, list[dict[str, Any]]]:
+    """By their port in the container."""
+    listed = {str(each.get("target")) for each in service.get("ports", [])}
+    listed |= {each.partition("/")[0] for each in service.get("expose", [])}
+    found: dict[str, list[dict[str, Any]]] = {}
+    for route in service.get("x-encamp.route", []):
+        if not route.get("port") and len(listed) != 1:
+            service.error(
+                "x-encamp.route", "the route needs the container's port", "write {host: NAME, port: 8080}"
+            )
+            continue
+        port = str(route.get("port") or min(listed))
+        found.setdefault(port, []).append(route)
+        published = (
+            each for each in service.get("ports", []) if not each.get("host_ip", "").startswith("127.")
+        )
+        if any(str(each.get("target")) == port for each in published):
+            service.warn(
+                "ports",
+                f"clients can bypass the route at the published port for {port}",
+                "move it to `expose`",
+            )
+    return found
+
+
+def _healthcheck(out: Writer, service: Service) -> None:
+    check = service.get("healthcheck", {})
+    kind, *words = service.verbatim(check.get("test")) or [""]
+    if kind not in ("", "NONE", "CMD", "CMD-SHELL") or (kind.startswith("CMD") and not words):
+        service.error("healthcheck.test", "expected NONE, or CMD or CMD-SHELL and a command")
+        return
+    if kind == "NONE" or check.get("disable"):
+        return
+    if service.group != service.name and may_end(service):
+        # the group would never become healthy after this task's end
+        if check:
+            service.warn(
+                "healthcheck",
+                "the healthcheck has no effect on a task that may end",
+                "set restart: always",
+            )
+        return
+    with out.block("check", place=service.at("healthcheck")):
+        out.set(name="health", type="script")
+        if not kind:
+            out.set(from_image=True, interval="4s", timeout="10s")
+            return
+        command, *args = words if kind == "CMD" else ["/bin/sh", "-c", " ".join(words)]
+        times = {
+            key: format_duration(max(check.get(key) or 30 * NS_PER_S, NS_PER_S))
+            for key in ("interval", "timeout")
+        }
+        out.set(command=command, args=args or None, **times, failures_before_critical=check.get("retries", 3))
+        if check.get("start_period") and service.edition > 1:
+            interval_ns = check.get("start_interval") or min(check.get("interval") or math.inf, 5 * NS_PER_S)
+            out.set(start_period=format_duration(max(check["start_period"], NS_PER_S)))
+            out.set(start_interval=format_duration(max(int(interval_ns), NS_PER_S)))
