@@ -116,7 +116,7 @@ class KeptImagesRequest(Query, frozen=True, kw_only=True):
 
 
 class KeptImagesResponse(Answer, frozen=True, kw_only=True):
-    """Those of the request's images that no job needs."""
+    """The requested images that no job needs."""
 
     unwanted: tuple[KeptImage, ...] = ()
 

@@ -154,12 +154,13 @@ def _urls(session: Session, job: Job, *, waits: bool) -> list[str]:
         if time.monotonic() >= deadline_s or all(each.status != "pending" for each in routes):
             break
         time.sleep(0.2)
-    for each in routes if waits else ():
-        for problem in each.problems or ["it is not ready yet; see `encamp route list`"] * (
-            each.status == "pending"
-        ):
-            session.console.warn(f"route {each.id}: {clean(problem)}")
-    return [each.url for each in routes if not each.redirect_to]
+    if waits:
+        for route in routes:
+            for problem in route.problems:
+                session.console.warn(f"route {route.id}: {clean(problem)}")
+            if route.status == "pending" and not route.problems:
+                session.console.warn(f"route {route.id}: it is not ready yet; see `encamp route list`")
+    return [route.url for route in routes if not route.redirect_to]
 
 
 def _next(session: Session, job: Job, answer: JobRegisterResponse) -> list[str]:

@@ -316,12 +316,18 @@ def _encrypted_fields(old: Task | None, new: Task | None) -> list[FieldDiff]:
         {name: task.encrypted_ids.get(name, "") for name in task.encrypted_env} if task else {}
         for task in (old, new)
     )
+
+    def new_text(name: str) -> str:
+        if name not in after:
+            return ""
+        return "(changed)" if name in before else "(encrypted)"
+
     return [
         FieldDiff(
             type=_type(before.get(name), after.get(name), True),
             name=f"EncryptedEnv[{name}]",
             old="(encrypted)" if name in before else "",
-            new="" if name not in after else "(changed)" if name in before else "(encrypted)",
+            new=new_text(name),
         )
         for name in sorted(before.keys() | after.keys())
         if before.get(name) != after.get(name)

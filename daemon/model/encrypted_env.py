@@ -122,5 +122,5 @@ def changed_names(one: Job, other: Job) -> list[str]:
 
 
 def encrypted_names(job: Job) -> list[tuple[str, ...]]:
-    """Those of each task."""
+    """The names of each task's encrypted variables."""
     return [task.encrypted_env for task in job.tasks]

@@ -25,16 +25,21 @@ def assign_ids(submission: Submission) -> Job:
     enclosed = submission.enclosure.by_task()
     may_compare = _may_compare(submission)
 
+    def new_id() -> str:
+        return submission.context.ids.secret(_ID_BYTES).hex()
+
     def id_of(name: str, value: str | None, current: Task | None, former: list[Task]) -> str:
         """ "": the name has no value."""
         current_id = current.encrypted_ids.get(name, "") if current is not None else ""
-        if value is None or (current_id and not may_compare):
+        if value is None:
             return current_id
+        if not may_compare:
+            return current_id or new_id()
         known_ids = dict.fromkeys(task.encrypted_ids[name] for task in former if name in task.encrypted_ids)
-        for value_id in known_ids if may_compare else ():
+        for value_id in known_ids:
             if submission.parts.encrypted_values.is_same(job, value_id, value):
                 return value_id
-        return submission.context.ids.secret(_ID_BYTES).hex()
+        return new_id()
 
     def with_ids(group: TaskGroup, task: Task) -> Task:
         values = enclosed.get((group.name, task.name), {})

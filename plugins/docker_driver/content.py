@@ -41,7 +41,7 @@ def layers_of(inspected: Mapping[str, Any]) -> list[str]:
 
 
 def inspected_facts(inspected: Mapping[str, Any], digest: str = "") -> ImageFacts:
-    """Of an engine's description of an image."""
+    """The facts in an engine's description of an image."""
     arch = str(inspected.get("Architecture", ""))
     return facts_of(arch, layers_of(inspected), inspected.get("Config") or {}, digest)
 

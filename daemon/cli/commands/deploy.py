@@ -109,7 +109,7 @@ def _confirm_lost_hosts(console: Console, before: Job | None, job: Job, *, yes: 
 
 
 def _job_file_in(folder: Path) -> str:
-    """Of a folder without a Compose file. Raises: InvalidInput."""
+    """The only job file of a folder that has no Compose file. Raises: InvalidInput."""
     files = next(filter(None, (sorted(folder.glob(pattern)) for pattern in _JOB_FILES)), [])
     if not files:
         raise InvalidInput(

@@ -16,6 +16,7 @@ from daemon.cli.with_session import with_session
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import NotFound
 from daemon.model.job import Job
+from daemon.model.pins import ImagePin
 
 
 @command("inspect", example="encamp job inspect -hcl web")
@@ -56,11 +57,16 @@ def _images(job: Job) -> list[str]:
     described = []
     for task in job.tasks:
         if (pin := task.image_pin) is not None:
-            source = "digest" if pin.digest else "upload" if pin.upload else "on its node, content"
-            described.append(f"{pin.image} ({source} {pin.short})")
+            described.append(f"{pin.image} ({_source(pin)} {pin.short})")
         elif isinstance(task.config.get("image"), str):
             described.append(task.config["image"])
     return [clean(text) for text in dict.fromkeys(described)]
+
+
+def _source(pin: ImagePin) -> str:
+    if pin.digest:
+        return "digest"
+    return "upload" if pin.upload else "on its node, content"
 
 
 @command("history", example="encamp job history -p web")

@@ -92,7 +92,12 @@ def _volume_rights(
         writes = {Right("host-volume-create"): "create its volumes"}
     if volume.upload:
         writes[Right("host-volume-import")] = "fill a volume with its files"
-    if all(map(has, writes)) or (volume.compare(session).action if has(read) else name not in needs.existing):
+    if all(map(has, writes)):
+        # granted rights appear in the suggested policy, too
+        yield from writes.items()
+        return
+    is_written = bool(volume.compare(session).action) if has(read) else name not in needs.existing
+    if is_written:
         yield from writes.items()
 
 

@@ -171,7 +171,7 @@ class Builder:
         return ["" if arch == self._engine.arch else f"linux/{arch}" for arch in chosen]
 
     def _architectures(self, builds: list[Build], tasks: list[TaskImage], offered: list[str]) -> list[str]:
-        """Those of `offered` that the job's nodes have. Raises: Conflict."""
+        """The offered architectures that the job's nodes have. Raises: Conflict."""
         possible = dict.fromkeys(arch for task in tasks for arch in task.architectures)
         usable = [arch for arch in offered if arch in possible or not possible]
         if not usable and not all(task.shares_engine for task in tasks):

@@ -50,7 +50,7 @@ class _Descriptor(msgspec.Struct):
 
 
 class Manifest(msgspec.Struct):
-    """That of an image, or an index."""
+    """The manifest of an image, or an index."""
 
     manifests: list[_Descriptor] = []
     config: _Descriptor | None = None
@@ -154,7 +154,7 @@ def _images_of_layout(opener: Opener) -> list[SavedImage]:
 
 
 def image_manifests(opener: Opener, path: str, arch: str = "") -> list[Manifest]:
-    """Those at or below a path. An engine saves an index with only some of its platforms. Raises: BadArchive."""
+    """The manifests at or below a path. A saved index may lack some of its platforms. Raises: BadArchive."""
     manifests = []
     pending = [(path, 0)]
     for path, depth in pending:

@@ -44,7 +44,7 @@ def is_running() -> bool:
 
 
 def managed(devices: Collection[str]) -> list[str]:
-    """Those of these interfaces that networkd has claimed."""
+    """The interfaces among `devices` that networkd has claimed."""
     return [device for device in devices if _state(device) in _MANAGED] if is_running() else []
 
 

@@ -114,7 +114,7 @@ def _is_needed(task: TaskCore) -> bool:
 
 
 def _latest_crash(tasks: Collection[TaskCore]) -> Crash | None:
-    """That of a task that has failed, or else the one that settles last."""
+    """The crash of a task that has failed, or else the one that settles last."""
     crashed = [(task.record.state.failed, task.record.crash) for task in tasks if task.record.crash]
     if not crashed:
         return None

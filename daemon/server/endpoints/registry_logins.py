@@ -66,7 +66,7 @@ class RegistryLoginEndpoints:
 
     @handles(api.NODE_REGISTRY_CREDENTIALS)
     async def credentials(self, request: api.TaskQuery, call: Call) -> api.RegistryCredentialsResponse:
-        """Those for the image of a task that the node runs. Raises: PermissionDenied."""
+        """The credentials for the image of a task that the node runs. Raises: PermissionDenied."""
         await self._context.catch_up(request.state_index)
         state = self._context.state
         alloc = own_alloc(state, request.node_id, request.secret_id, request.alloc_id)

@@ -89,7 +89,7 @@ class Hosts:
         return all(node.attributes.get(ENGINE_ATTRIBUTE) == engine for node in nodes)
 
     def _home(self, nodes: list[Node]) -> list[Node]:
-        """Of these nodes, the one on which a colocated job has run last; else all."""
+        """The node on which a colocated job has run last, if it is among `nodes`; else all of them."""
         last = [alloc.node_id for alloc in self._allocs[:1] if self._job.colocate]
         return [node for node in nodes if node.id in last] or nodes
 

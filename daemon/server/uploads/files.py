@@ -60,7 +60,7 @@ class BlobFiles:
         self._progress: dict[BlobKey, _Progress] = {}
 
     def path(self, key: BlobKey) -> Path:
-        """Of the complete blob. Raises: InvalidInput."""
+        """The path of the complete blob. Raises: InvalidInput."""
         check_space(key.space)
         check_blob(Blob(digest=key.digest, size=0))
         return self.directory / key.space / key.digest.removeprefix("sha256:")

@@ -32,7 +32,7 @@ class RegistryLogins:
         return SealedRegistryLogin(namespace=namespace, registry=registry, username=username, secret=secret)
 
     def credentials_for(self, namespace: str, image: str) -> RegistryCredentials | None:
-        """Those of the namespace for the image's registry. Only a node may get them. Raises: Unavailable."""
+        """The namespace's credentials for the image's registry. Only a node may get them. Raises: Unavailable."""
         login = self._state.table(_TABLE).get(login_key(namespace, registry_of_image(image)))
         if login is None:
             return None

@@ -54,7 +54,7 @@ class Release:
 
     @cached_property
     def outlines(self) -> list[Allocation]:
-        """Of all allocations of the job."""
+        """The outlines of all allocations of the job."""
         return list(self._state.alloc_outlines(*self.job.key))
 
     def failure(self) -> Fail | None:

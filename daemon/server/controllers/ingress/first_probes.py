@@ -44,7 +44,7 @@ class NewInstance(NamedTuple):
 
 
 def new_instances(state: State, job: Job) -> list[NewInstance]:
-    """Those of all versions of the job."""
+    """The instances that await a first probe, in all versions of the job."""
     ids = [alloc.id for alloc in state.alloc_outlines(*job.key) if alloc.awaits_probe and not alloc.terminal]
     return [_new_instance(state, job, alloc) for alloc in state.allocs_by_id(ids) if alloc is not None]
 
