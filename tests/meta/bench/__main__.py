@@ -12,6 +12,7 @@ WORKLOADS = (
     "start",
     "everyday",
     "deploy",
+    "access",
     "beside",
     "groups",
     "node",

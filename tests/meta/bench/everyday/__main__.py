@@ -17,6 +17,7 @@ from tests.chaos import installation, network
 from tests.chaos.machine import Machine
 from tests.chaos.programs import at_once, run
 from tests.chaos.sandbox import WORK, sandboxed
+from tests.meta.bench.everyday.access import ACCESS
 from tests.meta.bench.everyday.products import FILES, PEERS, PRODUCTS, SHARE, Encamp
 from tests.meta.bench.everyday.shipping import SHIPPING
 from tests.meta.bench.everyday.work import WORKLOADS
@@ -25,9 +26,9 @@ from tests.support.images import busybox_tar
 
 _PACKAGES = (
     "systemd dbus docker.io runc busybox-static iproute2 iptables nftables mount e2fsprogs dnsmasq-base"
-    " curl openssl pebble docker-registry"
+    " curl openssl pebble docker-registry openssh-client openssh-server"
 )
-_ALL = WORKLOADS | SHIPPING
+_ALL = WORKLOADS | SHIPPING | ACCESS
 
 
 def main():
@@ -72,9 +73,10 @@ def _measure_all(options, installed, cgroup):
             product = PRODUCTS[name](machines, partial(_spare_machine, installed, cgroup))
             product.set_up()
             for work in (work for work in _ALL if work in options.work and work in product.workloads):
-                for row, value in _ALL[work](product):
-                    print(f"    {name}: {row.name}: {value:.2f} {row.unit}")
-                    samples[row][name].append(value)
+                for row, value, *peer in _ALL[work](product):
+                    measured = peer[0] if peer else name
+                    print(f"    {measured}: {row.name}: {value:.2f} {row.unit}")
+                    samples[row][measured].append(value)
     if options.out:
         options.out.write_text(json.dumps([asdict(figure) for figure in _figures(samples)]))
     return 0
@@ -116,7 +118,7 @@ def _figures(samples):
     for row, by_product in samples.items():
         ours = by_product.pop("encamp")
         median = statistics.median(ours)
-        figure = Figure(row.name, median, row.unit, "lower", row.method, repeats=ours)
+        figure = Figure(row.name, median, row.unit, row.better, row.method, repeats=ours)
         for peer, values in by_product.items():
             figure.phases[peer] = statistics.median(values)
             figure.phases[f"encamp / {peer}"] = median / statistics.median(values)

@@ -40,7 +40,7 @@ class Service(NamedTuple):
     machine: str = ""
 
 
-def _fill_in(name, **values):
+def fill_in(name, **values):
     (SHARE / name).write_text(Template((FILES / name).read_text()).safe_substitute(values))
 
 
@@ -70,7 +70,7 @@ class _WithJobFiles(_Product):
     """encamp and Nomad get the same file and the same commands."""
 
     def deploy(self, service):
-        _fill_in("web.nomad.hcl", **service._replace(machine=service.machine or ".")._asdict())
+        fill_in("web.nomad.hcl", **service._replace(machine=service.machine or ".")._asdict())
         self.command("job run web.nomad.hcl")
 
     def remove(self):
@@ -90,7 +90,7 @@ class _WithJobFiles(_Product):
 
 class Encamp(_WithJobFiles):
     program = Path(sys.executable).with_name("encamp")
-    workloads = (*_Product.workloads, "compose", "change", "upload")
+    workloads = (*_Product.workloads, "compose", "change", "upload", "reach")
 
     def __init__(self, machines, spare_machine):
         super().__init__(machines, partial(self._invited, spare_machine))
@@ -124,7 +124,7 @@ class Encamp(_WithJobFiles):
         self.wait_until_whole()
 
     def deploy_project(self, version, check_s):
-        _fill_in("compose.yaml", version=version, check_s=check_s)
+        fill_in("compose.yaml", version=version, check_s=check_s)
         self.command("job run compose.yaml")
 
     def remove_project(self):
@@ -135,10 +135,10 @@ class Nomad(_WithJobFiles):
     program = PEERS / "bin/nomad"
 
     def set_up(self):
-        _fill_in("nomad.service", program=self.program)
+        fill_in("nomad.service", program=self.program)
         servers = json.dumps([machine.private_address for machine in self.machines])
         for machine in self.machines:
-            _fill_in("nomad.hcl", address=machine.private_address, servers=servers)
+            fill_in("nomad.hcl", address=machine.private_address, servers=servers)
             machine.run("cp", "nomad.hcl", "/etc")
             machine.run("cp", "nomad.service", "/etc/systemd/system")
             machine.run("systemctl", "enable", "--now", "nomad")
@@ -245,7 +245,7 @@ class Docker(_Product):
         self.follower().run("sh", "-c", "docker rm --force $(docker ps --quiet)")
 
     def deploy_project(self, version, check_s):
-        _fill_in("compose.yaml", version=version, check_s=check_s)
+        fill_in("compose.yaml", version=version, check_s=check_s)
         self.command("up --wait")
 
     def remove_project(self):

@@ -1,4 +1,4 @@
-"""What is measured. Each workload yields rows with their values."""
+"""What is measured. Each workload yields rows with their values, and with a name if it has measured a peer."""
 
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -16,6 +16,7 @@ class Row(NamedTuple):
     name: str
     unit: str
     method: str
+    better: str = "lower"
 
 
 _START = Row("start 50 containers", "s", "on one machine, from the command until all respond")
