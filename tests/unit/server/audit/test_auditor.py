@@ -109,6 +109,8 @@ def test_every_change_declares_what_its_line_names():
         for path in paths.replace("|", " ").split():
             kind = changes[name].request
             for part in path.split("."):
+                if isinstance(getattr(kind, part), property):
+                    break
                 kind = {each.name: each.type for each in msgspec.structs.fields(kind)}[part]
                 kind = get_args(kind)[0] if isinstance(kind, UnionType) else kind
 
