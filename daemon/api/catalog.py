@@ -20,6 +20,7 @@ from daemon.api.deployments import *
 from daemon.api.devices import *
 from daemon.api.diagnosis import *
 from daemon.api.disks import *
+from daemon.api.env import *
 from daemon.api.events import *
 from daemon.api.failures import *
 from daemon.api.gossip import *

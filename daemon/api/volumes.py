@@ -77,6 +77,24 @@ class VolumeSummary(Wire, frozen=True, kw_only=True):
     backup_problem: str = ""
 
 
+class JobVolume(Wire, frozen=True, kw_only=True):
+    """A volume that a job has created or uses."""
+
+    volume: DynamicVolume
+    node_name: str = ""
+    #: why it outlasts the job; "": it goes with the job.
+    why_kept: str = ""
+    #: why it cannot be deleted now, or "".
+    obstacle: str = ""
+
+
+class JobVolumesResponse(Answer, frozen=True, kw_only=True):
+    """By name and node."""
+
+    volumes: tuple[JobVolume, ...] = ()
+    job_exists: bool = True
+
+
 class VolumeSummariesResponse(Answer, frozen=True, kw_only=True):
     """By namespace, name and node."""
 
@@ -131,6 +149,9 @@ VOLUME_PUT = Operation(
 VOLUME_DELETE = Operation(
     "HostVolume.Delete", VolumeDeleteRequest, Empty, Kind.WRITE,
     needs=InNamespace("host-volume-delete"), http="DELETE /v1/volume/host/{id}")
+VOLUME_PLAN_PURGE = Operation(
+    "HostVolume.PlanPurge", IdQuery, JobVolumesResponse, Kind.LEADER_READ,
+    needs=InNamespace("host-volume-delete"), http=None)
 VOLUME_LIST = Operation(
     "HostVolume.List", Query, VolumeListResponse, Kind.READ, needs=Filtered("host-volume-read"), http="GET /v1/volumes")
 VOLUME_SUMMARIES = Operation(

@@ -48,6 +48,10 @@ TABLE: tuple[Entry, ...] = (
     Entry("config validate", "config_validate:validate", "Check an agent's configuration. Needs no agent."),
     Entry("deploy", "deploy:deploy", "Build, upload and release the project in a folder."),
     Entry("rollback", "rollback:rollback", "Return a job to its previous stable release."),
+    Entry("env", "", "Manage the encrypted environment variables of a job."),
+    Entry("env set", "env:set_", "Store environment variables, and roll them out."),
+    Entry("env unset", "env:unset", "Remove environment variables, and roll that out."),
+    Entry("env list", "env:list_", "List the encrypted environment variables."),
     Entry("apply", "apply:apply", "Make the cluster match a folder, or follow a git repository."),
     Entry("job", "", "Submit and manage jobs."),
     Entry("job init", "job_init:init", "Write an example job file."),
@@ -412,7 +416,7 @@ MISSING = {
 
 #: the commands of the top level by task, the everyday ones first.
 SECTIONS = {
-    "Run and watch jobs": "deploy rollback job image alloc deployment eval apply var alerts tui ui",
+    "Run and watch jobs": "deploy rollback env job image alloc deployment eval apply var alerts tui ui",
     "Run a cluster": "cluster node server region agent config operator system monitor agent-info uninstall",
     "Expose services": "route ingress service intention connect",
     "Keep data, and be notified": "volume backup-target notifier",

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from daemon.compose.storage import Needs
 
 _ROUTES_S = 20.0
+_REVERTED = "==> The release has failed, and the previous one is back. Fix it, and deploy again."
 
 REGISTER_S = 30.0
 #: the job has deadlines of its own; this limit only prevents a script from waiting for ever.
@@ -118,9 +119,12 @@ def submit(
     else:
         try:
             follower = follower_for(session, job.namespace, verbose=verbose, is_brief=is_brief)
-            verdict = _follow(follower, job, answer, wait, until == "healthy", timeout_s)
-            if is_brief and verdict.outcome is Outcome.FAILED:
-                _follow_revert(session, job, answer.version, verbose=verbose, timeout_s=timeout_s)
+            verdict = follow_submission(follower, job, answer, wait, until == "healthy", timeout_s)
+            has_failed = is_brief and verdict.outcome is Outcome.FAILED
+            if has_failed and follow_revert(
+                session, job, answer.version, verbose=verbose, timeout_s=timeout_s
+            ):
+                session.console.progress([_REVERTED])
         except (KeyboardInterrupt, NotLeader, Unavailable, DeadlineExceeded):
             session.console.note(
                 f'\nJob "{job.id}" stays submitted, and the servers go on with it; '
@@ -183,7 +187,7 @@ def follower_for(session: Session, namespace: str, *, verbose: bool, is_brief: b
     return ReleaseFollower(session, namespace)
 
 
-def _follow(
+def follow_submission(
     follower: follow.Follower,
     job: Job,
     answer: JobRegisterResponse,
@@ -220,21 +224,18 @@ def _follow(
     )
 
 
-def _follow_revert(
+def follow_revert(
     session: Session, job: Job, failed_version: int, *, verbose: bool, timeout_s: float
-) -> None:
-    """If the servers have reverted the release, say how that ends. Otherwise the user would roll back once more."""
+) -> bool:
+    """Whether the servers have reverted the release, and that has worked. A user who is not told would roll back."""
     follower = follower_for(session, job.namespace, verbose=verbose, is_brief=True)
     current = follower.fetch(JOB_GET, id=job.id).job
     deployments = follower.fetch(JOB_DEPLOYMENTS, id=job.id).deployments
     if not any(row.job_version == failed_version and row.has_reverted(current) for row in deployments):
-        return
+        return False
     session.console.progress([f"==> Rolling back to version {current.reverts_to}"])
     verdict = follower.health(current, current.version, timeout_s, since_index=current.job_modify_index)
-    if not verdict.exit_code:
-        session.console.progress(
-            ["==> The release has failed, and the previous one is back. Fix it, and deploy again."]
-        )
+    return not verdict.exit_code
 
 
 def _result(session: Session, job: Job, answer: JobRegisterResponse, verdict: Verdict) -> dict[str, Any]:

@@ -152,6 +152,8 @@ class Project:
     disabled: Mapping[str, str]
     #: by service: the names that its `env_file` takes from `.env`, although `-env-file` gives them other values.
     contradicted: Mapping[str, list[str]]
+    #: the services that have an `env_file`, even if that is optional and missing.
+    with_env_file: tuple[str, ...]
 
     def section(self, name: str) -> dict[str, Value]:
         """The services, the volumes, and so on."""
@@ -204,7 +206,10 @@ def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
         if label not in services
     }
     whole.data["services"].data = services
-    return Project(name, whole, environment, files, folder, unread, disabled, loader.contradicted)
+    with_env_file = tuple(sorted(loader.with_env_file & services.keys()))
+    return Project(
+        name, whole, environment, files, folder, unread, disabled, loader.contradicted, with_env_file
+    )
 
 
 def _is_enabled(service: Value, profiles: Sequence[str]) -> bool:
@@ -244,6 +249,7 @@ class _Loader:
     #: the variables of the files that the command names in place of `.env`.
     chosen: Mapping[str, str] = field(default_factory=dict)
     contradicted: dict[str, list[str]] = field(default_factory=dict)
+    with_env_file: set[str] = field(default_factory=set)
     #: files that are extended.
     _bases: dict[str, Value] = field(default_factory=dict)
 
@@ -258,6 +264,8 @@ class _Loader:
             whole = merged(whole, one)
         whole = _without_nulls(whole)
         for name, service in entries(whole, "services").items():
+            if service.plain().get("env_file"):
+                self.with_env_file.add(name)
             of_dot_env = self._resolve_environment(service, os.path.abspath(f"{folder}/.env"))
             self.contradicted[name] = [
                 key for key, text in of_dot_env.items() if self.chosen.get(key, text) != text
@@ -310,9 +318,9 @@ class _Loader:
             document for each in paths for document in read_yaml(self.files.text(each, include.range))
         ]
         self.files.included.update(map(os.path.realpath, paths))
-        other = _Loader(self.files, environment, self.found, (*self.chain, paths[0])).project(
-            documents, folder
-        )
+        chain = (*self.chain, paths[0])
+        loader = _Loader(self.files, environment, self.found, chain, with_env_file=self.with_env_file)
+        other = loader.project(documents, folder)
         return Value(
             {key: each for key, each in other.data.items() if key in _SECTIONS}, other.range, other.keys
         )

@@ -192,16 +192,17 @@ def _converted(
 
     # warnings would be about keys that a Compose file cannot set
     diagnostics = ordered([*found, *map(moved, result.errors)])
-    job = result.job and _with_enclosure(result.job, edition, needs)
+    job = result.job and _with_enclosure(result.job, project, edition, needs)
     return ComposeResult(
         job, diagnostics, result.source, result.fields, needs, frozenset(project.files.included)
     )
 
 
-def _with_enclosure(job: Job, edition: Edition, needs: Needs) -> Job:
-    if not (edition.is_lowered or needs.encrypted):
-        return job
-    return replace(job, enclosure=Enclosure(lowers_edition=edition.is_lowered, tasks=tuple(needs.encrypted)))
+def _with_enclosure(job: Job, project: Project, edition: Edition, needs: Needs) -> Job:
+    enclosure = Enclosure(
+        lowers_edition=edition.is_lowered, tasks=tuple(needs.encrypted), env_file_tasks=project.with_env_file
+    )
+    return replace(job, enclosure=enclosure)
 
 
 def _load(

@@ -40,6 +40,7 @@ _COMPARED_APART: dict[str, Any] = {
     "image_pin": None,
     "encrypted_env": (),
     "encrypted_ids": {},
+    "overridden_ids": {},
 }
 
 _Content = tuple[list[FieldDiff], list[ObjectDiff]]

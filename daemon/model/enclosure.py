@@ -27,6 +27,8 @@ class Enclosure(Wire, frozen=True, kw_only=True):
     #: the Compose file names a lower edition than the stored job has.
     lowers_edition: bool = False
     tasks: tuple[TaskValues, ...] = ()
+    #: for `Job.env_file_tasks`. Older servers drop it.
+    env_file_tasks: tuple[str, ...] | None = None
 
     def by_task(self) -> dict[tuple[str, str], dict[str, str]]:
         """The values by the names of group and task."""

@@ -42,12 +42,14 @@ def value_key(namespace: str, job_id: str, value_id: str) -> str:
 
 def value_keys(versions: Iterable[Job]) -> set[str]:
     """The keys of all values that these versions need."""
-    return {
-        value_key(job.namespace, job.id, value_id)
-        for job in versions
-        for task in job.tasks
-        for value_id in task.encrypted_ids.values()
-    }
+    return {value_key(job.namespace, job.id, value_id) for job in versions for value_id in _value_ids(job)}
+
+
+def _value_ids(job: Job) -> Iterator[str]:
+    yield from (override.value_id for override in job.env_overrides)
+    for task in job.tasks:
+        yield from task.encrypted_ids.values()
+        yield from filter(None, task.overridden_ids.values())
 
 
 def has_encrypted_env(job: Job) -> bool:

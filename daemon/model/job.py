@@ -176,6 +176,7 @@ class Task(Wire, frozen=True, kw_only=True):
         "migration_basis": PINS_SINCE,
         "encrypted_env": ENCRYPTED_ENV_SINCE,
         "encrypted_ids": ENCRYPTED_ENV_SINCE,
+        "overridden_ids": ENCRYPTED_ENV_SINCE,
     }
 
     name: str
@@ -222,6 +223,8 @@ class Task(Wire, frozen=True, kw_only=True):
     encrypted_env: tuple[str, ...] = ()
     #: set by the servers: name -> the id of its value.
     encrypted_ids: dict[str, str] = {}
+    #: set by the servers: the name of an override -> the id of the file's value that it hides, or "".
+    overridden_ids: dict[str, str] = {}
 
     @property
     def pinnable_image(self) -> str:
@@ -446,6 +449,15 @@ RESTRICTED_SINCE = 4
 RESTRICTED_BINDS_SINCE = 6
 
 
+class EnvOverride(Wire, frozen=True, kw_only=True):
+    """A value of `encamp env set`; see daemon/model/env_overrides.py."""
+
+    name: str
+    #: "": it is for the job's services that have an `env_file`.
+    group: str = ""
+    value_id: str
+
+
 class Job(Wire, frozen=True, kw_only=True):
     """A job as the user describes it: groups of tasks, with rules. (namespace, id) identifies it."""
 
@@ -505,6 +517,12 @@ class Job(Wire, frozen=True, kw_only=True):
     #: set by the servers: whether its namespace was restricted when this version was accepted; None: it was accepted
     #: before RESTRICTED_SINCE, and keeps the limits of that time. Not in `newer`: older nodes must still run the job.
     restricted: bool | None = None
+    #: set by the servers, like the next two. Not in `newer`: nodes need not understand them.
+    env_overrides: tuple[EnvOverride, ...] = ()
+    #: the tasks whose Compose services have an `env_file`; None: no command has said so.
+    env_file_tasks: tuple[str, ...] | None = None
+    #: this version has changed only overrides, so it is reverted if it fails, even without `auto_revert`.
+    is_undone_on_failure: bool = False
     #: not in Nomad, and only in a request. Not in `newer`: older servers have no use for what they drop of it.
     enclosure: Enclosure | None = None
     create_index: int = 0

@@ -2,31 +2,37 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
 
 from msgspec.structs import replace
 
+from daemon.model.enclosure import ENCRYPTED_ENV_SINCE
 from daemon.model.encrypted_env import has_encrypted_env, value_keys, value_problems, with_values_of
 from daemon.model.enums import DeploymentStatus
+from daemon.model.env_overrides import hidden_names, with_overrides, without_overrides
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.job_kinds import is_parent
+from daemon.model.wording import some_names
+from daemon.server.context import ServerContext
 from daemon.server.submission import Submission
 from daemon.state.job_versions import newest_stable
 
 _ID_BYTES = 8
 
 
+def new_value_id(context: ServerContext) -> str:
+    return context.ids.secret(_ID_BYTES).hex()
+
+
 def assign_ids(submission: Submission) -> Job:
     """A value that the task has had in a kept version gets that id again. A name without a value keeps its value."""
-    job = submission.job
+    job = without_overrides(submission.job)
     if not has_encrypted_env(job):
         return job
-    versions = submission.state.job_versions(*job.key)
+    versions = [without_overrides(version) for version in submission.state.job_versions(*job.key)]
     enclosed = submission.enclosure.by_task()
     may_compare = _may_compare(submission)
-
-    def new_id() -> str:
-        return submission.context.ids.secret(_ID_BYTES).hex()
 
     def id_of(name: str, value: str | None, current: Task | None, former: list[Task]) -> str:
         """ "": the name has no value."""
@@ -34,12 +40,12 @@ def assign_ids(submission: Submission) -> Job:
         if value is None:
             return current_id
         if not may_compare:
-            return current_id or new_id()
+            return current_id or new_value_id(submission.context)
         known_ids = dict.fromkeys(task.encrypted_ids[name] for task in former if name in task.encrypted_ids)
         for value_id in known_ids:
-            if submission.parts.encrypted_values.is_same(job, value_id, value):
+            if submission.parts.encrypted_values.is_same(job.key, value_id, value):
                 return value_id
-        return new_id()
+        return new_value_id(submission.context)
 
     def with_ids(group: TaskGroup, task: Task) -> Task:
         values = enclosed.get((group.name, task.name), {})
@@ -54,6 +60,37 @@ def assign_ids(submission: Submission) -> Job:
         return replace(task, encrypted_env=names, encrypted_ids=ids)
 
     return job.with_tasks(with_ids)
+
+
+def inherit_overrides(submission: Submission) -> Job:
+    """Only `env set` and `env unset` change them, whatever a submitted job says."""
+    state, current = submission.state, submission.current
+    env_file_tasks = submission.enclosure.env_file_tasks
+    if env_file_tasks is None and current is not None:
+        env_file_tasks = current.env_file_tasks
+    if state.feature_level < ENCRYPTED_ENV_SINCE:
+        env_file_tasks = None
+    job = replace(submission.job, env_file_tasks=env_file_tasks, is_undone_on_failure=False)
+    return with_overrides(job, state.env_overrides(*job.key))
+
+
+def warn_of_overrides(submission: Submission) -> Iterator[str]:
+    job = submission.job
+    if not job.env_overrides:
+        return
+    quoted = shlex.quote(job.id)
+    if submission.current is None:
+        names = sorted({override.name for override in job.env_overrides})
+        yield f"the job gets {some_names(names)} from an earlier `encamp env set`"
+    if hidden := hidden_names(job):
+        yield (
+            f"`encamp env set` overrides the file's {some_names(hidden)}; `encamp env unset {quoted} {hidden[0]}` "
+            "gives the file's value back"
+        )
+    if missing := sorted(
+        {override.group for override in job.env_overrides} - {"", *(group.name for group in job.task_groups)}
+    ):
+        yield f"the job lacks {some_names(missing)}, for which `encamp env list {quoted}` has values"
 
 
 def _may_compare(submission: Submission) -> bool:
@@ -89,10 +126,15 @@ def keep_present_values(submission: Submission) -> Job:
     """For a revert by a person, which must not bring back a password that was replaced."""
     earlier, current = submission.job, submission.current
     assert current is not None
+    if earlier.env_file_tasks is None:
+        earlier = replace(earlier, env_file_tasks=current.env_file_tasks)
     # this includes `job start`, which changes nothing, even after a failed release
     if value_keys([earlier]) == value_keys([current]):
         return earlier
-    return with_values_of(earlier, _version_in_force(submission, current))
+    in_force = _version_in_force(submission, current)
+    restored = with_values_of(without_overrides(earlier), without_overrides(in_force))
+    # what was set for a stopped job has not been tried yet
+    return with_overrides(restored, current.env_overrides if current.stop else in_force.env_overrides)
 
 
 def _version_in_force(submission: Submission, current: Job) -> Job:

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from daemon.jobspec.updates import changes_pin
 from daemon.model.enums import JobStatus
+from daemon.model.env_overrides import without_overrides
 from daemon.model.job import Job, TaskGroup
 from daemon.model.summary import JobSummary
 
@@ -122,6 +123,7 @@ def repeated(version: Job, submit_time_ns: int, submitted_by: str = "") -> Job:
         version_tag=None,
         stable=False,
         reverts_to=reverts_to,
+        is_undone_on_failure=False,
         submit_time_ns=submit_time_ns,
         submitted_by=submitted_by,
     )
@@ -131,7 +133,9 @@ def _same_code(one: Job, other: Job) -> bool:
     """A rollback keeps the current values, so changed passwords must not push out the release that it would choose."""
     return same_release(
         *(
-            job.with_tasks(lambda _, task: replace(task, encrypted_env=(), encrypted_ids={}))
+            without_overrides(job).with_tasks(
+                lambda _, task: replace(task, encrypted_env=(), encrypted_ids={})
+            )
             for job in (one, other)
         )
     )
@@ -155,6 +159,8 @@ def _bare(job: Job) -> Job:
         submit_time_ns=0,
         submitted_by="",
         commit="",
+        env_file_tasks=None,
+        is_undone_on_failure=False,
         restricted=None,
         create_index=0,
         modify_index=0,

@@ -21,7 +21,7 @@ from daemon.model.disruption import Grant
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import InvalidInput, check
 from daemon.model.evaluation import Evaluation
-from daemon.model.job import Job, JobSource
+from daemon.model.job import EnvOverride, Job, JobSource
 from daemon.model.launch import Launches
 from daemon.model.log_archive import JobLogs
 from daemon.model.node import Node
@@ -329,6 +329,9 @@ class State:
     def job_version(self, namespace: str, job_id: str, version: int) -> Job | None:
         versions = self.job_versions(namespace, job_id)
         return next((job for job in versions if job.version == version), None)
+
+    def env_overrides(self, namespace: str, job_id: str) -> tuple[EnvOverride, ...]:
+        return self._tables.env_overrides((namespace, job_id))
 
     def job_source(self, namespace: str, job_id: str, version: int) -> JobSource | None:
         """The text that a version was made from."""

@@ -28,11 +28,12 @@ from daemon.model.csi import ControllerCall, CSIAttachment, CSIVolume
 from daemon.model.deployment import Deployment
 from daemon.model.disruption import JobDisruptions
 from daemon.model.encrypted_env import EncryptedValue
+from daemon.model.env_overrides import WaitingEnv
 from daemon.model.evaluation import Evaluation
 from daemon.model.failure import JobFailures
 from daemon.model.ingress import FailingRoutes, HostCertificate, IngressSettings
 from daemon.model.intention import Intention
-from daemon.model.job import Job, JobSource
+from daemon.model.job import EnvOverride, Job, JobSource
 from daemon.model.join_token import JoinToken
 from daemon.model.key import EnrolledKey
 from daemon.model.launch import Launches
@@ -225,6 +226,7 @@ class Tables:
         self.registry_logins = table(
             "registry_logins", SealedRegistryLogin, lambda row: row.key, "registry_logins", _FEW)
         self.encrypted_values = table("encrypted_values", EncryptedValue, lambda row: row.key, "encrypted_values")
+        self.waiting_env = table("waiting_env", WaitingEnv, lambda row: row.key, "encrypted_values", _FEW)
         #: tables whose rows have a `secret` that a root key has encrypted.
         self.with_secrets: list[Table[str, Any]] = [
             self.tokens, self.auth_methods, self.authorities, self.csi_volumes, self.backup_repositories,
@@ -322,6 +324,13 @@ class Tables:
         """Insert or replace the latest version."""
         self.job_index.changed(self.jobs.get(job.key), job)
         self.jobs.put(job.key, job)
+
+    def env_overrides(self, key: JobKey) -> tuple[EnvOverride, ...]:
+        """The overrides of a job, also if it does not exist yet."""
+        if (job := self.jobs.get(key)) is not None:
+            return job.env_overrides
+        waiting = self.waiting_env.get(key)
+        return waiting.overrides if waiting is not None else ()
 
     def pop_job(self, key: JobKey) -> None:
         self.job_index.changed(self.jobs.pop(key), None)

@@ -455,7 +455,7 @@ class DeclaredJob(Resource):
         job = self.job
         if job.periodic or job.parameterized_job or job.type not in (JobType.BATCH, JobType.SYSBATCH):
             return ""
-        return hashlib.sha256(encode(replace(job, commit=""))).hexdigest()[:10]
+        return hashlib.sha256(encode(replace(job, commit="", enclosure=None))).hexdigest()[:10]
 
     def compare(self, session: Session, job: Job | None = None) -> Difference:
         """The servers also check the job. `job`: what they will make of it, where that is not what they would now."""

@@ -23,22 +23,52 @@ from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import Job
 
 
-@command("stop", example="encamp job stop web\nencamp job stop -purge -yes web")
+@command(
+    "stop",
+    example="encamp job stop web\nencamp job stop -purge -yes web\nencamp job stop -purge -volumes shop",
+)
 @click.argument("job", shell_complete=complete.jobs)
 @option("-purge", is_flag=True, help="Delete the job, with its versions and its history.")
+@option(
+    "-volumes",
+    is_flag=True,
+    help="With -purge: also delete the volumes that the job has created, after asking.",
+)
 @option(
     "-launches",
     is_flag=True,
     help="Also stop the job's running and queued launches; with -purge, delete all.",
 )
 @option("-detach", is_flag=True, help="Do not wait until the job has stopped.")
-@option("-yes", is_flag=True, help="Do not ask for confirmation if JOB is only a prefix of the id.")
+@option(
+    "-yes",
+    is_flag=True,
+    help="Do not ask for confirmation of -volumes, or if JOB is only a prefix of the id.",
+)
 @option("-global", "everywhere", is_flag=True, help="Stop a multiregion job in all its regions.")
 @option("-no-shutdown-delay", "no_delay", is_flag=True, help="Skip the job's shutdown_delay.")
 @eval_priority_option
 @verbose_option
 @with_session
-def stop(
+def stop(session: Session, /, job: str, volumes: bool, **wishes: Any) -> int:
+    """Stop a job, and wait until none of its allocations runs. With -purge, the servers then delete the job.
+
+    Exits 1 when something still runs after the job's own delays and kill timeouts.
+    """
+    if not volumes:
+        return _stop(session, job, **wishes)
+    from daemon.cli import job_volumes
+
+    if not wishes["purge"] or wishes["detach"] or wishes["everywhere"]:
+        raise InvalidInput("-volumes needs -purge, and cannot be combined with -detach or -global")
+    doomed, job_exists = job_volumes.confirm_deletion(session, job, yes=wishes["yes"])
+    if job_exists and (code := _stop(session, job, **wishes | {"launches": True})):
+        return code
+    job_volumes.delete(session, job, doomed)
+    return 0
+
+
+def _stop(
     session: Session,
     job: str,
     purge: bool,
@@ -50,10 +80,6 @@ def stop(
     priority: int | None,
     verbose: bool,
 ) -> int:
-    """Stop a job, and wait until none of its allocations runs. With -purge, the servers then delete the job.
-
-    Exits 1 when something still runs after the job's own delays and kill timeouts.
-    """
     common: dict[str, Any] = {"no_shutdown_delay": no_delay, "eval_priority": priority or 0}
     stub = _find(session, job, purge=purge, launches=launches, common=common)
     if stub is None:
@@ -123,7 +149,11 @@ def _remove_remains(
         outcome = "being purged" if purge else "stopping"
         session.console.line(clean(f'The job "{job_id}" is gone; its launches are {outcome}.'))
     if purge and session.call(JOB_DEREGISTER, id=job_id, purge=True, **common).job_modify_index:
-        session.console.line(clean(f'The job "{job_id}" was garbage collected; its logs are purged.'))
+        session.console.line(
+            clean(
+                f'The job "{job_id}" was garbage collected or never deployed; what was left of it is purged.'
+            )
+        )
         return True
     return bool(left)
 

@@ -223,7 +223,7 @@ class Deployments:
         if known and not changing and not self.retried_id:
             return
         self.begun[name] = GroupDeployment(
-            auto_revert=strategy.auto_revert,
+            auto_revert=strategy.auto_revert or self.job.is_undone_on_failure,
             auto_promote=strategy.auto_promote,
             progress_deadline_ns=strategy.progress_deadline_ns,
             desired_canaries=deployment.first_canaries,

@@ -65,6 +65,8 @@ NAMED = {
     "Periodic.Force": "job_id",
     "Job.Scale": "job_id | group count",
     "Job.Revert": "job_id | job_version",
+    "Env.Change": "job_id | group names unset",
+    "Env.Reveal": "job_id | group",
     "Job.Stable": "job_id | job_version stable",
     "Job.TagVersion": "job_id | name version unset",
     "Deployment.Promote": "deployment_id | all groups",

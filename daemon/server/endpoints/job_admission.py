@@ -66,6 +66,7 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Change(vault.add_constraints),
     Change(job_steps.keep_stored_fields),
     Change(env_steps.assign_ids),
+    Change(env_steps.inherit_overrides),
     Change(job_steps.drop_fields_of_newer_levels),
     Change(job_steps.preserve_resources),
     Change(job_steps.preserve_counts),
@@ -109,6 +110,7 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Warn(pins.warn_of_unpinned_revert, (Purpose.REVERT,)),
     Warn(job_steps.warn_of_undone_scaling),
     Warn(env_steps.warn_of_uncompared_values, (Purpose.PLAN, Purpose.DIFF)),
+    Warn(env_steps.warn_of_overrides),
     Warn(vault.warn_without_vault),
     Warn(outages.warn_of_outages, (Purpose.PLAN,)),
 )

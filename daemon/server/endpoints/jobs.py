@@ -15,6 +15,7 @@ from daemon.model.alloc import DesiredTransition
 from daemon.model.enclosure import Enclosure
 from daemon.model.encrypted_env import has_encrypted_env
 from daemon.model.enums import Trigger
+from daemon.model.env_overrides import WaitingEnv
 from daemon.model.errors import InvalidInput, NotFound, NotLeader
 from daemon.model.job import Job, JobSource
 from daemon.model.job_kinds import is_parent
@@ -36,7 +37,14 @@ from daemon.server.routing.to_region import RegionRouter
 from daemon.server.submission import Purpose
 from daemon.server.variables.encrypted_values import EncryptedValues
 from daemon.state.changes import JobRegistered
-from daemon.state.commands import AllocTransition, Collect, EvalsUpsert, JobDeregister, JobRegister
+from daemon.state.commands import (
+    AllocTransition,
+    Collect,
+    EvalsUpsert,
+    JobDeregister,
+    JobRegister,
+    WaitingEnvPut,
+)
 from daemon.state.job_versions import same_spec
 
 SOURCE_BYTES_MAX = 1_000_000
@@ -224,10 +232,17 @@ class JobEndpoints:
         )
 
     async def _purge_collected(self, namespace: str, job_id: str) -> int:
-        """Purge the logs and failures of a collected job. Returns the index of the purge; 0: there was no such job."""
+        """Purge the logs, failures and overrides of a job that is not stored. Returns the index; 0: it had none."""
+        index = 0
+        if self._context.state.env_overrides(namespace, job_id):
+            emptied = WaitingEnv(namespace=namespace, job_id=job_id)
+            changes = await self._context.propose(
+                WaitingEnvPut(time_ns=self._context.clock.now_ns(), row=emptied)
+            )
+            index = changes.index
         logs = self._context.state.logs_of(namespace, job_id)
         if logs is None or not logs.nodes:
-            return 0
+            return index
         command = Collect(time_ns=self._context.clock.now_ns(), purged_logs=((namespace, job_id),))
         return (await self._context.propose(command)).index
 

@@ -26,6 +26,7 @@ from daemon.server.endpoints.csi import CSIEndpoints
 from daemon.server.endpoints.deployments import DeploymentEndpoints
 from daemon.server.endpoints.disks import DiskEndpoints
 from daemon.server.endpoints.dry_run import DryRunner
+from daemon.server.endpoints.env import EnvEndpoints
 from daemon.server.endpoints.evals import EvalEndpoints
 from daemon.server.endpoints.events import EventEndpoints
 from daemon.server.endpoints.failures import FailureEndpoints
@@ -165,6 +166,7 @@ def endpoints(parts: Parts) -> list[object]:
         VariableEndpoints(context, parts.encrypter, leader),
         VaultEndpoints(context, parts.authorities),
         VersionEndpoints(context, leader, admission),
+        EnvEndpoints(context, admission, parts.tokens),
         LogArchiveEndpoints(context, parts.to_node),
         RemovalPreflightEndpoints(context, leader, parts.to_node, parts.registry_logins),
         VolumeEndpoints(context, leader),

@@ -179,5 +179,5 @@ class VersionEndpoints(AdmittingEndpoints):
 def _only_values(job: Job, names: list[str]) -> str:
     return (
         f'the last release of "{job.id}" has changed only {some_names(names)}, and a rollback keeps encrypted values; '
-        "correct them in their file, and deploy again"
+        "correct them in their file and deploy again, or use `encamp env set`"
     )

@@ -31,6 +31,7 @@ from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
 from daemon.server.controllers.volumes.moves import NO_RESTIC, backed_up_together
+from daemon.server.controllers.volumes.ownership import volumes_of_job
 from daemon.server.controllers.volumes.placement import changed, find_volume, out_of_reach, placed, too_old
 from daemon.server.controllers.volumes.repositories import find_target, stored_repository
 from daemon.server.leader import Leader
@@ -136,6 +137,20 @@ class VolumeEndpoints:
             )
         return await self._write(
             replace(volume, state=DELETING, state_description="", revision=volume.revision + 1)
+        )
+
+    @handles(api.VOLUME_PLAN_PURGE)
+    async def plan_purge(self, request: IdQuery, call: Call) -> api.JobVolumesResponse:
+        """Which volumes would go with the job `id`, which may be gone already. Raises: PermissionDenied."""
+        state = self._context.state
+        namespace = namespace_of(request.namespace)
+        # asked for now, so that the job is not stopped for a purge that would be refused
+        for capability in ("read-job", "host-volume-read", "deregister-job", "purge-job"):
+            call.require(capability, namespace)
+        return api.JobVolumesResponse(
+            index=state.index,
+            volumes=tuple(volumes_of_job(state, namespace, request.id)),
+            job_exists=state.job(namespace, request.id) is not None,
         )
 
     @handles(api.NODE_REPORT_VOLUME)

@@ -6,6 +6,7 @@ from contextlib import suppress
 
 from daemon.model.enclosure import Enclosure
 from daemon.model.encrypted_env import EncryptedValue, value_key
+from daemon.model.env_overrides import without_overrides
 from daemon.model.errors import NotFound, Unavailable
 from daemon.model.job import Job, Task
 from daemon.server.variables.encrypter import Encrypter
@@ -23,15 +24,12 @@ class EncryptedValues:
 
     def of_task(self, namespace: str, job_id: str, task: Task) -> dict[str, str]:
         """By name. Only the task's node may get them. Raises: NotFound, Unavailable."""
-        return {
-            name: self._open(value_key(namespace, job_id, value_id))
-            for name, value_id in task.encrypted_ids.items()
-        }
+        return {name: self.open(namespace, job_id, value_id) for name, value_id in task.encrypted_ids.items()}
 
-    def is_same(self, job: Job, value_id: str, value: str) -> bool:
+    def is_same(self, job_key: tuple[str, str], value_id: str, value: str) -> bool:
         """Whether the job has this value under the id. A damaged one equals none, so that it can be replaced."""
         with suppress(NotFound, Unavailable):
-            return self._open(value_key(job.namespace, job.id, value_id)) == value
+            return self.open(*job_key, value_id) == value
         return False
 
     def sealed(self, job: Job, enclosure: Enclosure) -> tuple[EncryptedValue, ...]:
@@ -39,19 +37,22 @@ class EncryptedValues:
         stored = self._state.table(_TABLE)
         given = enclosure.by_task()
         rows = []
-        for group in job.task_groups:
+        for group in without_overrides(job).task_groups:
             for task in group.tasks:
                 for name, value in given.get((group.name, task.name), {}).items():
                     value_id = task.encrypted_ids[name]
-                    key = value_key(job.namespace, job.id, value_id)
-                    if key not in stored:
-                        secret = self._encrypter.seal_secret(_TABLE, key, value)
-                        rows.append(
-                            EncryptedValue(namespace=job.namespace, job_id=job.id, id=value_id, secret=secret)
-                        )
+                    if value_key(*job.key, value_id) not in stored:
+                        rows.append(self.seal(*job.key, value_id, value))
         return tuple(rows)
 
-    def _open(self, key: str) -> str:
+    def seal(self, namespace: str, job_id: str, value_id: str, value: str) -> EncryptedValue:
+        """Raises: Unavailable."""
+        secret = self._encrypter.seal_secret(_TABLE, value_key(namespace, job_id, value_id), value)
+        return EncryptedValue(namespace=namespace, job_id=job_id, id=value_id, secret=secret)
+
+    def open(self, namespace: str, job_id: str, value_id: str) -> str:
+        """Raises: NotFound, Unavailable."""
+        key = value_key(namespace, job_id, value_id)
         row = self._state.table(_TABLE).get(key)
         if row is None:
             raise NotFound(f"the encrypted value {key} is gone; run the job's Compose file again")

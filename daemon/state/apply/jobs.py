@@ -34,6 +34,7 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
         or _deleted_place(draft, command.job)
         or removed_upload(draft, command.job)
         or _taken_routes(draft, command.job, command.replaces)
+        or _outdated_overrides(draft, stored, command)
         or _lost_values(draft, command)
     )
     if refused is not None:
@@ -46,6 +47,9 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
     changed = stored is None or not same_spec(stored, spec)
     if stored is not None and not changed:
         job = stored
+        if spec.env_file_tasks not in (None, stored.env_file_tasks):
+            job = replace(stored, env_file_tasks=spec.env_file_tasks, modify_index=draft.index)
+            draft.put_job(job)
         latest = draft.tables.deployments.latest(job.key)
         if latest is not None and latest.job_version == job.version and is_to_retry(latest):
             draft.put_deployment(replace(latest, retried=True))
@@ -55,6 +59,7 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
         job = add_version(draft, stored, spec, source, command.next_launch_ns)
         for value in command.values or ():
             draft.put(draft.tables.encrypted_values, value)
+        draft.remove(draft.tables.waiting_env, job.key)
     if any(group.may_complete for group in job.task_groups):
         for alloc in list(draft.tables.allocs.by_job(job.key)):
             if (after := resubmitted(job, alloc)) is not alloc:
@@ -215,6 +220,15 @@ def _taken_routes(draft: Draft, job: Job, replaces: tuple[str, ...]) -> InvalidI
     """Of two jobs that are submitted with the same route at once, the first gets it."""
     found = (claims := job.claims) and Routes(draft.tables).conflicts(claims, replaces)
     return InvalidInput(f"job {job.id!r} was refused: {'; '.join(found)}") if found else None
+
+
+def _outdated_overrides(draft: Draft, stored: Job | None, command: JobRegister) -> Conflict | None:
+    """A submission must not undo an `env set` that came after its admission. One with an index cannot."""
+    if stored is not None and command.enforce_index is not None:
+        return None
+    if command.job.env_overrides == draft.tables.env_overrides(command.job.key):
+        return None
+    return Conflict(f"the environment of job {command.job.id!r} has changed meanwhile; try again")
 
 
 def _lost_values(draft: Draft, command: JobRegister) -> EncampError | None:

@@ -10,6 +10,7 @@ from daemon.state.apply import (  # noqa: F401
     deployments,
     disruptions,
     drains,
+    env,
     ingress,
     intentions,
     jobs,

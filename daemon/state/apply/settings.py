@@ -15,6 +15,7 @@ from daemon.state.apply.acl import detach_policies
 from daemon.state.apply.alerts import end_silences
 from daemon.state.apply.collect import purge_with_evaluations
 from daemon.state.apply.draft import Draft, applies
+from daemon.state.apply.env import forget_waiting_env
 from daemon.state.apply.ingress import forget_certificates
 from daemon.state.apply.intentions import forget_intentions
 from daemon.state.apply.nodes import lock_out
@@ -105,6 +106,7 @@ def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
         forget_intentions(draft, name)
         forget_registry_logins(draft, name)
         forget_uploads(draft, name)
+        forget_waiting_env(draft, name)
         for job_id in sorted(each.job_id for each in tables.failures.values() if each.namespace == name):
             draft.remove(tables.failures, (name, job_id))
         for key in sorted(each.key for each in tables.job_logs.values() if each.namespace == name):

@@ -19,6 +19,7 @@ from daemon.state.commands.base import Command as Command
 from daemon.state.commands.cluster import *
 from daemon.state.commands.csi import *
 from daemon.state.commands.deployments import *
+from daemon.state.commands.env import *
 from daemon.state.commands.ingress import *
 from daemon.state.commands.intentions import *
 from daemon.state.commands.jobs import *

@@ -227,6 +227,10 @@ Node.BeginVolumeStep                -                            node
 Node.Deregister                     node:write                   operator
 Node.Diagnose                       node:read                    operator reader
 Node.PreflightDrain                 node:write                   operator
+Env.Change                          register-job                 operator
+Env.List                            read-job                     operator reader
+Env.Reveal                          read-job                     operator reader
+HostVolume.PlanPurge                host-volume-delete           operator
 Node.Evaluate                       node:write                   operator
 LogArchive.List                     read-logs                    operator reader
 LogArchive.Read                     read-logs                    operator reader

@@ -73,7 +73,7 @@ def test_a_service_has_the_same_environment_in_editions_2_and_3(tmp_path):
 
     for name, text in PROJECTS.items():
         second, third = (read(tmp_path / name, text, default_edition=edition) for edition in (2, 3))
-        assert second.job.enclosure is None
+        assert not second.job.enclosure.tasks
         assert environments(second) == environments(third), name
 
 

@@ -65,7 +65,10 @@ class TemplateHook(TaskHook):
             return
         for template in templates:
             if template.env:
-                delivered.env.update(parse(texts[template.destination]))
+                rendered = parse(texts[template.destination])
+                # `encamp env set` overrides a template, too
+                names = rendered.keys() - self.context.task.overridden_ids.keys()
+                delivered.env.update({name: value for name, value in rendered.items() if name in names})
         delivered.first += self._renderer.values()
         delivered.rendered_ns = dict.fromkeys(texts, inputs.now_ns)
         delivered.notified = await asyncio.to_thread(self._write, templates, texts, owner, is_start=True)

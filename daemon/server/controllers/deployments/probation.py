@@ -68,7 +68,9 @@ class Release:
                 continue
             problem = self._fault(group) or (self._lack_of_room(group) if is_running else "")
             if problem:
-                return Fail(f"group {group.name!r}: {problem}", rules.auto_revert)
+                return Fail(
+                    f"group {group.name!r}: {problem}", rules.auto_revert or self.job.is_undone_on_failure
+                )
         return None
 
     def is_to_blame(self, name: str) -> bool:

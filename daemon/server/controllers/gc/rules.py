@@ -295,7 +295,9 @@ def _may_delete_job(state: State, job: Job, now_ns: int, ages: Ages) -> bool:
 
 
 def _stays_until_purged(job: Job) -> bool:
-    """Without its record, the next run would give the job other rules and other images, but the same data."""
+    """Without its record, the next run would give the job other rules, images or values, but the same data."""
+    if job.env_overrides and not job.parent_id:
+        return True
     if job.type not in (JobType.SERVICE, JobType.SYSTEM):
         return False
     return job.has_pins or edition_of(job) >= RELEASES_EDITION

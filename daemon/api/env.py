@@ -1,0 +1,83 @@
+"""Messages about the environment of a job; daemon/model/env_overrides.py explains it. Pure."""
+
+from daemon.api.access import InNamespace
+from daemon.api.base import Answer, Query, Write
+from daemon.api.jobs import JobRegisterResponse
+from daemon.api.operation import Kind, Operation
+from daemon.model.base import Wire
+
+
+class EnvChangeRequest(Write, frozen=True, kw_only=True):
+    """Set and unset overrides at once. The job need not exist yet."""
+
+    job_id: str
+    #: "": the job's services that have an `env_file`.
+    group: str = ""
+    values: dict[str, str] = {}
+    unset: tuple[str, ...] = ()
+
+    @property
+    def names(self) -> list[str]:
+        return sorted(self.values)
+
+    def __repr__(self) -> str:
+        """Without the values."""
+        return f"EnvChangeRequest({self.job_id})"
+
+
+class EnvChangeResponse(JobRegisterResponse, frozen=True, kw_only=True):
+    """Without `eval_id`, nothing is rolled out."""
+
+    is_changed: bool = False
+    job_exists: bool = True
+    #: the groups whose environment has changed.
+    groups: tuple[str, ...] = ()
+
+
+class EnvListRequest(Query, frozen=True, kw_only=True):
+    job_id: str
+    #: "": all groups.
+    group: str = ""
+
+
+class EnvRevealRequest(Write, frozen=True, kw_only=True):
+    """As EnvListRequest. It is a write so that the audit log has it."""
+
+    job_id: str
+    group: str = ""
+
+
+class EnvEntry(Wire, frozen=True, kw_only=True):
+    """An encrypted variable of one group."""
+
+    name: str
+    #: "": an override for a job that does not exist yet.
+    group: str = ""
+    #: False: it comes from the job's file.
+    is_override: bool = False
+    hides_file: bool = False
+    #: None: it was not asked for.
+    value: str | None = None
+
+    def __repr__(self) -> str:
+        """Without the value."""
+        return f"EnvEntry({self.name})"
+
+
+class EnvListResponse(Answer, frozen=True, kw_only=True):
+    """By name and group."""
+
+    entries: tuple[EnvEntry, ...] = ()
+    job_exists: bool = True
+
+
+# fmt: off
+ENV_CHANGE = Operation(
+    "Env.Change", EnvChangeRequest, EnvChangeResponse, Kind.WRITE,
+    needs=InNamespace("register-job"), http="PUT /v1/job/{job_id}/env")
+ENV_LIST = Operation(
+    "Env.List", EnvListRequest, EnvListResponse, Kind.READ,
+    needs=InNamespace("read-job"), http="GET /v1/job/{job_id}/env")
+ENV_REVEAL = Operation(
+    "Env.Reveal", EnvRevealRequest, EnvListResponse, Kind.IDEMPOTENT,
+    needs=InNamespace("read-job"), http="PUT /v1/job/{job_id}/env/reveal")

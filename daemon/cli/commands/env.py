@@ -1,0 +1,219 @@
+"""`encamp env set|unset|list`."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+import click
+
+from daemon.api import env as api
+from daemon.api.jobs import JOB_GET
+from daemon.cli import complete, resolve
+from daemon.cli.framework import command, json_option, option, verbose_option
+from daemon.cli.session import Session
+from daemon.cli.text import clean
+from daemon.cli.views import env as view
+from daemon.cli.with_session import with_session
+from daemon.model.encrypted_env import VERSION_BYTES_MAX
+from daemon.model.enums import JobType
+from daemon.model.env_overrides import check_name
+from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
+from daemon.model.wording import some_names
+
+_target_argument = click.argument("target", metavar="JOB[/GROUP]", shell_complete=complete.jobs)
+_detach_option = option("-detach", is_flag=True, help="Do not follow the rollout.")
+
+
+@command(
+    "set",
+    example="encamp env set shop STRIPE_KEY=sk_live_123 DEBUG=0\nencamp env set shop/web TLS_KEY <key.pem\n"
+    "encamp env set -file production.env shop",
+)
+@_target_argument
+@click.argument("assignments", nargs=-1, metavar="KEY[=VALUE]...")
+@option(
+    "-file", default="", metavar="PATH", help="Take the lines KEY=VALUE of this file; `-` is standard input."
+)
+@_detach_option
+@verbose_option
+@with_session
+def set_(session: Session, /, target: str, assignments: tuple[str, ...], file: str, **wishes: Any) -> int:
+    """Store environment variables encrypted, and roll them out. A rollout that fails is undone.
+
+    A group gets them, or else the job's services that have an `env_file`; all, if none has. They override the values
+    of the job's file until `env unset` or a purge, and may precede the first deployment. The value of a KEY without
+    `=` is asked for, or read from standard input.
+    """
+    values = _read_values(assignments, file)
+    if not values:
+        raise InvalidInput("specify what to set, as in `encamp env set JOB KEY=VALUE`")
+    return _change(session, target, f"set {some_names(sorted(values))}", {"values": values}, **wishes)
+
+
+@command("unset", example="encamp env unset shop DEBUG")
+@_target_argument
+@click.argument("names", nargs=-1, required=True, metavar="KEY...")
+@_detach_option
+@verbose_option
+@with_session
+def unset(session: Session, /, target: str, names: tuple[str, ...], **wishes: Any) -> int:
+    """Remove values of `env set`, and roll that out. Where the job's file has a value, that applies again."""
+    for name in names:
+        check_name(name)
+    return _change(session, target, f"unset {some_names(sorted(names))}", {"unset": names}, **wishes)
+
+
+@command("list", example="encamp env list shop\nencamp env list -values shop/web")
+@_target_argument
+@option("-values", "with_values", is_flag=True, help="Show the values too.")
+@json_option
+@with_session
+def list_(session: Session, target: str, with_values: bool, as_json: bool) -> None:
+    """List the encrypted environment variables of a job: those of `env set`, and those from its files."""
+    session, job_id, group = _place(session, target)
+    if with_values:
+        answer = session.call(api.ENV_REVEAL, job_id=job_id, group=group)
+    else:
+        answer = session.call(api.ENV_LIST, job_id=job_id, group=group)
+    if not answer.job_exists:
+        session.console.note(clean(f'The job "{job_id}" does not exist yet; these values wait for it.'))
+    session.show(answer.entries, partial(view.entries, job_id=job_id), as_json=as_json)
+
+
+def _place(session: Session, typed: str) -> tuple[Session, str, str]:
+    """The namespace, job and group that a word names. No prefix counts, because the job need not exist."""
+    if session.namespace == "*":
+        raise InvalidInput("`env` needs one namespace; select it with -namespace")
+    job_id, _, group = typed.rpartition("/")
+    if not job_id or _exists(session, typed):
+        return session, typed, ""
+    return session, job_id, group
+
+
+def _exists(session: Session, job_id: str) -> bool:
+    try:
+        session.call(JOB_GET, id=job_id, allow_stale=False)
+    except (NotFound, PermissionDenied):
+        return False
+    return True
+
+
+def _change(
+    session: Session, typed: str, what: str, change: dict[str, Any], *, detach: bool, verbose: bool
+) -> int:
+    from daemon.cli.submission import FOLLOW_S, REGISTER_S, follow_revert, follow_submission, follower_for
+
+    session, job_id, group = _place(session, typed)
+    console = session.console
+    answer = session.call(api.ENV_CHANGE, job_id=job_id, group=group, timeout_s=REGISTER_S, **change)
+    for warning in answer.warnings:
+        console.warn(clean(warning))
+    if not answer.job_exists:
+        console.line(clean(f'{_sentence(what)} for "{typed}", which is not deployed yet.'))
+        _warn_of_similar_job(session, job_id)
+        return 0
+    if not answer.is_changed:
+        console.line("The job has these values already.")
+        return 0
+    console.progress(
+        [clean(f"==> {_sentence(what)} for {some_names(answer.groups) or 'no running service'}")]
+    )
+    if not answer.eval_id:
+        console.line(
+            clean(f"The job is stopped; `encamp job start {shlex.quote(job_id)}` starts it with this.")
+        )
+    if detach or not answer.eval_id:
+        return 0
+    follower = follower_for(session, session.namespace, verbose=verbose, is_brief=True)
+    job = follower.fetch(JOB_GET, id=job_id).job
+    is_watched = job.type in (JobType.SERVICE, JobType.SYSTEM)
+    verdict = follow_submission(follower, job, answer, wait=False, until_healthy=False, timeout_s=FOLLOW_S)
+    if not verdict.exit_code:
+        return 0
+    if is_watched and follow_revert(session, job, answer.version, verbose=verbose, timeout_s=FOLLOW_S):
+        console.progress(["==> The change has failed, and the previous values are back."])
+    else:
+        console.warn(
+            clean(f"`encamp env list {shlex.quote(job_id)}` shows whether the job keeps this change")
+        )
+    return verdict.exit_code
+
+
+def _sentence(text: str) -> str:
+    return text[0].upper() + text[1:]
+
+
+def _warn_of_similar_job(session: Session, job_id: str) -> None:
+    """A mistyped name would leave the real job with its old password."""
+    with suppress(PermissionDenied, InvalidInput):
+        try:
+            session.console.warn(
+                clean(f'the job "{resolve.job(session, job_id).id}" is another one, and is unchanged')
+            )
+        except NotFound as error:
+            session.console.warn(error.message)
+
+
+def _read_values(assignments: Sequence[str], file: str) -> dict[str, str]:
+    """Raises: InvalidInput."""
+    pairs = [assignment.partition("=") for assignment in assignments]
+    for name, _, _ in pairs:
+        check_name(name)
+    readers = sum(not equals for _, equals, _ in pairs) + (file == "-")
+    if readers > 1 and not sys.stdin.isatty():
+        raise InvalidInput("standard input can give only one value or file; write KEY=VALUE for the others")
+    values = _read_file(file) if file else {}
+    for name, equals, value in pairs:
+        values[name] = value if equals else _read_value(name)
+    return values
+
+
+def _read_value(name: str) -> str:
+    if sys.stdin.isatty():
+        return str(click.prompt(f"Value of {name}", hide_input=True, err=True))
+    text = _read_text("-")
+    if not text:
+        # the program before the pipe has probably failed
+        raise InvalidInput(f"standard input has no value for {name}; for an empty one, write {name}=")
+    line = text.removesuffix("\n").removesuffix("\r")
+    return text if "\n" in line else line
+
+
+def _read_file(path: str) -> dict[str, str]:
+    """A file in the format of Compose's `env_file`."""
+    from daemon.compose.variables import read_env_file
+    from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError
+    from daemon.jobspec.source import Source
+
+    problems: list[Diagnostic] = []
+    text = _read_text(path).removeprefix("\ufeff").replace("\r\n", "\n")
+    try:
+        values = read_env_file(Source(path, text), {}, problems)
+    except DiagnosticError as error:
+        raise InvalidInput(f"nothing was set: {error}") from None
+    if problems:
+        # the message would have a part of the value
+        line = problems[0].range.line if problems[0].range else 1
+        raise InvalidInput(
+            f"nothing was set: line {line} of {path} refers to a variable that is not set; put a value with $ "
+            "in single quotes"
+        )
+    return values
+
+
+def _read_text(path: str) -> str:
+    try:
+        with click.open_file(path, "rb") as file:
+            data = file.read(VERSION_BYTES_MAX + 1)
+        if len(data) > VERSION_BYTES_MAX:
+            raise InvalidInput(f"{path} has more than {VERSION_BYTES_MAX // 1024} KB")
+        return str(data.decode())
+    except OSError as error:
+        raise InvalidInput(f"{path} cannot be read: {error.strerror}") from None
+    except UnicodeDecodeError:
+        raise InvalidInput(f"{path} is not text in UTF-8; encode it, for example with base64") from None

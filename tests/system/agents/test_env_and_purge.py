@@ -1,0 +1,78 @@
+"""`env` and `job stop -purge -volumes` on a Compose project with real containers."""
+
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.harness import environment
+from tests.support.images import BUSYBOX
+from tests.support.shipping import IDLE, make_site
+
+__all__ = ["make_site"]
+pytestmark = [pytest.mark.root, pytest.mark.docker, pytest.mark.timeout(400)]
+
+SERVICE = IDLE | {"image": BUSYBOX}
+
+
+def shell(site, group, line):
+    return site.run("alloc", "exec", "-job", "shop", "-group", group, "sh", "-c", line)
+
+
+def piped(site, text, *words):
+    command = [sys.executable, "-m", "daemon.cli.main", *words]
+    env = environment() | {"ENCAMP_ADDR": f"ipc://{site.agent.socket}"}
+    subprocess.run(command, input=text, text=True, env=env, check=True, capture_output=True)
+
+
+def test_a_secret_is_set_changed_and_undone(make_site):
+    site = make_site()
+    picky = {"env_file": ".env", "command": ["sh", "-c", 'test "$$KEY" != bad && exec sleep 9999']}
+    site.write("", {"web": SERVICE | picky, "db": SERVICE})
+    (site.project / ".env").write_text("KEY=file\nOTHER=file\n")
+    piped(site, "line one\n$line two\n", "env", "set", "shop", "PEM")
+    piped(site, "KEY='fir$t'\n", "env", "set", "-file", "-", "shop")
+    assert "overrides the file's KEY" in site.run("deploy")
+    assert shell(site, "web", 'echo "$KEY|$OTHER|$PEM"') == "fir$t|file|line one\n$line two\n\n"
+    assert shell(site, "db", 'echo "$KEY"') == "\n"
+
+    output = site.run("env", "set", "shop", "KEY=bad", code=1)
+    assert "previous values are back" in output
+    assert shell(site, "web", "echo $KEY") == "fir$t\n"
+    assert "fir$t" not in site.run("env", "list", "shop") + site.run("job", "history", "-p", "shop")
+    assert "fir$t" in site.run("env", "list", "-values", "shop/web")
+    site.run("env", "unset", "shop", "KEY")
+    assert shell(site, "web", "echo $KEY") == "file\n"
+    assert 'Did you mean "shop"' in site.run("env", "set", "shpo", "KEY=1")
+
+
+def test_a_purge_deletes_only_the_volumes_that_the_project_has_made_for_itself(make_site):
+    site = make_site()
+
+    def names():
+        return sorted(line.split()[1] for line in site.run("volume", "list").splitlines() if "ready" in line)
+
+    site.agent.run(
+        "volume", "create", site.agent.job('type = "host"\nname = "shop-given"\nplugin_id = "mkdir"')
+    )
+    mounts = ["own:/own", "shared:/shared", "given:/given", "/anonymous"]
+    volumes = {"own": {}, "shared": {}, "given": {"external": True, "name": "shop-given"}}
+    site.write("", {"db": SERVICE | {"volumes": mounts}}, volumes=volumes)
+    site.run("deploy")
+    shell(site, "db", "touch /own/row /anonymous/row /shared/row")
+    file = (site.project / "compose.yaml").read_text()
+    shared = {"shared": {"external": True, "name": "shop-shared"}}
+    site.write("", {"report": SERVICE | {"volumes": ["shared:/shared:ro"]}}, volumes=shared)
+    site.run("deploy", "-name", "reports")
+    site.run("job", "stop", "reports")
+    (site.project / "compose.yaml").write_text(file)
+
+    assert "takes no prefix" in site.run("job", "stop", "-purge", "-volumes", "-yes", "sho", code=1)
+    question = site.run("job", "stop", "-purge", "-volumes", "shop", code=1)
+    assert 'delete the volume "shop-own"' in question and 'job "reports" names it too' in question
+    assert len(names()) == 4 and shell(site, "db", "ls /own") == "row\n"
+
+    site.run("job", "stop", "-purge", "-volumes", "-yes", "shop")
+    assert names() == ["shop-given", "shop-shared"]
+    site.run("deploy")
+    assert shell(site, "db", "ls /own/* /anonymous/* /shared/* 2>/dev/null; true") == "/shared/row\n"
