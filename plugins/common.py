@@ -8,6 +8,24 @@ from __future__ import annotations
 import msgspec
 
 
+class TaskView(msgspec.Struct, frozen=True, kw_only=True):
+    """How the node can see what a running task sees.
+
+    pid, start: its first process, and when that began, in clock ticks since the boot.
+    has_own_root: its files are below the root directory of that process; otherwise they are the node's.
+    user: `USER[:GROUP]`, by the task's own /etc/passwd; "": root, or without a root of its own the agent's user.
+    groups: further groups of that user.
+    work_dir: where relative paths begin.
+    """
+
+    pid: int
+    start: int
+    has_own_root: bool
+    user: str = ""
+    groups: tuple[str, ...] = ()
+    work_dir: str = "/"
+
+
 class ExitResult(msgspec.Struct, frozen=True, kw_only=True):
     """How a task or command ended. If `error` is set, the exit status is unknown, and the task counts as failed.
 

@@ -22,6 +22,7 @@ from plugins.common import ExitResult as ExitResult
 from plugins.common import LogConfig as LogConfig
 from plugins.common import Stranded as Stranded
 from plugins.common import TaskNotFound as TaskNotFound
+from plugins.common import TaskView
 from plugins.images import ImageStore, PinnedImage
 
 if TYPE_CHECKING:
@@ -412,6 +413,12 @@ class Driver(ABC):
     async def confirm_running(self, task_id: str) -> bool:
         """Whether the task runs now, if `wait` can be late. Only built-in drivers can override it."""
         return True
+
+    async def task_view(self, task_id: str, user: str) -> TaskView:
+        """For `encamp cp` and `encamp forward`. `user`: as in `TaskConfig`. Only built-in drivers can override it."""
+        raise DriverError(
+            f"the driver {self.name!r} does not support it; docker, podman, exec, java and raw_exec do"
+        )
 
     async def image_digests(self, task_id: str) -> tuple[str, ...]:
         """What identifies the task's image in registries. Only built-in drivers can override it."""

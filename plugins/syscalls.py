@@ -16,6 +16,7 @@ import signal
 import struct
 
 CLONE_NEWNS = 0x00020000
+CLONE_NEWUSER = 0x10000000
 CLONE_NEWNET = 0x40000000
 #: the `idtype` with which `os.waitid` takes a pidfd.
 P_PIDFD = 3
@@ -31,6 +32,7 @@ _AT_SYMLINK_NOFOLLOW, _AT_EMPTY_PATH = 0x100, 0x1000
 _STATX_BTIME, _STATX_BTIME_OFFSET, _STATX_BYTES = 0x800, 80, 256
 _UTIME_NOW, _UTIME_OMIT = (1 << 30) - 1, (1 << 30) - 2
 _PR_SET_PDEATHSIG = 1
+_PR_SET_DUMPABLE = 4
 _PR_SET_CHILD_SUBREAPER = 36
 _PR_SET_NO_NEW_PRIVS = 38
 _PR_SET_KEEPCAPS, _PR_CAP_AMBIENT, _PR_CAP_AMBIENT_RAISE = 8, 47, 2
@@ -150,6 +152,17 @@ def become_listener(uid: int) -> None:
     sets = (ctypes.c_uint32 * 6)(*[1 << _CAP_NET_BIND_SERVICE] * 3)
     _checked(_libc_capset((ctypes.c_uint32 * 2)(_CAPABILITY_VERSION_3), sets))
     _prctl(_PR_CAP_AMBIENT, _PR_CAP_AMBIENT_RAISE, _CAP_NET_BIND_SERVICE)
+
+
+def become_user(uid: int, gid: int, groups: list[int], capabilities: int) -> None:
+    """Change from root to this user, with only the capabilities of this mask. Other processes cannot trace it."""
+    _prctl(_PR_SET_KEEPCAPS, 1)
+    os.setgroups(groups)
+    os.setresgid(gid, gid, gid)
+    os.setresuid(uid, uid, uid)
+    _prctl(_PR_SET_DUMPABLE, 0)
+    sets = (ctypes.c_uint32 * 6)(capabilities, capabilities)
+    _checked(_libc_capset((ctypes.c_uint32 * 2)(_CAPABILITY_VERSION_3), sets))
 
 
 SO_ATTACH_FILTER, SO_ATTACH_REUSEPORT_CBPF = 26, 51

@@ -250,6 +250,7 @@ class Agent:
         self._dispatcher.add(self._node.shutdown)
         endpoints = (
             self._node.endpoints,
+            self._node.access_endpoints,
             self._node.volume_endpoints,
             self._node.archive_endpoints,
             self._node.preflight_endpoints,

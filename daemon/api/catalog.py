@@ -52,6 +52,7 @@ from daemon.api.scaling_policies import *
 from daemon.api.search import *
 from daemon.api.services import *
 from daemon.api.snapshots import *
+from daemon.api.task_access import *
 from daemon.api.templates import *
 from daemon.api.uploads import *
 from daemon.api.usage import *

@@ -55,6 +55,11 @@ class FailoverConnection:
         self._write_ids = WriteIds(os.urandom(8).hex())
         self._connect()
 
+    @property
+    def addresses(self) -> list[str]:
+        """All servers that it knows by now, with the one in use first."""
+        return list(self._addresses)
+
     def _connect(self) -> None:
         reasons = {}
         for timeout_s in _CONNECT_S:

@@ -20,8 +20,12 @@ class Meter:
     def __exit__(self, *about: object) -> None:
         self.clear()
 
+    @property
+    def is_due(self) -> bool:
+        return time.monotonic() >= self._due_s
+
     def show(self, text: str) -> None:
-        if text and time.monotonic() >= self._due_s:
+        if text and self.is_due:
             self._due_s = time.monotonic() + self._interval_s
             print(
                 f"\r\x1b[K    {text}" if self._is_terminal else f"    {text}\n",

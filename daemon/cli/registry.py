@@ -52,6 +52,8 @@ TABLE: tuple[Entry, ...] = (
     Entry("env set", "env:set_", "Store environment variables, and roll them out."),
     Entry("env unset", "env:unset", "Remove environment variables, and roll that out."),
     Entry("env list", "env:list_", "List the encrypted environment variables."),
+    Entry("forward", "forward:forward", "Reach a port of a job from this machine."),
+    Entry("cp", "cp:cp", "Copy files and folders to or from a task."),
     Entry("apply", "apply:apply", "Make the cluster match a folder, or follow a git repository."),
     Entry("job", "", "Submit and manage jobs."),
     Entry("job init", "job_init:init", "Write an example job file."),
@@ -416,7 +418,7 @@ MISSING = {
 
 #: the commands of the top level by task, the everyday ones first.
 SECTIONS = {
-    "Run and watch jobs": "deploy rollback env job image alloc deployment eval apply var alerts tui ui",
+    "Run and watch jobs": "deploy rollback env forward cp job image alloc deployment eval apply var alerts tui ui",
     "Run a cluster": "cluster node server region agent config operator system monitor agent-info uninstall",
     "Expose services": "route ingress service intention connect",
     "Keep data, and be notified": "volume backup-target notifier",

@@ -50,6 +50,10 @@ class StreamPort(Protocol):
         """The next frame; None at the end. Raises TimeoutError."""
         ...
 
+    def refresh(self) -> None:
+        """Bring `can_send` up to date without reading a frame."""
+        ...
+
     def poll(self, fds: list[int], timeout_s: float | None = None) -> tuple[bool, list[int]]:
         """(whether the stream has data, readable file descriptors)."""
         ...

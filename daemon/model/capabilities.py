@@ -23,7 +23,7 @@ Capability = Literal[
     "dispatch-job", "force-periodic-job", "scale-job", "fail-deployment", "pause-deployment", "promote-deployment",
     "unblock-deployment",
     "set-alloc-health-deployment", "delete-service-registration", "alloc-lifecycle", "alloc-exec", "alloc-node-exec",
-    "read-fs", "host-volume-create", "host-volume-register", "host-volume-delete",
+    "alloc-forward", "read-fs", "host-volume-create", "host-volume-register", "host-volume-delete",
     "host-volume-export", "host-volume-import", "host-volume-restore", "host-volume-move",
     "csi-write-volume", "csi-mount-volume", "csi-register-plugin",
     "read-variables", "write-variables", "destroy-variables", "write-intentions", "silence-alerts",
@@ -82,7 +82,7 @@ KINDS = {
     "namespace": RuleKind(
         _words(
             f"{_WRITE} {_SUBMIT} alloc-node-exec sentinel-override csi-register-plugin host-volume-delete "
-            "silence-alerts",
+            "silence-alerts alloc-forward",
             read_job=f"read-services {_SCALING}",
             submit_job=_SUBMIT,
             write_intentions="read-intentions",

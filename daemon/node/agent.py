@@ -29,6 +29,7 @@ from daemon.api.connect import MeshTrafficResponse
 from daemon.api.nodes import NodeHeartbeatResponse
 from daemon.model.errors import Unavailable
 from daemon.model.node import Node
+from daemon.node.access.endpoints import AccessEndpoints
 from daemon.node.addresses import LostAddresses
 from daemon.node.allocations import Allocations
 from daemon.node.artifacts.fetcher import Fetcher
@@ -165,6 +166,7 @@ class NodeAgent:
             exec_disabled=config.client.disable_remote_exec,
         )
         self.shutdown = Shutdown(self.runners, lambda is_absent: self._heartbeat.set_absent(is_absent))
+        self.access_endpoints = AccessEndpoints(self.runners, exec_disabled=config.client.disable_remote_exec)
         self.volume_endpoints = VolumeEndpoints(lambda: self._volumes)
         self.preflight_endpoints = PreflightEndpoints(lambda name: self._drivers.get(name))
         self.image_endpoints = ImageEndpoints(lambda: self._drivers, lambda: self.uploads, self.runners.get)

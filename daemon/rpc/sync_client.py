@@ -313,6 +313,11 @@ class Stream:
             raise self._error
         return None
 
+    def refresh(self) -> None:
+        """Take in what has arrived, so that `can_send` is up to date while the caller reads no frames."""
+        while self._connection._dispatch(0):
+            pass
+
     def poll(self, fds: list[int], timeout_s: float | None = None) -> tuple[bool, list[int]]:
         """Wait until the stream has a frame, has ended or can send again, or until a file descriptor is readable."""
         until = None if timeout_s is None else time.monotonic() + timeout_s
@@ -323,8 +328,7 @@ class Stream:
             if self._connection._arrived:
                 left = 0.0
             ready = self._connection._wait(fds, left)
-            while self._connection._dispatch(0):
-                pass
+            self.refresh()
             if until is not None and time.monotonic() >= until:
                 break
         return bool(self._incoming or self._done), ready

@@ -22,6 +22,7 @@ from typing import Any, ClassVar, Final
 import msgspec
 
 from plugins.cgroups.sample import Sampler
+from plugins.common import TaskView
 from plugins.configblock import decode
 from plugins.cpu_rate import CpuRate
 from plugins.docker_driver import preflight
@@ -57,6 +58,7 @@ from plugins.docker_driver.store import AHEAD_S, DockerImageStore
 from plugins.docker_driver.stream import Address, EngineDown, EngineError, default_endpoint
 from plugins.docker_driver.tracked import VERDICT_S, HandleState, Tracked, encode_state
 from plugins.docker_driver.units import duration_s, split_image
+from plugins.docker_driver.view import view_of
 from plugins.docker_driver.visibility import why_hidden
 from plugins.driver import (
     Capabilities,
@@ -628,6 +630,9 @@ class DockerDriver(Driver):
             await asyncio.sleep(_CATCH_UP_S)
             inspected = await self.engine.inspect(container)
         return exit_result(inspected) is None
+
+    async def task_view(self, task_id: str, user: str) -> TaskView:
+        return view_of(await self.engine.inspect(self._tracked(task_id).state.container_id))
 
     async def image_digests(self, task_id: str) -> tuple[str, ...]:
         return await self.images.digests(self._tracked(task_id).state.image_id)

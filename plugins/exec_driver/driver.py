@@ -27,6 +27,7 @@ from plugins import configblock, memory_files, mounts
 from plugins.alloc_user import SHARED, own_user
 from plugins.cgroups.detect import ENABLE_MEMORY, Machine
 from plugins.cgroups.layout import plan_for_runtime
+from plugins.common import TaskView
 from plugins.driver import (
     Capabilities,
     ConfigError,
@@ -297,6 +298,21 @@ class ExecDriver(SupervisedDriver):
         """Return the runtime that started a task; runc and crun cannot read each other's state."""
         known = self.tasks.get(task_id)
         return self._runtime._replace(program=known.state["runtime"]) if known else self._runtime
+
+    async def task_view(self, task_id: str, user: str) -> TaskView:
+        """The bundle has the user that the task was started with."""
+        known = self.known(task_id)
+        try:
+            ids = json.loads(Path(known.state["bundle"], _CONFIG).read_bytes())["process"]["user"]
+        except OSError as error:
+            raise DriverError(f"the container's definition cannot be read: {error.strerror}") from error
+        return TaskView(
+            pid=known.info.pid,
+            start=known.info.start,
+            has_own_root=True,
+            user=f"{ids['uid']}:{ids['gid']}",
+            groups=tuple(map(str, ids["additionalGids"])),
+        )
 
     async def exec(
         self, task_id: str, argv: list[str], *, tty: bool, io: ExecIO, env: dict[str, str] | None = None

@@ -17,6 +17,7 @@ from typing import ClassVar
 
 from plugins import configblock
 from plugins.cgroups.detect import Machine
+from plugins.common import TaskView
 from plugins.driver import (
     Capabilities,
     ConfigError,
@@ -85,6 +86,19 @@ class RawExecDriver(ProcessDriver):
             account,
             oom_score_adj=config.oom_score_adj or None,
             join=_overridden(machine, config),
+        )
+
+    async def task_view(self, task_id: str, user: str) -> TaskView:
+        known = self.known(task_id)
+        changes_user = bool(user) and os.geteuid() == 0
+        account = find_account(user or str(os.geteuid()))
+        return TaskView(
+            pid=known.info.pid,
+            start=known.info.start,
+            has_own_root=False,
+            user=f"{account.uid}:{account.gid}" if changes_user else "",
+            groups=tuple(map(str, account.groups)),
+            work_dir=known.state["task_dir"],
         )
 
     def command(self, task: TaskConfig, config: RawExecConfig) -> Command:

@@ -9,6 +9,7 @@ from typing import Any, Literal
 from daemon.node.drivers.host import DriverHost
 from daemon.node.drivers.images import RemoteImageStore
 from daemon.node.drivers.starts import Starts
+from plugins.common import TaskView
 from plugins.driver import (
     Capabilities,
     Driver,
@@ -113,6 +114,9 @@ class RemoteDriver:
 
     async def confirm_running(self, task_id: str) -> bool:
         return await self._host.call(self._driver.confirm_running(task_id), timeout_s=_SHORT_S)
+
+    async def view(self, task_id: str, user: str) -> TaskView:
+        return await self._host.call(self._driver.task_view(task_id, user), timeout_s=10.0)
 
     async def image_digests(self, task_id: str) -> tuple[str, ...]:
         return await self._host.call(self._driver.image_digests(task_id), timeout_s=_SHORT_S)

@@ -76,6 +76,8 @@ NAMED = {
     "Deployment.SetAllocHealth": "deployment_id | healthy_allocation_ids unhealthy_allocation_ids",
     "Alloc.Stop": "id | no_shutdown_delay",
     "Allocations.Exec": "id | task action",
+    "Allocations.Forward": "id | task port is_probe",
+    "Allocations.Copy": "id | task path is_upload name",
     "Allocations.PullImage": "id | task image",
     "Image.Prepare": "job.id | group node_id",
     "Job.Restart": "job_id | group task all_tasks reschedule batch_size",

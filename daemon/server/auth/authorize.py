@@ -6,7 +6,7 @@ from operator import attrgetter
 from typing import Any
 
 from daemon.api.access import Capable, Filtered, InNamespace, OnNamed, OnVariable, Role, Target
-from daemon.api.rights import variable_name
+from daemon.api.rights import Rights, variable_name
 from daemon.model.job import Job
 from daemon.rpc.dispatch import Call
 from daemon.server.queries import find, find_job, namespace_of
@@ -72,9 +72,16 @@ def _authorize_in_namespace(state: State, request: Any, call: Call, needs: InNam
         if not call.rights.lists_variables_in(namespace):
             call.require(capability, variable_name(namespace, ""))
         return
+    capability = deciding_capability(call.rights, capability, namespace)
     call.require(capability, namespace)
-    if capability == "alloc-exec" and not _is_isolated(state, request, call):
+    if capability == "alloc-exec" and call.target is not None and not _is_isolated(state, request, call):
         call.require("alloc-node-exec", namespace)
+
+
+def deciding_capability(rights: Rights, capability: str, namespace: str) -> str:
+    """Without `alloc-forward`, a caller reaches the ports of those tasks in which it may run commands."""
+    lacks_forward = capability == "alloc-forward" and not rights.has(capability, namespace)
+    return "alloc-exec" if lacks_forward and rights.has("alloc-exec", namespace) else capability
 
 
 def _namespace(request: Any, call: Call) -> str:

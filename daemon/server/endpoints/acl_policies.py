@@ -16,6 +16,7 @@ from daemon.model.acl import AclRole, Link, ParsedPolicy, Policy, PolicyStub, as
 from daemon.model.capabilities import ALL, KIND_OF, KINDS
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.rpc.dispatch import Call, handles
+from daemon.server.auth.authorize import deciding_capability
 from daemon.server.endpoints.resource import ResourceEndpoints
 from daemon.server.queries import blocking, namespace_of
 from daemon.state.commands import PolicyPut, RolePut
@@ -78,6 +79,7 @@ class PolicyEndpoints(ResourceEndpoints):
                 why = f"it needs {needed(capability, '*')}, which {self._context.who(call)} lacks"
                 refuse(asked, why, capability=capability)
             name = _object_name(capability, request)
+            capability = deciding_capability(call.rights, capability, name)
             verdicts.append(
                 api.Verdict(
                     operation=asked,

@@ -33,6 +33,7 @@ from daemon.server.endpoints.failures import FailureEndpoints
 from daemon.server.endpoints.heartbeat import HeartbeatEndpoints
 from daemon.server.endpoints.https import HttpsEndpoints
 from daemon.server.endpoints.ingress import IngressEndpoints
+from daemon.server.endpoints.instances import InstanceEndpoints
 from daemon.server.endpoints.job_admission import JobAdmission
 from daemon.server.endpoints.job_list import JobListEndpoints
 from daemon.server.endpoints.jobs import JobEndpoints
@@ -137,6 +138,7 @@ def endpoints(parts: Parts) -> list[object]:
         HeartbeatEndpoints(context, leader, parts.connections),
         HttpsEndpoints(context, parts.authorities),
         IngressEndpoints(context, parts.config, leader),
+        InstanceEndpoints(context, leader),
         jobs,
         jobs.rollouts,
         JobListEndpoints(context),

@@ -13,12 +13,15 @@ from msgspec.structs import replace
 
 from daemon.api.access import Caller, Role
 from daemon.api.catalog import (
+    ALLOC_COPY,
+    ALLOC_FORWARD,
     ALLOC_PULL,
     NODE_META_APPLY,
     NODE_META_READ,
     NODE_META_SINCE,
     OPERATIONS,
     PULL_SINCE,
+    TASK_ACCESS_SINCE,
 )
 from daemon.api.operation import Operation
 from daemon.model.errors import InvalidInput, NotFound, Unavailable
@@ -73,6 +76,10 @@ class NodeRouter:
             raise InvalidInput(
                 f"node {node_id} runs encamp {target.attributes.get('nomad.version') or 'of an older version'}, "
                 "which has no dynamic metadata; upgrade it, or set `meta` in its configuration"
+            )
+        if call.operation in (ALLOC_FORWARD, ALLOC_COPY) and is_below_level(node, TASK_ACCESS_SINCE):
+            raise InvalidInput(
+                f"node {node.name} runs an older version of encamp, which has neither forward nor cp; upgrade it"
             )
         if call.operation is ALLOC_PULL and is_below_level(node, PULL_SINCE):
             raise Unavailable(f"node {node_id} runs an older version of encamp; upgrade it")

@@ -62,10 +62,13 @@ Agent.SuspendTasks                  -
 Alloc.GetAlloc                      read-job                     operator reader
 Alloc.GetAllocs                     -                            node
 Alloc.GetServiceRegistrations       read-job                     operator reader
+Alloc.Instances                     alloc-forward                operator
 Alloc.List                          read-job                     operator reader
 Alloc.Stop                          alloc-lifecycle              operator
 Allocations.Checks                  read-job                     operator reader
+Allocations.Copy                    alloc-exec                   operator
 Allocations.Exec                    alloc-exec                   operator
+Allocations.Forward                 alloc-forward                operator
 Allocations.GarbageCollectAll       node:write                   operator
 Allocations.PullImage               register-job                 operator
 Allocations.ReadDisk                -

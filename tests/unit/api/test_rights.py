@@ -90,8 +90,8 @@ def test_a_stored_policy_gains_no_right_from_a_newer_reading_of_its_text():
 
 def test_every_capability_but_management_can_be_granted():
     assert ALL - set(KIND_OF) == {"cluster:manage", "self:read", "status:read"}
-    assert len(KINDS["namespace"].words) == 51, (
-        "those of Nomad, besides deny, one for silences, two for intentions and four for the data of volumes"
+    assert len(KINDS["namespace"].words) == 52, (
+        "those of Nomad, besides deny, one each for silences and forwards, two for intentions, four for volumes"
     )
 
 

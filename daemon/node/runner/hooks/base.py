@@ -120,14 +120,18 @@ class TaskContext:
         )
         return interpolator
 
+    def user(self, capabilities: Capabilities) -> str:
+        """The user that the job sets for the task; "" when it sets none."""
+        return task_user(
+            self.placed(), self.task, layout=self.layout, node=self.deps.view(), capabilities=capabilities
+        )
+
     async def owner(self, capabilities: Capabilities) -> tuple[int, int] | None:
         """The uid and gid that own the task's files; None if its image chooses the user. Raises: HookError."""
         on_host = capabilities.fs_isolation == "none"
         if not on_host and self.task.driver not in CHROOT_DRIVERS:
             return None
-        user = task_user(
-            self.placed(), self.task, layout=self.layout, node=self.deps.view(), capabilities=capabilities
-        )
+        user = self.user(capabilities)
         try:
             return await asyncio.to_thread(self.deps.disk.owner, self.layout, user, is_isolated=not on_host)
         except (OSError, LookupError, DriverError) as error:

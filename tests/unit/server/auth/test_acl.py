@@ -272,6 +272,26 @@ async def test_exec_without_isolation_needs_its_own_capability(guarded):
         await ask(guarded, api.ALLOC_EXEC, token, stream=Sink(), id=alloc.id, task="")
 
 
+@pytest.mark.parametrize(
+    ("words", "lacking"),
+    [
+        ('policy = "read"', "alloc-forward"),
+        ('policy = "write"', "alloc-node-exec"),
+        ('capabilities = ["alloc-node-exec"]', "alloc-forward"),
+        ('capabilities = ["alloc-exec", "alloc-node-exec"]', ""),
+        ('capabilities = ["alloc-exec", "alloc-forward"]', ""),
+    ],
+)
+async def test_a_port_of_a_task_without_isolation_needs_the_right_to_exec_or_to_forward(
+    guarded, words, lacking
+):
+    alloc = await populate(guarded, await add_node(guarded), "ours")
+    token = await token_for(guarded, "p", f'namespace "ours" {{ {words} }}')
+    # a request that is allowed finds no connection to the node
+    with pytest.raises(PermissionDenied if lacking else Unavailable, match=lacking or "connect"):
+        await ask(guarded, api.ALLOC_FORWARD, token, stream=Sink(), id=alloc.id, port="80")
+
+
 async def test_the_identity_of_a_task_is_a_token(guarded):
     node = await add_node(guarded)
     identities = (Identity(), Identity(name="vault", aud=("nomadproject.io",)))

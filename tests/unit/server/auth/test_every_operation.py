@@ -90,7 +90,8 @@ LEAST = {
     "set-alloc-health-deployment": "Deployment.SetAllocHealth",
     "delete-service-registration": "Service.Delete",
     "alloc-lifecycle": "Alloc.Stop Allocations.Restart Allocations.Signal Job.Restart",
-    "alloc-exec alloc-node-exec": "Allocations.Exec",
+    "alloc-exec alloc-node-exec": "Allocations.Copy Allocations.Exec",
+    "alloc-forward": "Alloc.Instances Allocations.Forward",
     "host-volume-read": """HostVolume.Get HostVolume.List HostVolume.ListClaims HostVolume.Summaries
         Backup.ListRepositories""",
     "host-volume-create": "HostVolume.Put HostVolume.Backup HostVolume.Cancel HostVolume.CheckSeed",
