@@ -171,10 +171,18 @@ def endpoints(parts: Parts) -> list[object]:
         EnvEndpoints(context, admission, parts.tokens),
         LogArchiveEndpoints(context, parts.to_node),
         RemovalPreflightEndpoints(context, leader, parts.to_node, parts.registry_logins),
+        *_volume_endpoints(parts),
+    ]
+    served = {each.resource for each in own if isinstance(each, ResourceEndpoints)}
+    return [*own, *(PlainEndpoints(context, each) for each in PLAIN_RESOURCES if each not in served)]
+
+
+def _volume_endpoints(parts: Parts) -> list[object]:
+    context = parts.context
+    leader = parts.leader
+    return [
         VolumeEndpoints(context, leader),
         VolumeDataEndpoints(context, leader, Repositories(context, parts.tokens), parts.to_node),
         VolumeStepEndpoints(context, leader, Repositories(context, parts.tokens), parts.registry_logins),
         BackupTargetEndpoints(context, Repositories(context, parts.tokens)),
     ]
-    served = {each.resource for each in own if isinstance(each, ResourceEndpoints)}
-    return [*own, *(PlainEndpoints(context, each) for each in PLAIN_RESOURCES if each not in served)]
