@@ -65,6 +65,10 @@ class Console:
         sys.stdout.write(f"{shaping.formatted(to_json(value, indent=indent))}\n")
         self.progress_to_stderr = True
 
+    def flush(self) -> None:
+        """Pass on the lines that were printed, before a wait."""
+        sys.stdout.flush()
+
     def write_bytes(self, data: bytes) -> None:
         """Write raw output of a task at once."""
         write_raw(sys.stdout, data)

@@ -170,6 +170,7 @@ TABLE: tuple[Entry, ...] = (
     Entry("route", "", "Inspect the host names under which services get HTTPS."),
     Entry("route list", "ingress:list_", "List the routes."),
     Entry("route status", "ingress:route_status", "Show why a host name does not work."),
+    Entry("route logs", "route_logs:logs", "Show and follow the latest requests for a host name."),
     Entry("route usage", "ingress:usage", "Chart the requests, errors and latency of a route."),
     Entry("route retry", "ingress:retry", "Try to get a certificate now."),
     Entry("ingress", "", "Manage the nodes and certificates that serve routes."),

@@ -10,7 +10,7 @@ import socket
 import sys
 from contextlib import closing
 from pathlib import Path
-from time import monotonic
+from time import monotonic, time_ns
 
 from msgspec.structs import replace
 
@@ -29,11 +29,13 @@ from daemon.ingress.forwarding import CLIENT_FILE, instance_name, without_kind
 from daemon.ingress.loader import CertificateFilter, Loader
 from daemon.ingress.outliers import TICK_S, Outliers
 from daemon.ingress.probe import send_probe
+from daemon.ingress.recent import RecentRequests
 from daemon.ingress.site import Site
 from daemon.ingress.table import Report, Table
 from daemon.ingress.upstreams import Upstreams
 from daemon.model.base import decode
 from daemon.model.ingress import ErrorRate
+from daemon.model.route_log import LogPage, LogQuery
 from daemon.proxy import control
 from plugins.helpers.kinds import CADDY
 from plugins.helpers.watchdog import Watchdog
@@ -71,7 +73,8 @@ class Ingress:
         self._windows: dict[str, ErrorWindow] = {}
         upstreams.is_ejected = self._outliers.is_ejected
         self._changed = Signal()
-        self._log = AccessLog()
+        self._recent = RecentRequests(os.urandom(6).hex())
+        self._log = AccessLog(self._recent)
         self._log_fd = caddy.log_pipe(self._on_log)
         self._watchdog: Watchdog | None = None
         self._taken_s = monotonic()
@@ -80,7 +83,7 @@ class Ingress:
         self._filter = CertificateFilter()
 
     def _on_log(self, data: bytes) -> None:
-        self._log.feed(data, monotonic())
+        self._log.feed(data, monotonic(), time_ns())
         if self._watchdog is not None:
             self._watchdog.note_response()
 
@@ -95,9 +98,14 @@ class Ingress:
             frontend.pool for frontend in table.config.frontends if frontend.route.sticky
         }
         self._log.routes = {frontend.route.id: frontend.route for frontend in table.config.frontends}
+        self._recent.follow(table.config.frontends)
         self._first_probes.follow_table()
         self._changed.notify()
         return table.is_needed
+
+    def recent_requests(self, path: str) -> LogPage:
+        """The response to the `LogQuery` in a file."""
+        return self._recent.read(decode(Path(path).read_bytes(), LogQuery))
 
     def report(self, with_statistics: bool) -> Report:
         """The status for the agent. Statistics cover the time since they were last asked for."""
@@ -324,7 +332,7 @@ async def _serve(agent: socket.socket) -> None:
         scope.keep("Caddy", ingress.run)
         scope.keep("probes", upstreams.probe)
         scope.keep("instances", ingress.watch_instances)
-        await control.serve(agent, ingress.load, ingress.report)
+        await control.serve(agent, ingress.load, ingress.report, ingress.recent_requests)
         ingress.end_predecessors()
     shutil.rmtree(caddy.HOME, ignore_errors=True)
 

@@ -1,4 +1,4 @@
-"""Counts the requests of each route in Caddy's log, which is not stored. Pure."""
+"""Counts the requests of each route in Caddy's log, and passes them on to be kept for a while. Pure."""
 
 from collections import defaultdict
 from collections.abc import Mapping
@@ -7,6 +7,7 @@ import msgspec
 
 from daemon.ingress.error_rates import Sample
 from daemon.ingress.forwarding import DOWN, WAITING, without_kind
+from daemon.ingress.recent import RecentRequests
 from daemon.model.ingress import Requests
 from daemon.model.route import Route
 
@@ -28,7 +29,7 @@ class _Line(msgspec.Struct, gc=False):
     error: str = ""
     #: `ROUTE`, or for a forwarded request `ROUTE|INSTANCE MS/LENGTH ERROR`. `MS` is the time until the instance's
     #: headers, if it has sent any, and `LENGTH` their Content-Length.
-    #: With h2c, `|GRPC_STATUS` follows the instance.
+    #: With h2c, `|GRPC_STATUS` follows the instance. A second line has the request's `recent.description`.
     user_id: str = ""
     status: int = 0
     #: in ns.
@@ -59,7 +60,8 @@ class _Finished(msgspec.Struct, gc=False):
 class AccessLog:
     """Statistics by route and by instance. Requests that match no route are ignored."""
 
-    def __init__(self) -> None:
+    def __init__(self, recent: RecentRequests) -> None:
+        self._recent = recent
         #: the last line that was not about a request, which says why Caddy has exited.
         self.last_message = ""
         #: by id, for their limits.
@@ -75,7 +77,7 @@ class AccessLog:
         self._silent: set[str] = set()
         self._errors: dict[str, tuple[float, str]] = {}
 
-    def feed(self, data: bytes, now_s: float) -> None:
+    def feed(self, data: bytes, now_s: float, wall_ns: int) -> None:
         """Read the next bytes of the log, which may end within a line."""
         *lines, rest = (self._rest + data).split(b"\n")
         self._rest = rest[:_LINE_MAX]
@@ -85,20 +87,24 @@ class AccessLog:
             except ValueError:
                 line = _Line(msg="" if text.startswith(b"{") else text.decode(errors="replace"))
             if line.user_id:  # a request; this field carries its route and instance
-                self._count(line, now_s)
+                self._count(line, now_s, wall_ns)
             elif line.logger == "http.handlers.reverse_proxy":
                 self._read_error = line.error if line.error.startswith("reading: ") else ""
             elif line.msg and not line.logger.startswith(("admin.api", "http.log.")):
                 self.last_message = line.msg[:300]
 
-    def _count(self, line: _Line, now_s: float) -> None:
+    def _count(self, line: _Line, now_s: float, wall_ns: int) -> None:
         """Count one request. `_Line.user_id` describes the format that is taken apart here."""
-        target, is_forwarded, rest = line.user_id.partition(" ")
+        outcome, _, request = line.user_id.partition("\n")
+        target, is_forwarded, rest = outcome.partition(" ")
         route_id, _, instance = target.partition("|")
         instance, _, grpc_status = instance.partition("|")
         headers, _, error = rest.partition(" ")
         latency, _, length = headers.partition("/")
         headers_ns = _nanoseconds(latency)
+        # newer versions of Caddy log no duration for an interrupted response
+        duration_ns = line.duration or headers_ns or 0
+        self._recent.add(route_id, wall_ns, line.status, duration_ns, request)
 
         counts = self._counts[route_id]
         counts.total += 1
@@ -118,8 +124,7 @@ class AccessLog:
                 self.add_error(route_id, cause, now_s)
             if headers_ns is not None and not error and (line.status < 200 or line.status == _CLIENT_CLOSED):
                 return  # a WebSocket, whose duration is no latency. Caddy 2.6 logs no status for it
-        # newer versions of Caddy log no duration for an interrupted response
-        duration_us = (line.duration or headers_ns or 0) // 1000
+        duration_us = duration_ns // 1000
         counts.timed += 1
         counts.duration_us += duration_us
         counts.slowest_us = max(counts.slowest_us, duration_us)

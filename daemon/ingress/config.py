@@ -1,7 +1,7 @@
 """Writes Caddy's JSON configuration. Pure.
 
 Theory: the configuration names no instance. Caddy asks for them by DNS, so a deployment needs no reload. The only
-texts of a job in it are host names, paths and networks, whose rules allow no `{placeholder}`, and base64.
+texts of a job in it are namespaces, host names, paths and networks, whose rules allow no `{placeholder}`, and base64.
 """
 
 from __future__ import annotations
@@ -11,10 +11,10 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from daemon.config.settings import IngressNodeSettings
-from daemon.ingress import certificates, forwarding, paths, proxies, reloads
+from daemon.ingress import certificates, forwarding, paths, proxies, recent, reloads
 from daemon.ingress.site import STREAMS, Json, Site
 from daemon.model.ingress import CHALLENGE_PATH, Frontend, IngressConfig
-from daemon.model.route import ACME, NO_TLS, Route
+from daemon.model.route import ACME, NO_TLS
 
 #: for load balancers. With a usual name, the monitor of a service whose route is gone would see a success.
 _HEALTH_PATH = "/.encamp/health"
@@ -56,14 +56,14 @@ def caddy_config(config: IngressConfig, site: Site) -> Json:
     for frontend, match, rules in _rules(config, site):
         route = frontend.route
         if route.host in secure_hosts or settings.trusted_proxies:
-            secure += _logged(route, *rules)
+            secure += _logged(frontend, site, *rules)
         if route.tls != NO_TLS and route.redirect_http:
             unencrypted = match if ended_tls is None else match | {"not": [ended_tls]}
             redirect = _redirect("https", frontend.redirect_to or route.host, settings)
-            plain += _logged(route, _when(unencrypted, redirect))
+            plain += _logged(frontend, site, _when(unencrypted, redirect))
             if ended_tls is None:
                 continue  # all requests are redirected, because no proxy in front ends TLS
-        plain += _logged(route, *rules)
+        plain += _logged(frontend, site, *rules)
 
     servers = {
         "http": _server(settings.http_port, plain, config, site),
@@ -125,20 +125,27 @@ def _when(match: Json, *handlers: Json) -> Json:
     return {"match": [match], "handle": handlers, "terminal": True}
 
 
-def _logged(route: Route, *rules: Json) -> Iterator[Json]:
+def _logged(frontend: Frontend, site: Site, *rules: Json) -> Iterator[Json]:
     """The rules, each with a first handler that labels its requests for the access log.
 
     The label goes into `user_id`, the only field that Caddy 2.6 can set. `_Line` in access_log.py has its
     format.
     """
+    route = frontend.route
+    request = recent.description(frontend.namespace, proxies.client_address(site))
     for rule in rules:
-        label: Json = {"handler": "map", "destinations": ["{http.auth.user.id}"], "defaults": [route.id]}
+        outcome = route.id
         if rule["handle"][-1]["handler"] == "reverse_proxy":
             target = f"{route.id}|{{http.reverse_proxy.upstream.hostport}}"
             if route.protocol == "h2c":
                 target += "|{http.response.header.Grpc-Status}"
             headers = "{http.reverse_proxy.upstream.latency_ms}/{http.response.header.Content-Length}"
-            label["defaults"] = [f"{target} {headers} {{http.error.message}}"]
+            outcome = f"{target} {headers} {{http.error.message}}"
+        label = {
+            "handler": "map",
+            "destinations": ["{http.auth.user.id}"],
+            "defaults": [f"{outcome}\n{request}"],
+        }
         yield rule | {"handle": (label, *rule["handle"])}
 
 

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Generic, Protocol, TypeVar
 
 import encamp
-from daemon.model.base import decode, encode
+from daemon.model.base import Wire, decode, encode
 from daemon.model.errors import InvalidInput
-from daemon.proxy.table import LOCK, LOG, RELOAD, SOCKET, STATS, STATUS, TABLE
+from daemon.proxy.table import LOCK, LOG, QUERY, RELOAD, SOCKET, STATS, STATUS, TABLE
 from plugins.helpers.kinds import Helper, Upgrade
 from plugins.helpers.spawn import spawn_detached
 from plugins.helpers.watchdog import Watchdog, peer_pid
@@ -38,6 +38,7 @@ class _Table(Protocol):
 
 T = TypeVar("T", bound=_Table)
 R = TypeVar("R")
+A = TypeVar("A")
 
 
 class DetachedProcess(Generic[T, R]):
@@ -175,7 +176,18 @@ class DetachedProcess(Generic[T, R]):
         async with asyncio.timeout(ANSWER_S):
             return await self._ask(STATUS)
 
+    async def query(self, question: Wire, answer_type: type[A]) -> A:
+        """Raises: OSError."""
+        with open(memfd_create("query"), "wb") as file:
+            file.write(encode(question))
+            file.flush()
+            async with asyncio.timeout(ANSWER_S):
+                return await self._exchange(answer_type, QUERY, file.fileno())
+
     async def _ask(self, request: bytes, *fds: int) -> R:
+        return await self._exchange(self._report_type, request, *fds)
+
+    async def _exchange(self, answer_type: type[A], request: bytes, *fds: int) -> A:
         loop = asyncio.get_running_loop()
         with socket.socket(socket.AF_UNIX) as sock:
             sock.setblocking(False)
@@ -192,7 +204,7 @@ class DetachedProcess(Generic[T, R]):
             while chunk := await loop.sock_recv(sock, 1 << 16):
                 chunks.append(chunk)
         try:
-            return decode(b"".join(chunks), self._report_type)
+            return decode(b"".join(chunks), answer_type)
         except InvalidInput:
             raise ConnectionResetError(f"{self._noun} exited while it was responding") from None
 

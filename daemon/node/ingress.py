@@ -18,16 +18,19 @@ from msgspec.structs import replace
 from daemon.aio.futures import first
 from daemon.aio.signal import Signal
 from daemon.api.ingress import NODE_WATCH_INGRESS, IngressWatchRequest, IngressWatchResponse
+from daemon.api.route_logs import NODE_ROUTE_LOGS, NodeRouteLogsRequest, NodeRouteLogsResponse
 from daemon.config.settings import IngressNodeSettings
 from daemon.ingress.table import Report, Table
 from daemon.model.addresses import is_loopback
-from daemon.model.errors import EncampError
+from daemon.model.errors import EncampError, Unavailable
 from daemon.model.ingress import IngressReport, Upstream
+from daemon.model.route_log import LogPage
 from daemon.model.usage import Bucket, route_series
 from daemon.node.detached import DetachedProcess
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
 from daemon.node.usage.core import Key
+from daemon.rpc.dispatch import Call, handles
 from plugins.helpers.kinds import INGRESS
 from plugins.python_command import find_program
 
@@ -116,6 +119,16 @@ class NodeIngress:
             checks=news.checks,
             first_probes=tuple(probe for probe in news.first_probes if self._can_reach(probe.instance)),
         )
+
+    @handles(NODE_ROUTE_LOGS)
+    async def recent_requests(self, request: NodeRouteLogsRequest, call: Call) -> NodeRouteLogsResponse:
+        """Raises: Unavailable."""
+        if not self._table.is_needed:
+            return NodeRouteLogsResponse()
+        try:
+            return NodeRouteLogsResponse(page=await self._process.query(request.query, LogPage))
+        except OSError:
+            raise Unavailable("its ingress process does not respond") from None
 
     def drop_routes(self) -> None:
         """Close the ports. Clients then try another ingress node, instead of waiting for outdated instances."""

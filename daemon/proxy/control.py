@@ -13,7 +13,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 from daemon.model.base import Wire, encode
-from daemon.proxy.table import LOCK, RELOAD, SOCKET, STATS, TABLE
+from daemon.proxy.table import LOCK, QUERY, RELOAD, SOCKET, STATS, TABLE
 from plugins.openfiles import raise_own
 from plugins.syscalls import forbid_new_privileges
 
@@ -36,7 +36,10 @@ async def _receive(agent: socket.socket) -> tuple[bytes, list[int]]:
 
 
 async def serve(
-    control: socket.socket, load: Callable[[str], Awaitable[bool]], report: Callable[[bool], Wire]
+    control: socket.socket,
+    load: Callable[[str], Awaitable[bool]],
+    report: Callable[[bool], Wire],
+    query: Callable[[str], Wire] | None = None,
 ) -> None:
     """Answer the agent, one request at a time, until `load` returns False for the path of a table.
 
@@ -63,7 +66,10 @@ async def serve(
                 opened.callback(os.close, fd)
             if request == RELOAD:
                 is_needed = await load(f"/proc/self/fd/{fds[0]}" if fds else TABLE)
-            answer = encode(report(request == STATS))
+            if request == QUERY and query is not None and fds:
+                answer = encode(query(f"/proc/self/fd/{fds[0]}"))
+            else:
+                answer = encode(report(request == STATS))
             with suppress(OSError):  # the agent asks again
                 await asyncio.wait_for(loop.sock_sendall(agent, answer), _REQUEST_S)
 

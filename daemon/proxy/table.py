@@ -15,6 +15,8 @@ TABLE, SOCKET, LOCK, LOG = "table", "proxy.sock", "proxy.lock", "proxy.log"
 #: requests on the socket, which are one byte each. The answer is a `Report`, and ends with the connection.
 #: RELOAD comes with the descriptor of a file in memory that holds the table; older proxies read TABLE instead.
 RELOAD, STATS, STATUS = b"r", b"s", b"?"
+#: only for the ingress process. It comes with such a descriptor of a question, and has an answer of its own.
+QUERY = b"q"
 
 
 class Endpoint(Wire, frozen=True, kw_only=True):

@@ -52,6 +52,7 @@ from daemon.server.endpoints.registry_logins import RegistryLoginEndpoints
 from daemon.server.endpoints.removal_preflight import RemovalPreflightEndpoints
 from daemon.server.endpoints.resource import PlainEndpoints, ResourceEndpoints
 from daemon.server.endpoints.restarts import RestartEndpoints
+from daemon.server.endpoints.route_logs import RouteLogEndpoints
 from daemon.server.endpoints.scaling import ScalingEndpoints, ScalingPolicyEndpoints
 from daemon.server.endpoints.search import SearchEndpoints
 from daemon.server.endpoints.services import ServiceEndpoints
@@ -156,6 +157,7 @@ def endpoints(parts: Parts) -> list[object]:
         RegistryLoginEndpoints(context, parts.tokens, parts.registry_logins),
         RestartEndpoints(context, leader, parts.to_node),
         RoleEndpoints(context),
+        RouteLogEndpoints(context, parts.to_node, leader),
         ScalingEndpoints(context, leader, admission),
         ScalingPolicyEndpoints(context, leader),
         SearchEndpoints(context, leader),

@@ -130,6 +130,7 @@ Image.Hosts                         register-job                 operator
 Image.Prepare                       register-job                 operator
 Job.PlanRollback                    read-job                     operator reader
 Node.KeptImages                     -                            node
+ClientIngress.Logs                  -
 ClientLogArchive.List               -
 ClientLogArchive.Read               -
 ClientTasks.Preflight               -
@@ -315,6 +316,7 @@ Rollout.Phases                      -
 Rollout.Stage                       register-job                 operator
 Rollout.Unblock                     unblock-deployment           operator
 Route.List                          read-job                     operator reader
+Route.Logs                          read-logs                    operator reader
 Route.Retry                         register-job                 operator
 Route.Usage                         read-job                     operator reader
 Scaling.GetPolicy                   read-scaling-policy          operator reader

@@ -11,12 +11,17 @@ import pytest
 
 from daemon.ingress.access_log import AccessLog
 from daemon.ingress.certificates import CertificateServer
+from daemon.ingress.recent import RecentRequests
 from daemon.ingress.upstreams import Upstreams, eligible_instances
 from daemon.model.ingress import IngressConfig, KeyPair, Requests, Upstream
 from daemon.model.route import Route
 from tests.support.banks import bank
 
 A, B, CANARY = Upstream("10.0.0.1", 1), Upstream("fd00::2", 2), Upstream("10.0.0.3", 3, is_canary=True)
+
+
+def new_log():
+    return AccessLog(RecentRequests("a"))
 
 
 def line(route="a.com", status=200, error="", headers_ms="1.5", **fields):
@@ -63,10 +68,10 @@ async def test_every_instance_of_a_large_pool_is_named_and_resolves():
 
 
 def test_requests_and_errors_count_for_their_route():
-    log = AccessLog()
+    log = new_log()
     data = line() + line("a.com/api", 502, "no route to host") + line("a.com/api", 101) + line("")
     for at in range(0, len(data), 7):
-        log.feed(data[at : at + 7], 0)
+        log.feed(data[at : at + 7], 0, 0)
     assert log.take()[0] == {
         "a.com": Requests(1, 0, 1, 500000, 500000),
         "a.com/api": Requests(2, 1, 1, 500000, 500000),
@@ -83,10 +88,10 @@ async def test_damaged_input_is_survived(seed):
         at = source.randrange(len(data))
         return data[:at] + source.randbytes(source.randrange(3)) + data[at + source.choice((0, 1, 2, 99)) :]
 
-    log = AccessLog()
+    log = new_log()
     for _ in range(100):
         assert len(await respond(damaged(dns.message.make_query("p.x", "SRV", id=1).to_wire()), p=[A])) <= 1
-        log.feed(damaged(line()) + b"\n" + line(), 0)
+        log.feed(damaged(line()) + b"\n" + line(), 0, 0)
         assert log.take()[0]["a.com"].total in (1, 2)
 
     server = CertificateServer()
@@ -116,15 +121,15 @@ async def test_a_pool_that_stays_empty_has_a_record_that_caddy_can_cache():
 def test_abandoned_and_interrupted_requests_have_a_latency_and_websockets_have_none(
     fields, duration_us, error
 ):
-    log = AccessLog()
-    log.feed(line(**fields), 0)
+    log = new_log()
+    log.feed(line(**fields), 0, 0)
     assert log.take() == ({"a.com": Requests(1, 0, bool(duration_us), duration_us, duration_us)}, {})
     assert error in str(log.errors(0)) and bool(error) == bool(log.errors(0))
 
 
 def test_refused_requests_are_counted_separately():
-    log = AccessLog()
-    log.feed(line() + line(status=403) + line(status=403, user_id="a.com"), 0)
+    log = new_log()
+    log.feed(line() + line(status=403) + line(status=403, user_id="a.com"), 0, 0)
     requests, unforwarded = log.take()
     assert (requests["a.com"].total, unforwarded, log.take()) == (3, {"a.com": 1}, ({}, {}))
 
@@ -146,11 +151,13 @@ def finished(log):
     ],
 )
 def test_an_interrupted_response_fails_only_if_the_instance_has_not_delivered(error, length, errors):
-    log = AccessLog()
+    log = new_log()
     log.feed(
-        b'{"logger": "http.handlers.reverse_proxy", "msg": "aborting", "error": "%b"}\n' % error.encode(), 0
+        b'{"logger": "http.handlers.reverse_proxy", "msg": "aborting", "error": "%b"}\n' % error.encode(),
+        0,
+        0,
     )
-    log.feed(b'{"user_id": "a.com|i 1.5/%b ", "status": 200, "duration": 0}\n' % length * 2, 0)
+    log.feed(b'{"user_id": "a.com|i 1.5/%b ", "status": 200, "duration": 0}\n' % length * 2, 0, 0)
     assert finished(log) == (2, errors)
     assert not log.last_message
 
@@ -183,13 +190,13 @@ PATIENT = {"max_latency_ns": 5 * 10**9}
     ],
 )
 def test_which_requests_have_finished_and_which_have_failed(limits, fields, expected):
-    log = AccessLog()
+    log = new_log()
     log.routes = {"a.com": Route(host="a.com", **limits)}
-    log.feed(line(**fields), 0)
+    log.feed(line(**fields), 0, 0)
     assert finished(log) == expected
 
 
 def test_a_grpc_call_that_exceeds_its_deadline_is_no_response():
-    log = AccessLog()
-    log.feed(line("a.com|late|4") + line("a.com|good|") + line("a.com|denying|7"), 0)
+    log = new_log()
+    log.feed(line("a.com|late|4") + line("a.com|good|") + line("a.com|denying|7"), 0, 0)
     assert log.take_instances() == ({"good", "denying"}, {"late"})

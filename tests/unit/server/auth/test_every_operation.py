@@ -41,7 +41,7 @@ LEAST = {
     "no token": """Alloc.GetAllocs Allocations.ReadDisk Key.Enrol Key.Revoked Node.FetchDisk Node.GetClientAllocs
         Node.ReadCatalog Agent.Diagnose HTTPS.Sign HTTPS.Watch JoinToken.Check JoinToken.Redeem ClientStats.ReadUsage
         Machine.WasRemoved ClientImage.Check ClientImage.Prepare Node.KeptImages
-        ClientLogArchive.List ClientLogArchive.Read ClientTasks.Preflight Node.LogOwners
+        ClientLogArchive.List ClientLogArchive.Read ClientTasks.Preflight Node.LogOwners ClientIngress.Logs
         Node.CSIVolume Node.ReportCSI ClientVolume.Export ClientVolume.Import ClientVolume.CheckSeed ClientVolume.Read
         Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
         Node.ReportUnlistedVolume
@@ -67,7 +67,7 @@ LEAST = {
     "read-job-scaling": "Job.ScaleStatus",
     "list-scaling-policies": "Scaling.ListPolicies",
     "read-scaling-policy": "Scaling.GetPolicy",
-    "read-logs": "FileSystem.Logs LogArchive.List LogArchive.Read",
+    "read-logs": "FileSystem.Logs LogArchive.List LogArchive.Read Route.Logs",
     "read-fs": "FileSystem.List FileSystem.Stat FileSystem.Stream",
     "plan-job": "Job.Plan",
     "read-job revert-job": "Job.PlanRollback",
