@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import shlex
+from typing import TYPE_CHECKING
 
 from daemon.api.allocs import ALLOC_GET, ALLOC_LIST
-from daemon.cli import resolve
+from daemon.cli import resolve, targets
 from daemon.cli.session import Session
 from daemon.model.alloc import Allocation
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job
+
+if TYPE_CHECKING:
+    from daemon.api.job_list import JobStub
 
 
 def choose(
@@ -23,16 +27,34 @@ def choose(
     """
     if not typed:
         raise InvalidInput("specify an allocation, or a job with -job")
-    if job:
-        found = _of_job(session, typed, group, task)
-    else:
-        found = resolve.allocation(session, typed)
-    answer = session.call(ALLOC_GET, id=found.id, namespace=found.namespace)
+    if not job:
+        return in_full(session, resolve.allocation(session, typed))
+    stub, group = targets.locate(session, typed, group)
+    return in_full(session, _of_job(session, stub, group, task))
+
+
+def choose_instance(session: Session, typed: str, *, group: str, task: str) -> tuple[Allocation, Job | None]:
+    """Like `choose`, for ALLOC, JOB or JOB/GROUP. A job must leave no doubt about the group.
+
+    Raises: InvalidInput, NotFound.
+    """
+    if (alloc := targets.allocation_meant(session, typed)) is not None:
+        return in_full(session, alloc)
+    stub, group = targets.locate(session, typed, group)
+    if not group:
+        job = targets.job_of(session, stub)
+        with_task = [candidate.name for candidate in job.task_groups if candidate.task(task) is not None]
+        group = with_task[0] if len(with_task) == 1 else targets.Target(job).one_group().name
+    return in_full(session, _of_job(session, stub, group, task))
+
+
+def in_full(session: Session, listed: Allocation) -> tuple[Allocation, Job | None]:
+    """An allocation of a list with all its fields, and the version of its job."""
+    answer = session.call(ALLOC_GET, id=listed.id, namespace=listed.namespace)
     return answer.allocation, answer.job
 
 
-def _of_job(session: Session, typed: str, group: str, task: str) -> Allocation:
-    stub = resolve.job(session, typed)
+def _of_job(session: Session, stub: JobStub, group: str, task: str) -> Allocation:
     pages = session.pages(ALLOC_LIST, job=stub.id, namespace=stub.namespace)
     found = [each for page in pages for each in page.allocations if not group or each.task_group == group]
     if task:

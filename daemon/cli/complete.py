@@ -34,6 +34,10 @@ def allocs(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[
     return _ids(ctx, ALLOC_LIST, "allocations", incomplete)
 
 
+def jobs_and_allocs(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+    return jobs(ctx, param, incomplete) + allocs(ctx, param, incomplete)
+
+
 def evals(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Ids of evaluations."""
     from daemon.api.allocs import EVAL_LIST

@@ -50,6 +50,7 @@ def session(
     settings.merge_environment(os.environ)
     settings.token = "" if without_token else settings.token
     console = console or Console(settings.color)
+    console.repeated = settings.repeated
     with console.patience("the agent to accept the connection"):
         connection = open_to(settings.address, settings)
     if connection.others and is_typed:

@@ -2,7 +2,8 @@
 
 Theory: programs read stdout, people read both. Colours are used only on a terminal. If a wait takes more than a second,
 a message on the terminal says what the command waits for, and is erased afterwards. Jobs choose much of the
-text, so control characters are removed here; only a result that goes to a program stays exact.
+text, so control characters are removed here; only a result that goes to a program stays exact. The commands that a text
+suggests get the global options of this one.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from __future__ import annotations
 import os
 import sys
 import threading
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import TextIO
 
@@ -35,6 +36,19 @@ class Console:
         self.color_err = wants_color(color, os.environ, _is_terminal(sys.stderr))
         #: send progress to stderr, because stdout carries JSON.
         self.progress_to_stderr = False
+        #: `Settings.repeated`.
+        self.repeated: Mapping[str, str] = {}
+
+    def _completed(self, text: str) -> str:
+        if not self.repeated:
+            return text
+        from daemon.model.suggestions import with_options
+
+        return with_options(text, self.repeated)
+
+    def verbatim(self) -> None:
+        """From now on, the result is the user's own text, in which nothing is a suggestion."""
+        self.repeated = {}
 
     def lines(self, report: Iterable[Block]) -> None:
         """Print a part of the result."""
@@ -44,6 +58,7 @@ class Console:
 
     def line(self, line: str = "") -> None:
         """Print one line of the result."""
+        line = self._completed(line)
         sys.stdout.write(f"{harmless(line) if _is_terminal(sys.stdout) else line}\n")
 
     def section(self, heading: str, body: Iterable[Block]) -> None:
@@ -54,7 +69,7 @@ class Console:
         """Print progress messages at once."""
         stream = sys.stderr if self.progress_to_stderr else sys.stdout
         for each in render(report, color=self.color):
-            stream.write(f"{harmless(each)}\n")
+            stream.write(f"{harmless(self._completed(each))}\n")
         stream.flush()
 
     def json(self, value: object, indent: int = 2) -> None:
@@ -79,7 +94,7 @@ class Console:
 
     def note(self, text: str) -> None:
         """Print a remark that is not part of the result."""
-        sys.stderr.write(f"{harmless(text)}\n")
+        sys.stderr.write(f"{harmless(self._completed(text))}\n")
 
     def error(self, text: str, *hints: str) -> None:
         """Print what failed, then what to do."""

@@ -8,7 +8,8 @@ a command only when it is called.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+import sys
+from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import cache
 from importlib import import_module
 from typing import Any, NoReturn
@@ -17,7 +18,7 @@ import click
 
 from daemon.cli import complain, shaping
 from daemon.cli.console import Console, PipeClosed
-from daemon.cli.registry import ALIASES, DEFAULTS, MISSING, SECTIONS, Entry, child
+from daemon.cli.registry import ALIASES, DEFAULTS, LINUX_ONLY, MISSING, SECTIONS, Entry, child
 from daemon.cli.settings import TLS_OPTIONS, Settings
 from daemon.model.errors import EncampError, InvalidInput
 
@@ -212,6 +213,9 @@ class _Common(click.Command):
             name, equals, value = arg.partition("=")
             if not equals or name not in flags:
                 switched.append(arg)
+            elif name.lstrip("-") == "tail" and value.isdecimal():
+                # as Docker and kubectl write it
+                switched += ["-n", value]
             elif value.lower() not in ("true", "false"):
                 raise click.BadOptionUsage(name, f"{name} is true or false, not {value!r}.", ctx)
             elif value.lower() == "true":
@@ -262,7 +266,11 @@ class _Common(click.Command):
             formatter.write_text(GLOBAL_HELP)
 
 
-def _refuse_option(ctx: click.Context, name: str, known: Iterable[str]) -> NoReturn:
+def _refuse_option(ctx: click.Context, name: str, known: Collection[str]) -> NoReturn:
+    from daemon.cli import foreign
+
+    if advice := foreign.option_advice(f"-{name.lstrip('-')}", known, ctx.command.name or ""):
+        raise click.UsageError(f"No such option {name}: {advice}.", ctx)
     near = _alike(f"-{name.lstrip('-')}", [each for each in known if each[:2] != "--"])
     raise click.NoSuchOption(name, possibilities=near, ctx=ctx)
 
@@ -286,10 +294,15 @@ class Command(_Common):
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command. Expected errors are explained; any other exception is a bug and shows its traceback."""
         try:
+            path = ctx.command_path.partition(" ")[2]
+            if sys.platform != "linux" and path in LINUX_ONLY:
+                raise InvalidInput(f"`{path}` needs Linux; run it on a machine of the cluster")
             shaping.check_template()
             return super().invoke(ctx)
         except EncampError as error:
-            complain.explain(error, Console(settings_of(ctx).color))
+            console = Console(settings_of(ctx).color)
+            console.repeated = settings_of(ctx).repeated
+            complain.explain(error, console)
         except BrokenPipeError as error:
             # otherwise click handles this error itself, with exit code 1
             raise PipeClosed from error
@@ -351,6 +364,10 @@ class LazyGroup(_Common, click.Group):
                 raise click.UsageError(
                     f"`{f'{self.path} {name}'.strip()}` is not supported: {advice}.", ctx=ctx
                 )
+            from daemon.cli import foreign
+
+            if advice := foreign.COMMANDS.get(f"{self.path} {name}".strip()):
+                raise click.UsageError(f"No such command {name!r}. {advice}.")
             near = _alike(name, [*self.list_commands(ctx), *(ALIASES if not self.path else ())])
             hint = f" Did you mean {' or '.join(repr(each) for each in near)}?" if near else ""
             called = f"encamp {self.path}".strip()

@@ -266,6 +266,7 @@ def load(
         # such a job is printed, and the enclosure has values in clear
         job = msgspec.structs.replace(job, enclosure=None)
     settings.region = settings.region or result.region
+    settings.note_namespace(job.namespace)
     return job, result.source, getattr(result, "needs", None)
 
 

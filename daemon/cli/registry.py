@@ -395,6 +395,22 @@ ALIASES = {
     "alloc-status": "alloc status",
 }
 
+#: the commands that run or manage programs on this machine by means that only Linux has.
+LINUX_ONLY = (
+    "agent",
+    "cluster init",
+    "cluster join",
+    "cluster set-address",
+    "operator install-service",
+    "operator recover",
+    "operator snapshot fetch",
+    "plugin doctor",
+    "plugin install",
+    "plugin remove",
+    "uninstall",
+    "var lock",
+)
+
 #: group -> the command that runs if none is named.
 DEFAULTS = {"alerts": "list"}
 

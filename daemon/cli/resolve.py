@@ -6,7 +6,9 @@ Each function imports only the messages that it needs, so that commands start fa
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, TypeVar
 
 from daemon.cli.session import Session
@@ -23,6 +25,8 @@ T = TypeVar("T")
 _SHOWN = 20
 _LOOKED_AT = 1000
 _UUID_CHARS = 36
+#: the web UI's URLs have a group after the namespace.
+_QUALIFIED = re.compile(r"(?P<name>.+)@(?P<namespace>[a-zA-Z0-9-]{1,128})(?P<group>/[^@]+)?")
 
 
 def pick(typed: str, found: Sequence[T], columns: Mapping[str, str], noun: str, lister: str) -> T:
@@ -49,47 +53,86 @@ def check_prefix(typed: str, noun: str) -> None:
         raise InvalidInput(f'"{typed}" is too short: give at least 2 characters of the {noun} id')
 
 
+def in_namespace(session: Session, typed: str) -> tuple[Session, str]:
+    """For `web@shop`: a session in the namespace shop, and `web`. A job with an @ in its own id comes first."""
+    qualified = _QUALIFIED.fullmatch(typed)
+    if qualified is None:
+        return session, typed
+    with suppress(NotFound, PermissionDenied):
+        if jobs_with_prefix(session, f"{qualified['name']}@{qualified['namespace']}"):
+            return session, typed
+    session.settings.note_namespace(qualified["namespace"])
+    return session.within(qualified["namespace"]), qualified["name"] + (qualified["group"] or "")
+
+
 def job(session: Session, typed: str) -> JobStub:
     """The job with that id, or the only one whose id begins with it. Launched jobs count only if no other matches."""
+    session, typed = in_namespace(session, typed)
+    stubs = jobs_with_prefix(session, typed)
+    if not stubs:
+        raise _no_job(session, typed)
+    columns = {"ID": "id", "Type": "type", "Status": "status", "Namespace": "namespace"}
+    stub = only_exact(session, typed, stubs) or pick(typed, stubs, columns, "job", "encamp job status")
+    session.settings.note_namespace(stub.namespace)
+    return stub
+
+
+def only_exact(session: Session, job_id: str, stubs: Sequence[JobStub]) -> JobStub | None:
+    """The one of these jobs that has exactly this id. Raises: InvalidInput if several namespaces have it."""
+    exact = [stub for stub in stubs if stub.id == job_id]
+    if len(exact) > 1:
+        names = " or ".join(f"{job_id}@{stub.namespace}" for stub in exact)
+        raise InvalidInput(f'job "{job_id}" exists in several namespaces; write {names}')
+    if not exact:
+        return None
+    session.settings.note_namespace(exact[0].namespace)
+    return exact[0]
+
+
+def jobs_with_prefix(session: Session, prefix: str) -> list[JobStub]:
+    """Launches only if no other job matches. A caller who may not list jobs gets only the one with exactly this id."""
     from daemon.api.job_list import JOB_LIST
 
     try:
-        found = [stub for page in session.pages(JOB_LIST, prefix=typed) for stub in page.jobs]
+        stubs = [stub for page in session.pages(JOB_LIST, prefix=prefix) for stub in page.jobs]
     except PermissionDenied:
-        return _exact_job(session, typed)
-    if not found:
-        found = [stub for page in session.pages(JOB_LIST, prefix=typed, children=True) for stub in page.jobs]
-    if not found and (near := _alike(session, typed)):
-        raise NotFound(f'no job has the id or prefix "{typed}". Did you mean {near}?')
-    exact = [stub for stub in found if stub.id == typed]
-    if len(exact) > 1:
-        names = ", ".join(stub.namespace for stub in exact)
-        raise InvalidInput(f'job "{typed}" exists in the namespaces {names}; select one with -namespace')
-    columns = {"ID": "id", "Type": "type", "Status": "status", "Namespace": "namespace"}
-    return pick(typed, found, columns, "job", "encamp job status")
+        return _unlisted_job(session, prefix)
+    return stubs or [
+        stub for page in session.pages(JOB_LIST, prefix=prefix, children=True) for stub in page.jobs
+    ]
 
 
-def _exact_job(session: Session, typed: str) -> JobStub:
-    """For a caller who may not list jobs. The stub has only what the job itself says."""
+def _unlisted_job(session: Session, job_id: str) -> list[JobStub]:
+    """The stub has only what the job itself says."""
     from daemon.api.job_list import JobStub
     from daemon.api.jobs import JOB_GET
 
     try:
-        found = session.call(JOB_GET, id=typed).job
+        stored = session.call(JOB_GET, id=job_id).job
     except NotFound:
-        raise NotFound(f'no job has the id "{typed}"; a prefix needs the capability list-jobs') from None
+        return []
     names = ("id", "name", "namespace", "type", "priority", "status", "stop", "version", "create_index")
-    return JobStub(**{name: getattr(found, name) for name in names})
+    return [JobStub(**{name: getattr(stored, name) for name in names})]
 
 
-def _alike(session: Session, typed: str) -> str:
-    """Jobs with a similar id, from the first page of jobs."""
+def _no_job(session: Session, typed: str) -> NotFound:
+    """The error suggests jobs with a similar id, from the first page of jobs."""
     import difflib
 
     from daemon.api.job_list import JOB_LIST
 
-    known = [stub.id for stub in session.call(JOB_LIST, per_page=_LOOKED_AT).jobs]
-    return " or ".join(f'"{each}"' for each in difflib.get_close_matches(typed, known, n=2))
+    try:
+        listed = session.call(JOB_LIST, per_page=_LOOKED_AT, namespace=session.settings.namespace).jobs
+    except PermissionDenied:
+        return NotFound(f'no job has the id "{typed}"; a prefix needs the capability list-jobs')
+    known = {stub.id for stub in listed}
+    problem = f'no job has the id or prefix "{typed}"'
+    if (job_id := typed.rpartition("/")[0]) in known:
+        return NotFound(f'{problem}; this command takes a whole job, such as "{job_id}", and no group')
+    if near := difflib.get_close_matches(typed, sorted(known), n=2):
+        names = " or ".join(f'"{name}"' for name in near)
+        return NotFound(f"{problem}. Did you mean {names}?")
+    return NotFound(f"{problem}; `encamp job status` lists them")
 
 
 def allocation(session: Session, typed: str) -> Allocation:
@@ -99,7 +142,9 @@ def allocation(session: Session, typed: str) -> Allocation:
     check_prefix(typed, "allocation")
     found = [each for page in session.pages(ALLOC_LIST, prefix=typed) for each in page.allocations]
     columns = {"ID": "id", "Job": "job_id", "Task Group": "task_group", "Status": "client_status"}
-    return pick(typed, found, columns, "allocation", "encamp job status JOB")
+    alloc = pick(typed, found, columns, "allocation", "encamp job status JOB")
+    session.settings.note_namespace(alloc.namespace)
+    return alloc
 
 
 def eval_id(session: Session, typed: str) -> str:

@@ -21,6 +21,8 @@ TLS_OPTIONS = {
 }
 CONTEXT_FIELDS = ("address", "key_file", "token", "region", "namespace")
 _PLACES = ("region", "namespace")
+#: a token is never printed.
+_REPEATED = ("context", "address", "key-file", "region", "namespace")
 
 
 class Settings:
@@ -59,9 +61,30 @@ class Settings:
         self.has_context_address = False
         #: for `region` and `namespace`, unless a flag has set them: the variable or the context that has.
         self.origins: dict[str, str] = {}
+        #: the global options that a suggested command needs to mean the same objects. Copies of the settings share it.
+        self.repeated: dict[str, str] = {}
+        #: the namespace that a command without options would use; "": not known.
+        self._usual_namespace = ""
+        self._is_merged = False
+
+    def note_namespace(self, namespace: str) -> None:
+        """Record that the command is about this namespace, whatever has selected it."""
+        if namespace == self._usual_namespace:
+            self.repeated.pop("namespace", None)
+        elif namespace:
+            self.repeated["namespace"] = namespace
 
     def merge_environment(self, environment: Mapping[str, str]) -> None:
         """Fill settings that no flag has set. Raises: NotFound, InvalidInput for a context that cannot be used."""
+        if not self._is_merged:
+            self._is_merged = True
+            given = {name: getattr(self, name.replace("-", "_")) for name in _REPEATED}
+            self.repeated |= {name: value for name, value in given.items() if value not in ("", "*")}
+        self._merge(environment)
+        if "namespace" in self.origins or not self.namespace:
+            self._usual_namespace = self.namespace or "default"
+
+    def _merge(self, environment: Mapping[str, str]) -> None:
         self.context = self.context or environment.get("ENCAMP_CONTEXT", "")
         if self.context in ("", "none"):
             self._merge_variables(environment)

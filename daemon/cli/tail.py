@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 
 from msgspec import Struct, field
 
@@ -10,6 +11,20 @@ from msgspec import Struct, field
 LINE_BYTES_MAX = 1024 * 1024
 #: bytes to fetch first when looking for the last lines; four times as many in each further attempt.
 WINDOW_BYTES = 64 * 1024
+#: a colour; any other control sequence; a command such as that for the title; any other control character.
+_CONTROLS = re.compile(
+    r"(?P<colour>\x1b\[[0-9;:]{0,64}m)|\x1b\[[0-?]{0,64}[ -/]{0,4}[@-~]|\x1b\][^\x07\x1b\n]*(?:\x07|\x1b\\)"
+    r"|[\x00-\x08\x0b-\x1f\x7f-\x9f]"
+)
+_RESET = "\x1b[0m"
+
+
+def only_colours(lines: bytes) -> bytes:
+    """A task's lines for a terminal: they keep their colours, which end with the line, and no other control."""
+    text = _CONTROLS.sub(lambda control: control["colour"] or "", lines.decode(errors="replace"))
+    *whole, rest = text.split("\n")
+    ended = [line + _RESET if "\x1b" in line else line for line in whole]
+    return "\n".join([*ended, rest]).encode()
 
 
 def last_lines(data: bytes, count: int) -> bytes:
@@ -34,7 +49,11 @@ class Lines(Struct):
 
     prefix: bytes = b""
     pattern: re.Pattern[bytes] | None = None
+    #: a carriage return, with which a progress bar draws itself again, ends a line too.
+    ends_at_return: bool = False
     _rest: bytearray = field(default_factory=bytearray)
+    #: the current line has had such a carriage return.
+    _is_redrawn: bool = False
     #: whether the long line that is being shown in pieces matches; None: no such line.
     _long: bool | None = None
 
@@ -49,6 +68,9 @@ class Lines(Struct):
             self._long, data = None, data[end:]
         self._rest += data
         cut = self._rest.rfind(b"\n") + 1
+        if self.ends_at_return:
+            # the last byte may be the beginning of CRLF
+            cut = max(cut, self._rest.rfind(b"\r", 0, -1) + 1)
         whole = bytes(self._rest[:cut])
         del self._rest[:cut]
         shown += self._shown(whole)
@@ -57,6 +79,13 @@ class Lines(Struct):
             self._long = bool(piece)
             shown += piece[:-1]
         return shown
+
+    def progress(self) -> bytes:
+        """The latest state of a progress bar, which nothing has ended yet. Other parts of lines go on waiting."""
+        is_bar = self._is_redrawn or (self.ends_at_return and self._rest.endswith(b"\r"))
+        if not (is_bar and self._rest):
+            return b""
+        return self._shown(self._take() + b"\r")
 
     def end(self) -> bytes:
         """The remaining text at the end of the stream."""
@@ -71,8 +100,20 @@ class Lines(Struct):
         lines = whole.split(b"\n")
         if not lines[-1]:
             lines.pop()
+        if self.ends_at_return and (self._is_redrawn or b"\r" in whole):
+            lines = list(self._states(lines, is_open=not whole.endswith(b"\n")))
         kept = [line for line in lines if self.pattern is None or self.pattern.search(line)]
         return b"".join(self.prefix + line + b"\n" for line in kept)
+
+    def _states(self, lines: list[bytes], *, is_open: bool) -> Iterator[bytes]:
+        """The lines, with those of a progress bar split into its states. `is_open`: the last one has not ended."""
+        for number, line in enumerate(lines, 1):
+            goes_on = is_open and number == len(lines)
+            if self._is_redrawn or b"\r" in (line if goes_on else line[:-1]):
+                yield from filter(None, line.split(b"\r"))
+                self._is_redrawn = goes_on
+            else:
+                yield line
 
 
 class Escape(Struct):

@@ -1,22 +1,25 @@
 """Finds what a word on the command line means: `JOB`, `JOB/GROUP` or, where a command takes one, an allocation.
 
-Theory: a job of exactly that name comes first, because the names of launches have a slash too.
+Theory: a job of exactly that name comes first, because the names of launches have a slash too. Then comes a group of
+an exactly named job, and only then prefixes. Each form can have a namespace, as in `shop/web@staging`.
 """
 
 from __future__ import annotations
 
 import re
-from typing import NamedTuple
+from contextlib import suppress
+from typing import TYPE_CHECKING, NamedTuple
 
-from daemon.api.allocs import ALLOC_LIST
-from daemon.api.jobs import JOB_GET
 from daemon.cli import resolve
 from daemon.cli.session import Session
-from daemon.model.alloc import Allocation
-from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
+from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job, TaskGroup
 
-_ALLOCATION_PREFIX = re.compile(r"[0-9a-f][0-9a-f-]+")
+if TYPE_CHECKING:
+    from daemon.api.job_list import JobStub
+    from daemon.model.alloc import Allocation
+
+_ALLOCATION_PREFIX = re.compile(r"[0-9a-f]{2,8}|[0-9a-f]{8}-[0-9a-f-]{0,27}")
 
 
 class Target(NamedTuple):
@@ -37,63 +40,86 @@ class Target(NamedTuple):
 
 def find(session: Session, typed: str) -> Target:
     """A job, also by a prefix, or one of its groups. Raises: NotFound, InvalidInput."""
-    if (target := _exact(session, typed)) is not None:
-        return target
+    stub, group_name = locate(session, typed)
+    return Target(job_of(session, stub), group_name)
+
+
+def locate(session: Session, typed: str, group_option: str = "") -> tuple[JobStub, str]:
+    """Like `find`, but a plain `JOB` needs no right to read the job. `group_option`: a group that is named apart.
+
+    Raises: NotFound, InvalidInput.
+    """
+    session, typed = resolve.in_namespace(session, typed)
+    if "/" not in typed.strip("/"):
+        return resolve.job(session, typed), group_option
+    stub, group_name = _with_slash(session, typed)
+    if group_name and group_option not in ("", group_name):
+        raise InvalidInput(f'"{typed}" and "{group_option}" are two groups; name one')
+    return stub, group_name or group_option
+
+
+def _with_slash(session: Session, typed: str) -> tuple[JobStub, str]:
+    if (stub := _exactly(session, typed)) is not None:
+        return stub, ""
     job_id, _, group_name = typed.rpartition("/")
-    try:
-        return Target(_by_prefix(session, typed))
-    except NotFound:
-        if not job_id:
-            raise
-    job = _by_prefix(session, job_id)
+    stub = _exactly(session, job_id)
+    if stub is not None and job_of(session, stub).group(group_name) is not None:
+        return stub, group_name
+    with suppress(NotFound):
+        return resolve.job(session, typed), ""
+    stub = stub or resolve.job(session, job_id)
+    job = job_of(session, stub)
     if job.group(group_name) is None:
         raise NotFound(f'job "{job.id}" has no group "{group_name}"; it has {_choices(job)}')
-    return Target(job, group_name)
+    return stub, group_name
 
 
 def find_with_allocations(session: Session, typed: str) -> Target | Allocation:
     """Like `find`, but the prefix of an allocation's id means that allocation. Raises: NotFound, InvalidInput."""
-    allocs = _allocations(session, typed)
-    if not allocs:
-        return find(session, typed)
-    job = _job(session, typed)
-    if job is None:
+    return allocation_meant(session, typed) or find(session, typed)
+
+
+def allocation_meant(session: Session, typed: str) -> Allocation | None:
+    """None: the word can only be a job or a group. Raises: NotFound, InvalidInput."""
+    session, typed = resolve.in_namespace(session, typed)
+    if not _ALLOCATION_PREFIX.fullmatch(typed):
+        return None
+    allocs = allocations_with_prefix(session, typed)
+    # a word that looks like an id is never the prefix of a job: it may be that of an allocation that is gone
+    stub = _exactly(session, typed)
+    if stub is None and not allocs:
+        raise NotFound(
+            f'no allocation has the id or prefix "{typed}", and no job that name; see `encamp job status`'
+        )
+    if stub is None:
         return resolve.allocation(session, typed)
-    if others := [alloc for alloc in allocs if alloc.job_id != job.id]:
+    others = [alloc for alloc in allocs if (alloc.namespace, alloc.job_id) != (stub.namespace, stub.id)]
+    if others:
         raise InvalidInput(
             f'"{typed}" is a job, and also the prefix of an allocation of job "{others[0].job_id}"; write '
-            f"{_choices(job)} for the job, or {others[0].id[:8]} for the allocation"
+            f"{_choices(job_of(session, stub))} for the job, or {others[0].id[: max(8, len(typed) + 2)]} for the "
+            "allocation"
         )
-    return resolve.allocation(session, typed) if len(allocs) == 1 else Target(job)
+    return resolve.allocation(session, typed) if len(allocs) == 1 else None
 
 
-def _exact(session: Session, typed: str) -> Target | None:
-    if (job := _job(session, typed)) is not None:
-        return Target(job)
-    job_id, _, group_name = typed.rpartition("/")
-    job = _job(session, job_id) if job_id else None
-    return Target(job, group_name) if job is not None and job.group(group_name) is not None else None
+def allocations_with_prefix(session: Session, typed: str) -> list[Allocation]:
+    from daemon.api.allocs import ALLOC_LIST
 
-
-def _job(session: Session, job_id: str) -> Job | None:
-    if session.namespace == "*":
-        return None
-    try:
-        return session.call(JOB_GET, id=job_id).job
-    except (NotFound, PermissionDenied):
-        # the search by prefix explains both
-        return None
-
-
-def _by_prefix(session: Session, typed: str) -> Job:
-    stub = resolve.job(session, typed)
-    return session.call(JOB_GET, id=stub.id, namespace=stub.namespace).job
-
-
-def _allocations(session: Session, typed: str) -> list[Allocation]:
     if not _ALLOCATION_PREFIX.fullmatch(typed):
         return []
     return [alloc for page in session.pages(ALLOC_LIST, prefix=typed) for alloc in page.allocations]
+
+
+def _exactly(session: Session, job_id: str) -> JobStub | None:
+    """Raises: InvalidInput if several namespaces have the job; PermissionDenied."""
+    return resolve.only_exact(session, job_id, resolve.jobs_with_prefix(session, job_id))
+
+
+def job_of(session: Session, stub: JobStub) -> Job:
+    from daemon.api.jobs import JOB_GET
+
+    return session.call(JOB_GET, id=stub.id, namespace=stub.namespace).job
 
 
 def _choices(job: Job) -> str:

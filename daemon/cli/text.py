@@ -178,6 +178,11 @@ def harmless(text: str) -> str:
     return re.sub(rf"(\x1b\[(?:{kept})m)|[\x00-\x08\x0b-\x1f\x7f-\x9f]", lambda found: found[1] or " ", text)
 
 
+def job_name(job_id: str, namespace: str, *, is_qualified: bool) -> str:
+    """`is_qualified`: for a list of several namespaces. Commands take `web@shop` for a job."""
+    return f"{job_id}@{namespace}" if is_qualified else job_id
+
+
 def short(id_: str, verbose: bool = False) -> str:
     """The first eight characters of an id; with `verbose`, the whole id."""
     return id_ if verbose else id_[:8]

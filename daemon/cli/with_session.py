@@ -11,6 +11,7 @@ import click
 from daemon.cli import connect
 from daemon.cli.framework import settings_of
 from daemon.cli.session import Session
+from daemon.model.errors import NotFound, PermissionDenied
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -21,7 +22,15 @@ def with_session(function: Callable[Concatenate[Session, P], R]) -> Callable[P, 
 
     @functools.wraps(function)
     def wrapper(*args: Any, **settings: Any) -> R:
-        with connect.session(settings_of(click.get_current_context())) as session:
-            return function(session, *args, **settings)
+        ctx = click.get_current_context()
+        with connect.session(settings_of(ctx)) as session:
+            try:
+                return function(session, *args, **settings)
+            except (NotFound, PermissionDenied) as error:
+                from daemon.cli import elsewhere
+
+                if hint := elsewhere.hint(session, ctx, error):
+                    raise type(error)(f"{error.message}\n{hint}", **error.details) from None
+                raise
 
     return wrapper

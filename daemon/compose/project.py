@@ -275,6 +275,12 @@ class _Loader:
     def _file(self, document: Value, folder: str) -> Value:
         if not isinstance(document.data, dict):
             forms.refuse(document, f"expected a mapping with `services:`, found {document.kind}")
+        if {"apiVersion", "kind"} <= document.data.keys():
+            forms.refuse(
+                document.data["apiVersion"],
+                "this is a Kubernetes manifest, which encamp does not read; it takes a Compose file or a job file, and "
+                "`encamp help deploy` shows one",
+            )
         return forms.apply(FILE, Variables(self.environment, self.found).value(document), folder)
 
     def _extended(self, whole: Value, name: str, place: Range, depth: int) -> Value:

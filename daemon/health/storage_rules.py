@@ -201,7 +201,7 @@ def _backup(
         return (
             "warning",
             f"{text}; {row.shrinkage}",
-            f"See `encamp volume backups {shlex.quote(row.volume_name)}`.",
+            f"See `encamp volume backups -namespace {row.namespace} {shlex.quote(row.volume_name)}`.",
         )
     if row.warning:
         return "warning", f"{text}; {row.warning}", "`encamp help backups` explains the warnings."

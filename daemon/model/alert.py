@@ -6,9 +6,12 @@ from fnmatch import fnmatchcase
 from typing import ClassVar, Literal
 from urllib.parse import unquote, urlsplit
 
+from msgspec.structs import replace
+
 from daemon.model.acl import Sealed, check_name
 from daemon.model.base import NS_PER_S, Wire
 from daemon.model.errors import InvalidInput
+from daemon.model.suggestions import in_namespace
 
 ALERTS_SINCE = 4
 #: in the order in which they are listed: likely causes come before their effects.
@@ -83,6 +86,11 @@ class Alert(Wire, frozen=True, kw_only=True):
         """The key by which alerts are sorted. An effect comes right after its cause."""
         ids = filter(None, (self.cause, self.id))
         return " ".join(f"{KINDS.index(id_.partition('/')[0])}{id_}" for id_ in ids)
+
+    def with_namespace_in_commands(self) -> "Alert":
+        """The alert as it is read among those of other namespaces."""
+        details = tuple(in_namespace(line, self.namespace) for line in self.details)
+        return replace(self, summary=in_namespace(self.summary, self.namespace), details=details)
 
 
 class Silence(Wire, frozen=True, kw_only=True):

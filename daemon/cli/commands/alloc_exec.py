@@ -33,16 +33,21 @@ TICK_S = 1.0
 
 @command(
     "exec",
-    example="encamp alloc exec 8a1f /bin/sh\nencamp exec -job web -task server ls -l /alloc",
+    example="encamp exec shop/web sh\nencamp alloc exec -task server 8a1f ls -l /alloc",
     context_settings={"allow_interspersed_args": False},
 )
-@click.argument("words", nargs=-1, metavar="ALLOC COMMAND [ARGS]...", shell_complete=complete.allocs)
+@click.argument(
+    "words", nargs=-1, metavar="JOB[/GROUP]|ALLOC COMMAND [ARGS]...", shell_complete=complete.jobs_and_allocs
+)
 @option("-i/-no-i", "interactive", default=True, help="Pass standard input to the command. Default: yes.")
 @option(
     "-t/-no-t",
     "tty",
     default=None,
     help="Run the command in a terminal. Default: yes, if encamp itself runs in one.",
+)
+@option(
+    "-it", is_flag=True, expose_value=False, help="Accepted for the habits of Docker: both are the default."
 )
 @option("-task", default="", help="Task to use, if the allocation has several.")
 @option(
@@ -52,7 +57,7 @@ TICK_S = 1.0
     help="Use the newest running allocation of this job.",
     shell_complete=complete.jobs,
 )
-@option("-group", default="", help="With -job: use an allocation of this group.")
+@option("-group", default="", help="With a job: use an allocation of this group.")
 @option(
     "-e",
     "escape",
@@ -73,12 +78,18 @@ def exec_(
 ) -> int:
     """Run a command inside a running task. Exits with the command's own exit code.
 
-    Put options before ALLOC; everything after it belongs to the command.
+    For a job or a group, it uses the newest running allocation. Put options first: everything after the job or the
+    allocation belongs to the command.
     """
     typed, argv = (job, words) if job else (words[0] if words else "", words[1:])
+    if argv[:1] == ("--",):
+        argv = argv[1:]
     if not argv:
-        raise InvalidInput("specify the command to run, as in `encamp alloc exec 8a1f /bin/sh`")
-    chosen, spec = alloc_choice.choose(session, typed, job=bool(job), group=group, task=task)
+        raise InvalidInput("specify the command to run, as in `encamp exec shop/web sh`")
+    if job:
+        chosen, spec = alloc_choice.choose(session, job, job=True, group=group, task=task)
+    else:
+        chosen, spec = alloc_choice.choose_instance(session, typed, group=group, task=task)
     name = alloc_choice.choose_task(chosen, spec, task)
     here = sys.stdin.isatty() and sys.stdout.isatty()
     if tty and not here:

@@ -1,4 +1,4 @@
-"""`encamp alloc logs`: the output of one task."""
+"""`encamp alloc logs`: the output of one task. For a job, it passes on to `job logs`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any
 import click
 
 from daemon.api.alloc_files import FS_LOGS
-from daemon.cli import alloc_choice, complete
+from daemon.cli import alloc_choice, complete, targets
 from daemon.cli.console import write_raw
 from daemon.cli.durations import SINCE
 from daemon.cli.framework import command, option
@@ -18,7 +18,9 @@ from daemon.cli.logs.pump import Source, pump, read_all, read_tail
 from daemon.cli.node_stream import NodeStream
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
+from daemon.model.alloc import Allocation
 from daemon.model.errors import InvalidInput, NotFound
+from daemon.model.job import Job
 
 TAIL_LINES = 10
 tail_option = option(
@@ -33,6 +35,13 @@ job_option = option(
     help="Use the newest allocation of this job, preferably a running one.",
     shell_complete=complete.jobs,
 )
+grep_option = option(
+    "-grep",
+    default="",
+    metavar="REGEX",
+    help="Print only the job's lines that match this regular expression.",
+)
+all_option = option("-all", "everything", is_flag=True, help="Include the job's terminated allocations.")
 timestamps_option = option("-timestamps", is_flag=True, help="Prefix each line with its timestamp.")
 since_option = option(
     "-since",
@@ -43,8 +52,13 @@ since_option = option(
 )
 
 
-@command("logs", example="encamp alloc logs -f 8a1f\nencamp logs -stderr -n 50 -job web -task server")
-@click.argument("alloc", required=False, shell_complete=complete.allocs)
+@command(
+    "logs",
+    example="encamp logs -f shop/web\nencamp logs -tail -grep ERROR shop\nencamp alloc logs -stderr -n 50 8a1f server",
+)
+@click.argument(
+    "alloc", required=False, metavar="[JOB[/GROUP]|ALLOC]", shell_complete=complete.jobs_and_allocs
+)
 @click.argument("task_argument", required=False, metavar="[TASK]")
 @option(
     "-f",
@@ -52,54 +66,113 @@ since_option = option(
     is_flag=True,
     help="Continue to print new output. Without -stdout or -stderr, print both.",
 )
-@option("-stdout", is_flag=True, help="Print standard output. This is the default.")
+@option("-stdout", is_flag=True, help="Print standard output. This is the default for an allocation.")
 @option("-stderr", is_flag=True, help="Print standard error.")
 @tail_option
 @lines_option
 @bytes_option
 @job_option
-@option("-group", default="", help="With -job: use an allocation of this group.")
-@option("-task", default="", help="Task to use, if the allocation has several.")
+@option("-group", default="", help="With a job: use only this group.")
+@option("-task", default="", help="Task to use, if there are several.")
+@grep_option
+@all_option
 @timestamps_option
 @since_option
 @with_session
 def logs(
     session: Session,
+    /,
     alloc: str | None,
     task_argument: str | None,
-    follow: bool,
-    stdout: bool,
-    stderr: bool,
     tail: bool,
-    lines: int | None,
-    count_bytes: int | None,
     job: str,
-    group: str,
-    task: str,
-    timestamps: bool,
-    since_ns: int,
+    count_bytes: int | None,
+    **wishes: Any,
 ) -> None:
-    """Show the output of a task exactly as the task wrote it."""
-    if stdout and stderr:
-        raise InvalidInput("-stdout and -stderr are mutually exclusive; -f alone follows both")
-    if lines is not None and count_bytes is not None:
-        raise InvalidInput("-n and -c are mutually exclusive")
-    if count_bytes is not None and (timestamps or since_ns):
-        raise InvalidInput("-timestamps and -since work on lines; use -n instead of -c")
+    """Show the output of an allocation's task exactly as the task wrote it.
+
+    For JOB or JOB/GROUP, it shows all tasks, as `job logs` does.
+    """
+    if tail and alloc and task_argument and not job:
+        counted = split_count(alloc, task_argument)
+        if counted is not None and not _is_task(session, alloc, task_argument):
+            alloc, wishes["lines"] = counted
+            task_argument = None
     if job and alloc:
         # With -job the first argument is the task.
         task_argument, alloc = alloc, None
+    wishes["task"] = wishes["task"] or task_argument or ""
+    if tail and wishes["lines"] is None and count_bytes is None:
+        wishes["lines"] = TAIL_LINES
+    _check(count_bytes, wishes)
     try:
-        chosen, spec = alloc_choice.choose(
-            session, job or alloc, job=bool(job), group=group, task=task or task_argument or ""
-        )
+        picked = _pick(session, alloc, job, wishes["group"], wishes["task"])
     except NotFound as error:
         hint = "`encamp job logs -all JOB` also has the logs of allocations that were garbage collected"
         raise NotFound(f"{error.message}. {hint}") from None
-    name = alloc_choice.choose_task(chosen, spec, task or task_argument or "")
+    if picked is not None:
+        _of_allocation(session, *picked, count_bytes=count_bytes, **wishes)
+    elif count_bytes is not None:
+        raise InvalidInput("-c is for the log of one allocation; for a job, use -n")
+    else:
+        from daemon.cli.commands import job_logs
+
+        job_logs.show(session, alloc or "", **wishes)
+
+
+def _check(count_bytes: int | None, wishes: dict[str, Any]) -> None:
+    if wishes["stdout"] and wishes["stderr"]:
+        raise InvalidInput("-stdout and -stderr are mutually exclusive; -f alone follows both")
+    if wishes["lines"] is not None and count_bytes is not None:
+        raise InvalidInput("-n and -c are mutually exclusive")
+    if count_bytes is not None and (wishes["timestamps"] or wishes["since_ns"]):
+        raise InvalidInput("-timestamps and -since work on lines; use -n instead of -c")
+
+
+def split_count(first: str, second: str) -> tuple[str, int] | None:
+    """The target and the number of lines in `-tail 20 api` or `api -tail 20`, as the users of Docker write it."""
+    if first.isdecimal():
+        return second, int(first)
+    return (first, int(second)) if second.isdecimal() else None
+
+
+def _is_task(session: Session, prefix: str, task: str) -> bool:
+    """Whether the words are an allocation and its task."""
+    allocs = targets.allocations_with_prefix(session, prefix)
+    return any(task in alloc.task_states or task in alloc.allocated_resources.tasks for alloc in allocs)
+
+
+def _pick(
+    session: Session, typed: str | None, job: str, group: str, task: str
+) -> tuple[Allocation, Job | None] | None:
+    """None: the user means all allocations of a job or a group."""
+    if job:
+        return alloc_choice.choose(session, job, job=True, group=group, task=task)
+    if not typed:
+        raise InvalidInput("specify a job, a group as JOB/GROUP, or an allocation")
+    alloc = targets.allocation_meant(session, typed)
+    return None if alloc is None else alloc_choice.in_full(session, alloc)
+
+
+def _of_allocation(
+    session: Session,
+    chosen: Allocation,
+    spec: Job | None,
+    *,
+    follow: bool,
+    stdout: bool,
+    stderr: bool,
+    lines: int | None,
+    count_bytes: int | None,
+    task: str,
+    timestamps: bool,
+    since_ns: int,
+    **of_jobs: Any,
+) -> None:
+    if of_jobs["grep"] or of_jobs["everything"]:
+        raise InvalidInput("-grep and -all are for JOB or JOB/GROUP, and not for one allocation")
+    name = alloc_choice.choose_task(chosen, spec, task)
     at = {"id": chosen.id, "namespace": chosen.namespace, "task": name}
-    if tail and lines is None and count_bytes is None:
-        lines = TAIL_LINES
     kinds = ["stderr"] if stderr else ["stdout", "stderr"] if follow and not stdout else ["stdout"]
     if timestamps or since_ns:
         from daemon.cli.logs.merged import Output, merge

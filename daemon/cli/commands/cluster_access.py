@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -10,7 +12,8 @@ import click
 
 from daemon.api import acl, https, ingress, joining
 from daemon.api.agent import AGENT_HEALTH, AGENT_SELF, STATUS_LEADER, AgentSelfResponse
-from daemon.api.namespaces import NAMESPACE_GET
+from daemon.api.namespaces import NAMESPACE_GET, NAMESPACE_LIST
+from daemon.api.rights import Rights
 from daemon.cli import contexts
 from daemon.cli.durations import DURATION
 from daemon.cli.failover import siblings
@@ -19,7 +22,7 @@ from daemon.cli.session import Session
 from daemon.cli.text import clean, span
 from daemon.cli.views.join_tokens import JOIN_TOKENS
 from daemon.cli.with_session import with_session
-from daemon.model.acl import MANAGEMENT, Link, Token
+from daemon.model.acl import MANAGEMENT, Link, ParsedPolicy, Policy, Token
 from daemon.model.addresses import is_loopback, is_public
 from daemon.model.armor import armor, unarmor
 from daemon.model.base import NS_PER_S
@@ -141,16 +144,17 @@ def invite(
     """Create an ACL token for a user, and print the command that gives them a context with it.
 
     The context has the addresses of all servers, the CA that verifies them, and the -namespace of this command.
+    Without one, it has the token's namespace, if the token has rights in only one.
     """
     has_one_source_of_rights = sum((login, management, bool(policies or roles))) == 1
     if not has_one_source_of_rights or (login and ttl_s is not None):
         raise InvalidInput(
             "say what the user may do: give -policy or -role; or -management; or -login, which takes no -ttl"
         )
-    for policy in policies:
-        session.call(acl.POLICY_GET, name=policy)
+    granted = [session.call(acl.POLICY_GET, name=policy).policy for policy in policies]
     if session.namespace:
         session.call(NAMESPACE_GET, name=session.namespace)
+    namespace = session.namespace or _only_namespace(session, [*granted, *_policies_of(session, roles)])
     agent = session.call(AGENT_SELF)
     has_own_urls = not urls
     if has_own_urls:
@@ -171,9 +175,7 @@ def invite(
         made = session.call(acl.TOKEN_PUT, acl_token=wanted, expiration_ttl_ns=ttl_ns).token
     text = armor(
         contexts.INVITATION,
-        contexts.Invitation(
-            urls, made.secret_id, ca, server_name, session.namespace, made.expiration_time_ns
-        ),
+        contexts.Invitation(urls, made.secret_id, ca, server_name, namespace, made.expiration_time_ns),
     )
     if not (as_json or login):
         session.console.note(
@@ -188,6 +190,33 @@ def invite(
     session.show(
         {"AccessorID": made.accessor_id, "Text": text}, f"encamp context import {text}", as_json=as_json
     )
+
+
+def _policies_of(session: Session, roles: tuple[str, ...]) -> Iterator[Policy]:
+    for name in roles:
+        for link in session.call(acl.ROLE_GET_BY_NAME, name=name).role.policies:
+            # a role may name a policy that was deleted
+            with suppress(NotFound):
+                yield session.call(acl.POLICY_GET, name=link.name).policy
+
+
+def _only_namespace(session: Session, policies: list[Policy]) -> str:
+    """The one namespace in which these policies grant anything; "" for several, for none, and for the default one."""
+    if not policies:
+        return ""
+    from daemon.jobspec.policy_file import read_policy
+
+    try:
+        parsed = [
+            ParsedPolicy(name=policy.name, parsed=read_policy(policy.rules, policy.name))
+            for policy in policies
+        ]
+    except InvalidInput:
+        return ""  # newer servers know more words
+    rights = Rights(policies=parsed)
+    names = [row.name for page in session.pages(NAMESPACE_LIST) for row in page.namespaces]
+    usable = [name for name in names if rights.has_any(name) or rights.lists_variables_in(name)]
+    return usable[0] if len(usable) == 1 and usable != ["default"] else ""
 
 
 def _hosts(urls: tuple[str, ...]) -> list[str]:

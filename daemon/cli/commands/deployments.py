@@ -42,9 +42,13 @@ def list_(session: Session, job: str, status_: str, verbose: bool, as_json: bool
 
 
 def _list(session: Session, job: str, status_: str, verbose: bool, as_json: bool) -> None:
+    session, job = resolve.in_namespace(session, job)
+    everywhere = session.settings.namespace == "*"
     pages = session.pages(DEPLOYMENT_LIST, job=job, status=status_)
     rows = filtered(row for page in pages for row in page.deployments)
-    session.show(rows, partial(view.deployment_list, verbose=verbose), as_json=as_json)
+    session.show(
+        rows, partial(view.deployment_list, verbose=verbose, all_namespaces=everywhere), as_json=as_json
+    )
 
 
 @command(

@@ -82,12 +82,15 @@ def list_(session: Session, target: str, with_values: bool, as_json: bool) -> No
         answer = session.call(api.ENV_LIST, job_id=job_id, group=group)
     if not answer.job_exists:
         session.console.note(clean(f'The job "{job_id}" does not exist yet; these values wait for it.'))
+    if with_values:
+        session.console.verbatim()
     session.show(answer.entries, partial(view.entries, job_id=job_id), as_json=as_json)
 
 
 def _place(session: Session, typed: str) -> tuple[Session, str, str]:
     """The namespace, job and group that a word names. No prefix counts, because the job need not exist."""
-    if session.namespace == "*":
+    session, typed = resolve.in_namespace(session, typed)
+    if session.settings.namespace == "*":
         raise InvalidInput("`env` needs one namespace; select it with -namespace")
     job_id, _, group = typed.rpartition("/")
     if not job_id or _exists(session, typed):

@@ -28,10 +28,12 @@ from daemon.cli.with_session import with_session
 @with_session
 def list_(session: Session, job: str, status_: str, verbose: bool, as_json: bool) -> None:
     """List evaluations, newest first."""
+    session, job = resolve.in_namespace(session, job)
+    everywhere = session.settings.namespace == "*"
     found = filtered(
         each for page in session.pages(EVAL_LIST, job=job, status=status_) for each in page.evaluations
     )
-    session.show(found, partial(view.eval_list, verbose=verbose), as_json=as_json)
+    session.show(found, partial(view.eval_list, verbose=verbose, all_namespaces=everywhere), as_json=as_json)
 
 
 @command("status", example="encamp eval status 5f3a")

@@ -7,7 +7,7 @@ import time
 import click
 
 from daemon.api.allocs import ALLOC_LIST
-from daemon.cli import complete, resolve
+from daemon.cli import complete, targets
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.views import jobs as view
@@ -15,18 +15,19 @@ from daemon.cli.with_session import with_session
 
 
 @command("allocs", example="encamp job allocs web\nencamp job allocs -all web")
-@click.argument("job", shell_complete=complete.jobs)
+@click.argument("job", metavar="JOB[/GROUP]", shell_complete=complete.jobs)
 @option("-all", "all_", is_flag=True, help="Include allocations of earlier jobs with the same id.")
 @verbose_option
 @json_option
 @with_session
 def allocs(session: Session, job: str, all_: bool, verbose: bool, as_json: bool) -> None:
     """List the allocations of all versions of a job."""
-    stub = resolve.job(session, job)
+    stub, group = targets.locate(session, job)
     pages = session.pages(ALLOC_LIST, job=stub.id, namespace=stub.namespace)
     rows = [
         each for page in pages for each in page.allocations if all_ or each.create_index >= stub.create_index
     ]
+    rows = [alloc for alloc in rows if group in ("", alloc.task_group)]
     console = session.console
     if as_json:
         console.json(rows)

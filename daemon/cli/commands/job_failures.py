@@ -26,6 +26,7 @@ def failures(session: Session, job: str, as_json: bool) -> None:
 
     Repeats of one cause are counted. The history outlasts garbage collection; a collected job needs its full id.
     """
+    session, job = resolve.in_namespace(session, job)
     namespace, console = session.namespace, session.console
     try:
         found = session.call(JOB_FAILURES, id=job)

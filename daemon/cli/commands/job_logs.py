@@ -16,12 +16,20 @@ from daemon.api.allocs import ALLOC_LIST
 from daemon.api.job_list import JOB_LIST
 from daemon.api.jobs import JOB_GET, JobResponse
 from daemon.cli import alloc_choice, complete
-from daemon.cli.commands.alloc_logs import since_option, timestamps_option
+from daemon.cli.commands.alloc_logs import (
+    TAIL_LINES,
+    all_option,
+    grep_option,
+    since_option,
+    split_count,
+    timestamps_option,
+)
 from daemon.cli.framework import command, option
 from daemon.cli.logs import archived
 from daemon.cli.logs.archived import Source
 from daemon.cli.logs.merged import Output, merge
 from daemon.cli.session import Session
+from daemon.cli.tail import only_colours
 from daemon.cli.text import paint
 from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
@@ -44,22 +52,27 @@ LOOK_AGAIN_S = 2.0
 _COLORS = ("cyan", "green", "magenta", "blue")
 
 
-@command("logs", example="encamp job logs -f web\nencamp job logs -n 100 -grep 'ERROR|WARN' web")
-@click.argument("job", shell_complete=complete.jobs)
+@command(
+    "logs",
+    example="encamp job logs -f shop/web\nencamp job logs -n 100 -grep 'ERROR|WARN' web",
+    context_settings={"allow_extra_args": True},
+)
+@click.argument("job", metavar="JOB[/GROUP]", shell_complete=complete.jobs)
 @option("-f", "follow", is_flag=True, help="Continue to print new output, also of new allocations.")
 @option(
     "-n", "lines", type=click.IntRange(min=0), default=None, help="Print only the last N lines of each task."
 )
+@option("-tail", is_flag=True, help="Print only the last 10 lines of each task, or the number set by -n.")
 @option("-stdout", is_flag=True, help="Print only standard output.")
 @option("-stderr", is_flag=True, help="Print only standard error.")
-@option("-grep", default="", metavar="REGEX", help="Print only lines that match this regular expression.")
+@grep_option
 @option("-group", default="", help="Print only output of this group.")
 @option("-task", default="", help="Print only output of this task.")
-@option("-all", "everything", is_flag=True, help="Include terminated allocations.")
+@all_option
 @timestamps_option
 @since_option
 @with_session
-def logs(session: Session, /, job: str, **wishes: Any) -> None:
+def logs(session: Session, /, job: str, tail: bool, **wishes: Any) -> None:
     """Show the output of all tasks of a job in chronological order; each line begins with its allocation and task.
 
     Without -f, it shows the existing output and exits. Terminated allocations and launches of the last seven days are
@@ -68,9 +81,21 @@ def logs(session: Session, /, job: str, **wishes: Any) -> None:
     If the output of a task cannot be read, it shows the rest and exits 1. With -f, it keeps trying to reach
     the node of such a task, and resumes where its output was interrupted.
     """
-    stub = archived.resolve_job(session, job)
-    job_id, namespace = (stub.id, stub.namespace) if stub else (job, session.namespace)
-    _Logs(session, job_id, namespace, **wishes).run()
+    ctx = click.get_current_context()
+    if ctx.args:
+        counted = split_count(job, ctx.args[0]) if tail and len(ctx.args) == 1 else None
+        if counted is None:
+            raise click.UsageError("Name one job, or one group as JOB/GROUP.", ctx)
+        job, wishes["lines"] = counted
+    if tail and wishes["lines"] is None:
+        wishes["lines"] = TAIL_LINES
+    show(session, job, **wishes)
+
+
+def show(session: Session, typed: str, group: str, **wishes: Any) -> None:
+    """Print the logs of JOB or JOB/GROUP. `wishes`: the other options of the command."""
+    job_id, namespace, group = archived.locate(session, typed, group)
+    _Logs(session, job_id, namespace, group=group, **wishes).run()
 
 
 class _Logs:
@@ -170,7 +195,8 @@ class _Logs:
             )
         if self._job() is None:
             raise NotFound(f'job "{self._job_id}" was garbage collected, and has no logs any more')
-        raise NotFound(f'job "{self._job_id}" has no output yet; `encamp job why {quoted}` says why')
+        what = f'group "{self._group}" of job' if self._group else "job"
+        raise NotFound(f'{what} "{self._job_id}" has no output yet; `encamp job why {quoted}` says why')
 
     def _first_targets(self) -> list[Source]:
         """The outputs that exist now, oldest allocation first."""
@@ -360,7 +386,8 @@ class _Logs:
 
     def _write(self, data: bytes) -> None:
         if data:
-            self._session.console.write_bytes(data)
+            console = self._session.console
+            console.write_bytes(only_colours(data) if console.is_terminal else data)
             sys.stdout.flush()
 
     def _over(self) -> bool:

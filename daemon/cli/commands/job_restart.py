@@ -10,7 +10,7 @@ import click
 from msgspec.structs import replace
 
 from daemon.api.restarts import JOB_RESTART, JobRestartRequest, JobRestartResponse
-from daemon.cli import complete, resolve
+from daemon.cli import complete, targets
 from daemon.cli.durations import DURATION
 from daemon.cli.following.follow import Follower
 from daemon.cli.following.watch import Line
@@ -29,9 +29,9 @@ _FIELDS = ("job_id", "cursor", "skip_batch", "batch_size", "group", "task", "all
 
 @command(
     "restart",
-    example="encamp job restart -batch-size 2 web\nencamp job restart -reschedule -on-error continue web",
+    example="encamp job restart -batch-size 2 shop/web\nencamp job restart -reschedule -on-error continue web",
 )
-@click.argument("job", shell_complete=complete.jobs)
+@click.argument("job", metavar="JOB[/GROUP]", shell_complete=complete.jobs)
 @option(
     "-batch-size",
     default="1",
@@ -105,7 +105,7 @@ def restart(
     """
     if task and all_tasks:
         raise InvalidInput("-task and -all-tasks are mutually exclusive")
-    stub = resolve.job(session, job)
+    stub, group = targets.locate(session, job, group)
     request = JobRestartRequest(
         job_id=stub.id,
         namespace=stub.namespace,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from daemon.api.jobs import JOB_SCALE, JOB_SCALE_STATUS
-from daemon.cli import complete, resolve
+from daemon.cli import complete, resolve, targets
 from daemon.cli.following import follow
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
@@ -14,8 +14,8 @@ from daemon.cli.with_session import with_session
 from daemon.model.errors import InvalidInput
 
 
-@command("scale", example="encamp job scale web 5\nencamp job scale shop frontend 5")
-@click.argument("job", shell_complete=complete.jobs)
+@command("scale", example="encamp job scale web 5\nencamp job scale shop/web 5")
+@click.argument("job", metavar="JOB[/GROUP]", shell_complete=complete.jobs)
 @click.argument("words", nargs=-1, required=True, metavar="[GROUP] COUNT")
 @option(
     "-m", "message", default="", metavar="TEXT", help="Reason for the change. `job scaling-events` shows it."
@@ -41,12 +41,12 @@ def scale(
     """
     if len(words) > 2 or not words[-1].isdigit():
         raise InvalidInput("write `job scale JOB [GROUP] COUNT`, with a count of 0 or more")
-    stub = resolve.job(session, job)
+    stub, group = targets.locate(session, job, words[0] if len(words) == 2 else "")
     answer = session.call(
         JOB_SCALE,
         job_id=stub.id,
         namespace=stub.namespace,
-        group=words[0] if len(words) == 2 else "",
+        group=group,
         count=int(words[-1]),
         message=message,
     )

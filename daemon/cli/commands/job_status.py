@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 
 import click
@@ -9,11 +10,12 @@ import click
 from daemon.api.job_list import JOB_LIST
 from daemon.cli import complete
 from daemon.cli.framework import command, filter_option, json_option, option, short_option, verbose_option
-from daemon.cli.session import Session
+from daemon.cli.session import PAGE, Session
 from daemon.cli.shaping import filtered
 from daemon.cli.views import jobs as view
 from daemon.cli.with_session import with_session
-from daemon.model.errors import NotFound
+from daemon.model.errors import EncampError, NotFound
+from daemon.model.wording import some_names
 
 
 @command("status", example="encamp job status\nencamp job status -evals web")
@@ -36,8 +38,8 @@ def status(
 ) -> None:
     """List jobs, or show one job with its groups and allocations.
 
-    JOB is an id or a unique prefix of one. `encamp status` also takes that of an allocation, a node, an evaluation or a
-    deployment.
+    JOB is an id or a unique prefix of one; JOB/GROUP lists only that group's allocations. `encamp status` also takes
+    the id of an allocation, a node, an evaluation or a deployment.
     """
     if job is None:
         _list(session, as_json)
@@ -62,3 +64,14 @@ def _list(session: Session, as_json: bool) -> None:
     stubs = filtered(stub for page in session.pages(JOB_LIST) for stub in page.jobs)
     everywhere = session.settings.namespace == "*"
     session.show(stubs, partial(view.job_list, all_namespaces=everywhere), as_json=as_json)
+    if not (stubs or everywhere or as_json):
+        _note_other_namespaces(session)
+
+
+def _note_other_namespaces(session: Session) -> None:
+    with suppress(EncampError):
+        listed = session.call(JOB_LIST, namespace="*", per_page=PAGE).jobs
+        if others := {stub.namespace for stub in listed} - {session.namespace or "default"}:
+            session.console.note(
+                f"There are jobs in {some_names(sorted(others))}; `encamp job status -namespace '*'` lists them."
+            )

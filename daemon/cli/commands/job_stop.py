@@ -55,6 +55,7 @@ def stop(session: Session, /, job: str, volumes: bool, **wishes: Any) -> int:
 
     Exits 1 when something still runs after the job's own delays and kill timeouts.
     """
+    session, job = resolve.in_namespace(session, job)
     if not volumes:
         return _stop(session, job, **wishes)
     from daemon.cli import job_volumes

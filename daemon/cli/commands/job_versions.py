@@ -16,10 +16,11 @@ from daemon.cli import complete, resolve
 from daemon.cli.following.follow import Follower
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
+from daemon.cli.text import boolean, iso, render, table
 from daemon.cli.views import deployments as view
 from daemon.cli.with_session import with_session
 from daemon.model.enums import JobType
-from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
+from daemon.model.errors import EncampError, InvalidInput, NotFound, PermissionDenied
 
 REVERT_S = 24 * 3600.0
 
@@ -97,6 +98,7 @@ def revert(
     if (version is None) == (not tag):
         raise InvalidInput(
             f"specify a version, or -tag NAME; `encamp rollback {shlex.quote(stub.id)}` returns to the last stable one"
+            + _kept_versions(session, stub)
         )
     if version is None:
         version = _tagged(session, stub.id, tag, at)
@@ -107,6 +109,16 @@ def revert(
         )
     _fetch_images(session, stub, version)
     return _bring_back(session, stub, version, prior, detach=detach, verbose=verbose, as_json=as_json)
+
+
+def _kept_versions(session: Session, stub: JobStub) -> str:
+    """A table of the job's versions, after a line break; "" if the caller may not read them."""
+    try:
+        versions = session.call(JOB_VERSIONS, id=stub.id, namespace=stub.namespace).versions
+    except EncampError:
+        return ""
+    rows = [[str(job.version), boolean(job.stable), iso(job.submit_time_ns)] for job in versions]
+    return "".join(f"\n{line}" for line in render(table(("Version", "Stable", "Submitted"), rows)))
 
 
 @command("start", example="encamp job start web")

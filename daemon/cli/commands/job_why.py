@@ -5,9 +5,10 @@ from __future__ import annotations
 import time
 
 import click
+from msgspec.structs import replace
 
 from daemon.api.jobs import JOB_WHY
-from daemon.cli import complete, resolve
+from daemon.cli import complete, targets
 from daemon.cli.framework import command, json_option
 from daemon.cli.session import Session
 from daemon.cli.views.failures import recent
@@ -16,7 +17,7 @@ from daemon.cli.with_session import with_session
 
 
 @command("why", example="encamp job why web")
-@click.argument("job", shell_complete=complete.jobs)
+@click.argument("job", metavar="JOB[/GROUP]", shell_complete=complete.jobs)
 @json_option
 @with_session
 def why(session: Session, job: str, as_json: bool) -> None:
@@ -25,8 +26,10 @@ def why(session: Session, job: str, as_json: bool) -> None:
     For each group: how many nodes each constraint or resource excluded, which node came closest, and which single
     change would allow the placement. Always exits 0; with -json, the field "Ok" is true if the whole job runs.
     """
-    stub = resolve.job(session, job)
+    stub, group_name = targets.locate(session, job)
     answer = session.call(JOB_WHY, id=stub.id, namespace=stub.namespace)
+    if group_name:
+        answer = replace(answer, groups=tuple(group for group in answer.groups if group.group == group_name))
     session.show(
         answer, [*view(answer), *recent(answer.id, answer.failures, time.time_ns())], as_json=as_json
     )

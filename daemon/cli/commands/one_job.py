@@ -12,7 +12,7 @@ from typing import Any
 from daemon.api.allocs import ALLOC_LIST, EVAL_GET, EVAL_LIST
 from daemon.api.deployments import JOB_LATEST_DEPLOYMENT
 from daemon.api.jobs import JOB_GET
-from daemon.cli import resolve
+from daemon.cli import targets
 from daemon.cli.session import Session
 from daemon.cli.text import many
 from daemon.cli.views import deployments as deployment_view
@@ -34,10 +34,11 @@ def show(
     is_short: bool,
 ) -> None:
     """Print the job that the user typed. Raises: EncampError."""
-    stub = resolve.job(session, typed)
+    stub, group = targets.locate(session, typed)
     at: dict[str, Any] = {"namespace": stub.namespace}
     answer = session.call(JOB_GET, id=stub.id, **at)
     allocs = [each for page in session.pages(ALLOC_LIST, job=stub.id, **at) for each in page.allocations]
+    allocs = [alloc for alloc in allocs if group in ("", alloc.task_group)]
     evals = [each for page in session.pages(EVAL_LIST, job=stub.id, **at) for each in page.evaluations]
     latest = session.call(JOB_LATEST_DEPLOYMENT, id=stub.id, **at).deployment
     console = session.console

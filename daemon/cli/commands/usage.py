@@ -11,7 +11,7 @@ import click
 
 from daemon.api.job_list import JOB_LIST
 from daemon.api.usage import FAILURE_USAGE, JOB_RECOMMEND, JOB_USAGE, NODE_USAGE
-from daemon.cli import complete, resolve
+from daemon.cli import complete, resolve, targets
 from daemon.cli.durations import SINCE
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
@@ -43,7 +43,7 @@ def _width() -> int:
 
 
 @command("usage", example="encamp job usage web\nencamp job usage -since 7d -task server web")
-@click.argument("job", shell_complete=complete.jobs)
+@click.argument("job", metavar="JOB[/GROUP]", shell_complete=complete.jobs)
 @_since
 @_until
 @option("-group", default="", help="Show only the tasks of this group.")
@@ -59,7 +59,7 @@ def job_usage(
     A chart shows the average of one allocation and the peak of any, with the reservation, the limit, deployments and
     failures. A periodic or parameterized job includes its launches.
     """
-    stub = resolve.job(session, job)
+    stub, only["group"] = targets.locate(session, job, only["group"])
     found = session.call(JOB_USAGE, id=stub.id, namespace=stub.namespace, **_period(since, until) | only)
     session.show(found, partial(view.usage, width=_width()), as_json=as_json)
     if not found.series and any(only.values()):

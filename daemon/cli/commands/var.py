@@ -111,6 +111,7 @@ def _read(session: Session, path: str, namespace: str) -> Variable:
 
 
 def _show(session: Session, variable: Variable, out: str | None) -> None:
+    session.console.verbatim()
     form = out or ("table" if sys.stdout.isatty() else "json")
     if form == "json":
         session.console.json(variable)

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 
 from daemon.cli.following.watch import LINES_MAX, Line
-from daemon.cli.text import many, short, span
+from daemon.cli.text import job_name, many, short, span
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.node import DrainStrategy, Node
@@ -159,7 +159,10 @@ class DrainWatch:
             lines.append(Line(f"Waiting for a healthy replacement (start-first): {names}"))
             stuck = [each for each in stuck if each not in replaced]
         if stuck and not node.drain_strategy.move_volumes:
-            places = Counter(alloc.job_id for alloc in stuck)
+            places = Counter(
+                job_name(alloc.job_id, alloc.namespace, is_qualified=alloc.namespace != "default")
+                for alloc in stuck
+            )
             named = ", ".join(f'{count} of "{job}"' for job, count in places.most_common(5))
             lines.append(
                 Line(

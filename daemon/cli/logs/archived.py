@@ -6,9 +6,8 @@ import time
 from contextlib import suppress
 from typing import NamedTuple
 
-from daemon.api.job_list import JobStub
 from daemon.api.log_archive import ARCHIVE_LIST
-from daemon.cli import resolve
+from daemon.cli import resolve, targets
 from daemon.cli.logs.merged import timestamp
 from daemon.cli.session import Session
 from daemon.cli.text import clean
@@ -48,15 +47,19 @@ def _exist(session: Session, job_id: str) -> bool:
     return False
 
 
-def resolve_job(session: Session, typed: str) -> JobStub | None:
-    """None for a collected job of which logs remain. Its full id comes before the prefix of another."""
+def locate(session: Session, typed: str, group: str) -> tuple[str, str, str]:
+    """The job's id, its namespace and the group. A collected job's full id comes before the prefix of another."""
+    session, typed = resolve.in_namespace(session, typed)
     try:
-        stub = resolve.job(session, typed)
+        stub, named_group = targets.locate(session, typed, group)
     except (NotFound, InvalidInput):
         if _exist(session, typed):
-            return None
+            return typed, session.namespace, group
         raise
-    return None if stub.id != typed and _exist(session, typed) else stub
+    is_exact = typed in (stub.id, f"{stub.id}/{named_group}")
+    if not is_exact and _exist(session, typed):
+        return typed, session.namespace, group
+    return stub.id, stub.namespace, named_group
 
 
 def sources(session: Session, job_id: str, namespace: str, since_ns: int) -> tuple[list[Source], bool]:

@@ -24,6 +24,8 @@ from daemon.model.errors import EncampError
 _SILENT_S = 2.0
 #: how far a node's clock may be behind, for a log that is resumed before any of its lines has told the time.
 _SKEW_NS = 600 * 10**9
+#: the latest state of a progress bar is shown when nothing has followed it for this long.
+_BAR_S = 1.0
 
 
 class Output:
@@ -46,12 +48,12 @@ class Output:
         self.request = request
         self.log = Log(self)
         self._label = f"{label} ".encode() if label else b""
-        self._lines = Lines(prefix=self._label, pattern=pattern)
+        self._lines = Lines(prefix=self._label, pattern=pattern, ends_at_return=bool(label))
         self._timestamps = timestamps
         #: on a terminal, the colour of the time tells the two outputs apart.
         self._is_marked = request["type"] == "stderr" and session.console.color
         self._time_ns = 0
-        self._heard_s = time.monotonic()
+        self._heard_s = self._written_s = time.monotonic()
         #: None until the first frame. A node of a released version sends plain bytes, and does not count lines.
         self._is_framed: bool | None = None
         self._history = bytearray() if request.get("lines") is not None else None
@@ -110,6 +112,8 @@ class Output:
                     self.log.is_idle = True
                     if self._is_framed is False:
                         self._release()
+                if self.request.get("follow") and time.monotonic() - self._written_s > _BAR_S:
+                    self.log.add(self._time_ns, self._lines.progress(), self._written_s)
                 return count > 0
             self._heard_s = time.monotonic()
             if data is None:
@@ -149,6 +153,7 @@ class Output:
                 if self._timestamps:
                     stamp = paint(timestamp(self._time_ns), "yellow", self._is_marked)
                     self._lines.prefix = f"{stamp} ".encode() + self._label
+                self._written_s = self._heard_s
                 self.log.add(self._time_ns, self._lines.feed(frame.data[begin:end]), self._heard_s)
 
     def _warn_of_skipped_files(self, frame: FileFrame) -> None:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 
 from daemon.api.alerts import ALERT_LIST, NOTIFIER_LIST
-from daemon.cli.text import Cell, Report, Styled, age, clean, iso, section, span, table
+from daemon.cli.text import Cell, Report, Styled, age, clean, iso, job_name, section, span, table
 from daemon.cli.views.listing import Field, Listing
 from daemon.model.alert import KINDS, Alert, NotifierStatus, Silence
 
@@ -63,8 +64,9 @@ def alerts(current: Sequence[Alert], silences: Sequence[Silence], now_ns: int) -
     report = ALERTS.report(current, now_ns)
     details = [clean(f"{alert.id}: {line}") for alert in current for line in alert.details]
     report += section("Details", details[:_DETAILS_MAX])
-    if any(alert.job_id for alert in current):
-        report += ["", "`encamp job why JOB` explains the alerts of a job."]
+    if (first := next((alert for alert in current if alert.job_id), None)) is not None:
+        job = shlex.quote(job_name(first.job_id, first.namespace, is_qualified=first.namespace != "default"))
+        report += ["", clean(f"`encamp job why {job}` explains the alerts of that job.")]
     if silences:
         rows = [[silence.key, iso(silence.until_ns), silence.author, silence.comment] for silence in silences]
         report += section("Silences", table(["Pattern", "Until", "By", "Comment"], rows))

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from daemon.cli.text import Cell, Report, Section, clean, iso, pairs, short, status, table
+from daemon.cli.text import Cell, Report, Section, clean, iso, job_name, pairs, short, status, table
 from daemon.model.alloc import Allocation
 from daemon.model.deployment import Deployment
 
 
-def deployment_list(rows: Sequence[Deployment], *, verbose: bool = False) -> Report:
+def deployment_list(
+    rows: Sequence[Deployment], *, verbose: bool = False, all_namespaces: bool = False
+) -> Report:
     """The table of deployments, newest first."""
     if not rows:
         return ["No deployments found"]
@@ -17,7 +19,7 @@ def deployment_list(rows: Sequence[Deployment], *, verbose: bool = False) -> Rep
     cells: list[list[Cell]] = [
         [
             short(row.id, verbose),
-            row.job_id,
+            job_name(row.job_id, row.namespace, is_qualified=all_namespaces),
             str(row.job_version),
             status(row.status),
             row.status_description,

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import tzinfo
 
-from daemon.cli.text import Cell, Report, boolean, iso, pairs, short, status, table
+from daemon.cli.text import Cell, Report, boolean, iso, job_name, pairs, short, status, table
 from daemon.model.evaluation import Evaluation
 
 
-def eval_list(evals: Sequence[Evaluation], *, verbose: bool = False) -> Report:
+def eval_list(evals: Sequence[Evaluation], *, verbose: bool = False, all_namespaces: bool = False) -> Report:
     """The table of evaluations, newest first.
 
     Namespace and node appear only with `verbose`, because the line would be too long.
@@ -22,7 +22,7 @@ def eval_list(evals: Sequence[Evaluation], *, verbose: bool = False) -> Report:
             short(each.id, verbose),
             str(each.priority),
             str(each.triggered_by),
-            each.job_id,
+            job_name(each.job_id, each.namespace, is_qualified=all_namespaces),
             status(each.status),
             failures_word(each),
         ]

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import tzinfo
 from typing import TYPE_CHECKING
 
-from daemon.cli.text import Cell, Report, age, boolean, iso, pairs, short, status, table
+from daemon.cli.text import Cell, Report, age, boolean, iso, job_name, pairs, short, status, table
 from daemon.model.enums import ClientStatus, JobHealth
 from daemon.model.summary import GroupSummary
 
@@ -41,7 +41,7 @@ def job_list(stubs: Sequence[JobStub], *, all_namespaces: bool, zone: tzinfo | N
     header = ["ID", "Type", "Priority", "Status", "Submit Date"]
     rows: list[list[Cell]] = [
         [
-            stub.id,
+            job_name(stub.id, stub.namespace, is_qualified=all_namespaces),
             stub.type,
             str(stub.priority),
             status_word(stub.status, stub.stop, stub.health, stub.job_summary),
@@ -126,9 +126,10 @@ def alloc_table(
         header[1:1] = ["Eval ID", "Node Name"]
     rows: list[list[Cell]] = []
     for alloc in allocs:
+        job = job_name(alloc.job_id, alloc.namespace, is_qualified=alloc.namespace != "default")
         row: list[Cell] = [
             short(alloc.id, verbose),
-            alloc.job_id if by_node else (by_name and alloc.node_name) or short(alloc.node_id, verbose),
+            job if by_node else (by_name and alloc.node_name) or short(alloc.node_id, verbose),
             alloc.task_group,
             str(alloc.job_version),
             str(alloc.desired_status),

@@ -77,6 +77,7 @@ class AlertEndpoints(ResourceEndpoints):
             (as_listed(current[id_], current, is_heard) for id_ in shown), key=lambda alert: alert.order
         )
         taken, token = page(alerts, lambda alert: alert.order, request)
+        taken = [alert.with_namespace_in_commands() for alert in taken]
         silences = (
             each
             for each in self._silences()

@@ -311,7 +311,7 @@ class JobEndpoints:
     @handles(api.JOB_WHY)
     async def why(self, request: api.IdQuery, call: Call) -> api.JobWhyResponse:
         """Say in plain words why the job does not run as it should."""
-        from daemon.server.why.job import why
+        from daemon.server.why.job import why, with_namespace_in_commands
         from daemon.server.why.traffic import with_proxies, with_routes
 
         quotes = call.rights.has("read-logs", call.target.namespace)
@@ -331,7 +331,8 @@ class JobEndpoints:
             answer = replace(answer, waits=(*answer.waits, *routes.awaited_responses(call.target)))
         with suppress(NotLeader):
             answer = self._with_waits_and_notes(answer, call.target)
-        return await with_proxies(answer, self._context.state, call.target, self._to_node)
+        answer = await with_proxies(answer, self._context.state, call.target, self._to_node)
+        return with_namespace_in_commands(answer, call.target.namespace)
 
     def _with_waits_and_notes(self, answer: api.JobWhyResponse, job: Job) -> api.JobWhyResponse:
         leader = self._leader()

@@ -37,6 +37,7 @@ from daemon.model.kept_data import choices
 from daemon.model.metrics import AllocMetric
 from daemon.model.migrations import was_stopped
 from daemon.model.older.conditions import latest_crash
+from daemon.model.suggestions import in_namespace
 from daemon.model.tasks import REQUESTED, EventType, TaskState
 from daemon.model.wording import many
 from daemon.scheduler.explain.explain import explain_metric
@@ -285,6 +286,24 @@ def _headline(job: Job, groups: list[GroupWhy], found: Assessment, *, behind: bo
     if behind:
         return f"all allocations are running, but not all of them are at version {job.version}."
     return f"no allocations are missing, but there is a problem in {where}."
+
+
+def with_namespace_in_commands(answer: JobWhyResponse, namespace: str) -> JobWhyResponse:
+    """The UIs, and commands that follow several jobs, show these sentences as they are."""
+
+    def completed(sentences: tuple[str, ...]) -> tuple[str, ...]:
+        return tuple(in_namespace(sentence, namespace) for sentence in sentences)
+
+    return replace(
+        answer,
+        headline=in_namespace(answer.headline, namespace),
+        groups=tuple(
+            replace(group, lines=completed(group.lines), waits_for=completed(group.waits_for))
+            for group in answer.groups
+        ),
+        waits=completed(answer.waits),
+        notes=completed(answer.notes),
+    )
 
 
 def _group(

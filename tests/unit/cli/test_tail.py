@@ -5,10 +5,11 @@ from __future__ import annotations
 import re
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from daemon.cli.tail import LINE_BYTES_MAX, Escape, Lines, enough_lines, last_lines
+from daemon.cli.tail import LINE_BYTES_MAX, Escape, Lines, enough_lines, last_lines, only_colours
+from tests.support.banks import examples
 
 
 @pytest.mark.parametrize(
@@ -94,3 +95,31 @@ def test_escape(typed: bytes, sent: bytes, leave: bool) -> None:
 
 def test_no_escape_at_all() -> None:
     assert Escape(b"").feed(b"~.") == (b"~.", False)
+
+
+@settings(max_examples=examples(100, 5000))
+@given(st.lists(st.sampled_from([b"\r", b"\n", b"a", b"bc"])), st.integers(1, 5))
+def test_a_progress_bar_gives_the_same_lines_in_any_pieces(parts, size):
+    data = b"".join(parts)
+    at_once, in_pieces = Lines(ends_at_return=True), Lines(ends_at_return=True)
+    whole = at_once.feed(data) + at_once.end()
+    pieces = [in_pieces.feed(data[at : at + size]) for at in range(0, len(data), size)]
+    assert b"".join(pieces) + in_pieces.end() == whole
+    assert whole.split() == data.split()
+
+
+def test_only_a_progress_bar_is_shown_before_its_line_has_ended():
+    lines = Lines(prefix=b"> ", ends_at_return=True)
+    assert lines.feed(b"windows\r\n\nhalf a") + lines.progress() == b"> windows\r\n> \n"
+    assert lines.feed(b" line\n\r4/100\r5/100") == b"> half a line\n> 4/100\n"
+    assert (lines.progress(), lines.progress()) == (b"> 5/100\n", b"")
+    assert lines.feed(b"\ndone\n") == b"> done\n"
+
+
+@settings(max_examples=examples(100, 5000))
+@given(
+    st.lists(st.sampled_from([*b"\x1b []0;52m J \x07 \r \n \\ \xc2 \x9b [31m ] [ x".split(b" "), b"\x1b"]))
+)
+def test_a_terminal_gets_no_control_but_colours(parts):
+    text = re.sub(r"\x1b\[[0-9;:]*m", "", only_colours(b"".join(parts)).decode())
+    assert text.replace("\n", "").isprintable()

@@ -44,7 +44,8 @@ def compose(state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns
                 *lines,
                 f"See `encamp job why -namespace {alert.namespace} {shlex.quote(job.id if job else alert.job_id)}`.",
             )
-        listed.append(replace(alert, details=tuple(line[:_LINE_LENGTH] for line in lines)))
+        shortened = replace(alert, details=tuple(line[:_LINE_LENGTH] for line in lines))
+        listed.append(shortened.with_namespace_in_commands())
     counts = Counter(str(each.status) for each in alerts)
     reported_ns = now_ns if state.feature_level >= PAGING_SINCE else 0
     return Message(

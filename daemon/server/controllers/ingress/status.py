@@ -16,6 +16,7 @@ from daemon.model.ingress import CHALLENGE_PATH, PROBES_SINCE, HostCertificate, 
 from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.route import ACME, NO_TLS, TLS_MODES, Claim, Route
+from daemon.model.suggestions import in_namespace
 from daemon.model.wording import some_names
 from daemon.server.controllers.ingress.backends import Backend, address_of
 from daemon.server.controllers.ingress.failures import error_share, failed_probes, hanging_instances
@@ -212,7 +213,7 @@ class Status:
             certificate=certificate,
             requests_per_second=round(rate, 1),
             error_percent=round(100 * error_share(route.id, reports), 1),
-            problems=tuple(problems),
+            problems=tuple(in_namespace(problem, claim.namespace) for problem in problems),
             errors=tuple(
                 f"{name}: {each.errors[route.id]}" for name, each in self._reports if route.id in each.errors
             ),

@@ -68,7 +68,7 @@ def test_alloc_status(with_alloc: ScriptedAgent, encamp: Encamp) -> None:
     [("8", "at least 2 characters"), ("zz", "no allocation has the id or prefix"), ("", "specify")],
 )
 def test_ids_by_prefix(with_alloc: ScriptedAgent, encamp: Encamp, typed: str, words: str) -> None:
-    result = encamp("alloc", "logs", typed)
+    result = encamp("alloc", "fs", typed)
     assert result.code == 1 and words in result.err
 
 
