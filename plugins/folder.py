@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
 _FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-_HANDLE = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 _NEW = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
@@ -108,7 +107,8 @@ class Folder:
 
     def handle(self, name: str) -> int:
         """Return a file descriptor that refers to a file without opening it. The caller closes it. Raises: OSError."""
-        return os.open(name, _HANDLE, dir_fd=self.fd)
+        # no constant of the module, which commands import also on systems without O_PATH
+        return os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=self.fd)
 
     def file(self, name: str, flags: int = os.O_RDONLY) -> int:
         """Return a file descriptor of an existing regular file. The caller closes it.

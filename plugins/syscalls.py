@@ -14,6 +14,7 @@ import ctypes
 import os
 import signal
 import struct
+import sys
 
 CLONE_NEWNS = 0x00020000
 CLONE_NEWUSER = 0x10000000
@@ -39,8 +40,10 @@ _PR_SET_KEEPCAPS, _PR_CAP_AMBIENT, _PR_CAP_AMBIENT_RAISE = 8, 47, 2
 _CAP_NET_BIND_SERVICE, _CAPABILITY_VERSION_3 = 10, 0x20080522
 
 _libc = ctypes.CDLL(None, use_errno=True)
-# resolved now: `die_with_parent` runs between fork and exec, where the dynamic linker's lock may be held
-_libc_prctl, _libc_capset = _libc.prctl, _libc.capset
+# commands import this module also on a Mac, and call nothing of it there
+if sys.platform == "linux":
+    # resolved now: `die_with_parent` runs between fork and exec, where the dynamic linker's lock may be held
+    _libc_prctl, _libc_capset = _libc.prctl, _libc.capset
 
 
 def _checked(result: int, path: str | None = None) -> int:

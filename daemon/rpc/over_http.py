@@ -6,6 +6,7 @@ import errno
 import os
 import socket
 import ssl
+import sys
 import time
 from collections import deque
 from collections.abc import Mapping, Sequence
@@ -226,19 +227,22 @@ def _uri_of(url: str) -> WebSocketURI:
 
 
 def _open_unix(path: str) -> socket.socket:
-    folder = os.open(os.path.dirname(path) or ".", os.O_PATH)
-    found = socket.socket(socket.AF_UNIX)
+    connection = socket.socket(socket.AF_UNIX)
     try:
-        found.settimeout(CONNECT_S)
+        connection.settimeout(CONNECT_S)
+        if len(os.fsencode(path)) <= SOCKET_BYTES_MAX or sys.platform != "linux":
+            connection.connect(path)
+            return connection
         # the directory of a task is often too deep for the address of a socket
-        is_short = len(os.fsencode(path)) <= SOCKET_BYTES_MAX
-        found.connect(path if is_short else f"/proc/self/fd/{folder}/{os.path.basename(path)}")
+        folder = os.open(os.path.dirname(path) or ".", os.O_PATH)
+        try:
+            connection.connect(f"/proc/self/fd/{folder}/{os.path.basename(path)}")
+        finally:
+            os.close(folder)
     except OSError:
-        found.close()
+        connection.close()
         raise
-    finally:
-        os.close(folder)
-    return found
+    return connection
 
 
 def _refusal(address: Address, answer: Response) -> EncampError:
