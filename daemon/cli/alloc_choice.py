@@ -38,14 +38,15 @@ def choose_instance(session: Session, typed: str, *, group: str, task: str) -> t
 
     Raises: InvalidInput, NotFound.
     """
-    if (alloc := targets.allocation_meant(session, typed)) is not None:
-        return in_full(session, alloc)
-    stub, group = targets.locate(session, typed, group)
+    target = targets.find_with_allocations(session, typed)
+    if isinstance(target, Allocation):
+        return in_full(session, target)
+    job = target.job
+    group = targets.one_of(target.group_name, group)
     if not group:
-        job = targets.job_of(session, stub)
         with_task = [candidate.name for candidate in job.task_groups if candidate.task(task) is not None]
-        group = with_task[0] if len(with_task) == 1 else targets.Target(job).one_group().name
-    return in_full(session, _of_job(session, stub, group, task))
+        group = with_task[0] if len(with_task) == 1 else target.one_group().name
+    return in_full(session, _of_job(session, job, group, task))
 
 
 def in_full(session: Session, listed: Allocation) -> tuple[Allocation, Job | None]:
@@ -54,7 +55,7 @@ def in_full(session: Session, listed: Allocation) -> tuple[Allocation, Job | Non
     return answer.allocation, answer.job
 
 
-def _of_job(session: Session, stub: JobStub, group: str, task: str) -> Allocation:
+def _of_job(session: Session, stub: Job | JobStub, group: str, task: str) -> Allocation:
     pages = session.pages(ALLOC_LIST, job=stub.id, namespace=stub.namespace)
     found = [each for page in pages for each in page.allocations if not group or each.task_group == group]
     if task:

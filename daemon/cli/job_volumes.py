@@ -17,7 +17,7 @@ from daemon.model.volume import DELETING
 
 def confirm_deletion(session: Session, job_id: str, *, yes: bool) -> tuple[list[JobVolume], bool]:
     """List what will go, and ask. Returns those volumes, and whether the job exists. Raises: EncampError."""
-    if session.namespace == "*":
+    if session.settings.namespace == "*":
         raise InvalidInput("-volumes needs one namespace; select it with -namespace")
     plan = session.call(VOLUME_PLAN_PURGE, id=job_id)
     doomed = [row for row in plan.volumes if not row.why_kept]

@@ -41,7 +41,7 @@ class Target(NamedTuple):
 def find(session: Session, typed: str) -> Target:
     """A job, also by a prefix, or one of its groups. Raises: NotFound, InvalidInput."""
     stub, group_name = locate(session, typed)
-    return Target(job_of(session, stub), group_name)
+    return Target(_job(session, stub), group_name)
 
 
 def locate(session: Session, typed: str, group_option: str = "") -> tuple[JobStub, str]:
@@ -53,9 +53,14 @@ def locate(session: Session, typed: str, group_option: str = "") -> tuple[JobStu
     if "/" not in typed.strip("/"):
         return resolve.job(session, typed), group_option
     stub, group_name = _with_slash(session, typed)
+    return stub, one_of(group_name, group_option)
+
+
+def one_of(group_name: str, group_option: str) -> str:
+    """The group of `JOB/GROUP`, or the one that is named apart. Raises: InvalidInput."""
     if group_name and group_option not in ("", group_name):
-        raise InvalidInput(f'"{typed}" and "{group_option}" are two groups; name one')
-    return stub, group_name or group_option
+        raise InvalidInput(f'"{group_name}" and "{group_option}" are two groups; name one')
+    return group_name or group_option
 
 
 def _with_slash(session: Session, typed: str) -> tuple[JobStub, str]:
@@ -63,12 +68,12 @@ def _with_slash(session: Session, typed: str) -> tuple[JobStub, str]:
         return stub, ""
     job_id, _, group_name = typed.rpartition("/")
     stub = _exactly(session, job_id)
-    if stub is not None and job_of(session, stub).group(group_name) is not None:
+    if stub is not None and _job(session, stub).group(group_name) is not None:
         return stub, group_name
     with suppress(NotFound):
         return resolve.job(session, typed), ""
     stub = stub or resolve.job(session, job_id)
-    job = job_of(session, stub)
+    job = _job(session, stub)
     if job.group(group_name) is None:
         raise NotFound(f'job "{job.id}" has no group "{group_name}"; it has {_choices(job)}')
     return stub, group_name
@@ -97,7 +102,7 @@ def allocation_meant(session: Session, typed: str) -> Allocation | None:
     if others:
         raise InvalidInput(
             f'"{typed}" is a job, and also the prefix of an allocation of job "{others[0].job_id}"; write '
-            f"{_choices(job_of(session, stub))} for the job, or {others[0].id[: max(8, len(typed) + 2)]} for the "
+            f"{_choices(_job(session, stub))} for the job, or {others[0].id[: max(8, len(typed) + 2)]} for the "
             "allocation"
         )
     return resolve.allocation(session, typed) if len(allocs) == 1 else None
@@ -116,7 +121,7 @@ def _exactly(session: Session, job_id: str) -> JobStub | None:
     return resolve.only_exact(session, job_id, resolve.jobs_with_prefix(session, job_id))
 
 
-def job_of(session: Session, stub: JobStub) -> Job:
+def _job(session: Session, stub: JobStub) -> Job:
     from daemon.api.jobs import JOB_GET
 
     return session.call(JOB_GET, id=stub.id, namespace=stub.namespace).job

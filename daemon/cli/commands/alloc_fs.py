@@ -9,8 +9,9 @@ import click
 
 from daemon.api.alloc_files import FS_LIST, FS_STAT, FS_STREAM, FileInfo
 from daemon.cli import alloc_choice, complete
-from daemon.cli.commands.alloc_logs import TAIL_LINES, bytes_option, job_option, lines_option, tail_option
+from daemon.cli.commands.alloc_logs import bytes_option, job_option, lines_option, tail_option
 from daemon.cli.framework import command, json_option, option
+from daemon.cli.logs.options import TAIL_LINES
 from daemon.cli.logs.pump import Source, pump, read_tail
 from daemon.cli.node_stream import NodeStream
 from daemon.cli.session import Session

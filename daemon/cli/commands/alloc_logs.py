@@ -12,8 +12,15 @@ import click
 from daemon.api.alloc_files import FS_LOGS
 from daemon.cli import alloc_choice, complete, targets
 from daemon.cli.console import write_raw
-from daemon.cli.durations import SINCE
 from daemon.cli.framework import command, option
+from daemon.cli.logs.options import (
+    TAIL_LINES,
+    all_option,
+    grep_option,
+    since_option,
+    split_count,
+    timestamps_option,
+)
 from daemon.cli.logs.pump import Source, pump, read_all, read_tail
 from daemon.cli.node_stream import NodeStream
 from daemon.cli.session import Session
@@ -22,7 +29,6 @@ from daemon.model.alloc import Allocation
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job
 
-TAIL_LINES = 10
 tail_option = option(
     "-tail", is_flag=True, help="Print only the end: the last 10 lines, or the amount set by -n or -c."
 )
@@ -34,21 +40,6 @@ job_option = option(
     metavar="JOB",
     help="Use the newest allocation of this job, preferably a running one.",
     shell_complete=complete.jobs,
-)
-grep_option = option(
-    "-grep",
-    default="",
-    metavar="REGEX",
-    help="Print only the job's lines that match this regular expression.",
-)
-all_option = option("-all", "everything", is_flag=True, help="Include the job's terminated allocations.")
-timestamps_option = option("-timestamps", is_flag=True, help="Prefix each line with its timestamp.")
-since_option = option(
-    "-since",
-    "since_ns",
-    type=SINCE,
-    default=0,
-    help="Print only what was written in this duration, such as 10m, or from this time on, such as 2026-01-31T14:00.",
 )
 
 
@@ -127,13 +118,6 @@ def _check(count_bytes: int | None, wishes: dict[str, Any]) -> None:
         raise InvalidInput("-n and -c are mutually exclusive")
     if count_bytes is not None and (wishes["timestamps"] or wishes["since_ns"]):
         raise InvalidInput("-timestamps and -since work on lines; use -n instead of -c")
-
-
-def split_count(first: str, second: str) -> tuple[str, int] | None:
-    """The target and the number of lines in `-tail 20 api` or `api -tail 20`, as the users of Docker write it."""
-    if first.isdecimal():
-        return second, int(first)
-    return (first, int(second)) if second.isdecimal() else None
 
 
 def _is_task(session: Session, prefix: str, task: str) -> bool:

@@ -16,7 +16,11 @@ from daemon.api.allocs import ALLOC_LIST
 from daemon.api.job_list import JOB_LIST
 from daemon.api.jobs import JOB_GET, JobResponse
 from daemon.cli import alloc_choice, complete
-from daemon.cli.commands.alloc_logs import (
+from daemon.cli.framework import command, option
+from daemon.cli.logs import archived
+from daemon.cli.logs.archived import Source
+from daemon.cli.logs.merged import Output, merge
+from daemon.cli.logs.options import (
     TAIL_LINES,
     all_option,
     grep_option,
@@ -24,10 +28,6 @@ from daemon.cli.commands.alloc_logs import (
     split_count,
     timestamps_option,
 )
-from daemon.cli.framework import command, option
-from daemon.cli.logs import archived
-from daemon.cli.logs.archived import Source
-from daemon.cli.logs.merged import Output, merge
 from daemon.cli.session import Session
 from daemon.cli.tail import only_colours
 from daemon.cli.text import paint

@@ -1,0 +1,28 @@
+"""The options that the logs of a job and of an allocation share."""
+
+from daemon.cli.durations import SINCE
+from daemon.cli.framework import option
+
+TAIL_LINES = 10
+grep_option = option(
+    "-grep",
+    default="",
+    metavar="REGEX",
+    help="Print only the job's lines that match this regular expression.",
+)
+all_option = option("-all", "everything", is_flag=True, help="Include the job's terminated allocations.")
+timestamps_option = option("-timestamps", is_flag=True, help="Prefix each line with its timestamp.")
+since_option = option(
+    "-since",
+    "since_ns",
+    type=SINCE,
+    default=0,
+    help="Print only what was written in this duration, such as 10m, or from this time on, such as 2026-01-31T14:00.",
+)
+
+
+def split_count(first: str, second: str) -> tuple[str, int] | None:
+    """The target and the number of lines in `-tail 20 api` or `api -tail 20`, as the users of Docker write it."""
+    if first.isdecimal():
+        return second, int(first)
+    return (first, int(second)) if second.isdecimal() else None
