@@ -248,7 +248,7 @@ class PeriodicForceResponse(Answer, frozen=True, kw_only=True):
 class GroupWhy(Wire, frozen=True, kw_only=True):
     """Why a group does not run as requested. `lines` are plain sentences, the most important first."""
 
-    newer: ClassVar[dict[str, int]] = {"autoscaling": 4, "unavailable": 5}
+    newer: ClassVar[dict[str, int]] = {"autoscaling": 4, "unavailable": 5, "once": 6}
 
     group: str
     desired: int = 0
@@ -267,6 +267,8 @@ class GroupWhy(Wire, frozen=True, kw_only=True):
     abandoned: str = ""
     #: its metrics, and what holds its count. Only the leader knows.
     autoscaling: str = ""
+    #: it runs to its end in each deployment, as a migration does. `desired` is 0 in a version that does not repeat it.
+    once: bool = False
 
 
 class JobWhyResponse(Answer, frozen=True, kw_only=True):

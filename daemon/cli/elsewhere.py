@@ -53,12 +53,13 @@ _LISTS: dict[Any, tuple[_List, ...]] = {
 }
 
 
-def hint(session: Session, ctx: click.Context, error: EncampError) -> str:
+def hint(session: Session, ctx: click.Context, error: EncampError, target: str) -> str:
     """One sentence, or "" if another namespace would not help."""
     if session.settings.namespace == "*":
         return ""
-    own = session.namespace or "default"
-    for typed, lists in _named(ctx):
+    # it differs from the session's after `web@shop`
+    own = session.settings.repeated.get("namespace") or session.namespace or "default"
+    for typed, lists in _named(ctx, target):
         namespaces = {namespace for list_ in lists for namespace in _namespaces_with(session, list_, typed)}
         if namespaces and own not in namespaces:
             return f"`{typed}` is in {_advice(namespaces)}"
@@ -82,12 +83,14 @@ def _top_command(ctx: click.Context) -> str:
     return ALIASES.get(name, name).partition(" ")[0]
 
 
-def _named(ctx: click.Context) -> Iterator[tuple[str, tuple[_List, ...]]]:
+def _named(ctx: click.Context, target: str) -> Iterator[tuple[str, tuple[_List, ...]]]:
     """The objects that the command line names, each with the lists that may have it."""
-    for param in ctx.command.params:
-        # click has no public name for what a parameter was declared with
-        lists = _LISTS.get(param._custom_shell_complete, ())
-        value = ctx.params.get(param.name or "")
+    # click has no public name for the completion with which a parameter was declared
+    values = [
+        (ctx.params.get(param.name or ""), param._custom_shell_complete) for param in ctx.command.params
+    ]
+    for value, completion in ((target, complete.jobs_and_allocs), *values):
+        lists = _LISTS.get(completion, ())
         typed = value[0] if isinstance(value, tuple) and value else value
         if not (lists and typed and isinstance(typed, str)):
             continue

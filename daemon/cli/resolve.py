@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, TypeVar
 from daemon.cli.session import Session
 from daemon.cli.text import render, table
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
+from daemon.model.wording import some_names
 
 if TYPE_CHECKING:
     from daemon.api.job_list import JobStub
@@ -129,6 +130,8 @@ def _no_job(session: Session, typed: str) -> NotFound:
     problem = f'no job has the id or prefix "{typed}"'
     if (job_id := typed.rpartition("/")[0]) in known:
         return NotFound(f'{problem}; this command takes a whole job, such as "{job_id}", and no group')
+    if groups := [f"{stub.id}/{typed}" for stub in listed if typed in stub.job_summary]:
+        return NotFound(f"{problem}; a group or service is written with its job: {some_names(groups)}")
     if near := difflib.get_close_matches(typed, sorted(known), n=2):
         names = " or ".join(f'"{name}"' for name in near)
         return NotFound(f"{problem}. Did you mean {names}?")

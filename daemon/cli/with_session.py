@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 import click
@@ -22,15 +23,22 @@ def with_session(function: Callable[Concatenate[Session, P], R]) -> Callable[P, 
 
     @functools.wraps(function)
     def wrapper(*args: Any, **settings: Any) -> R:
-        ctx = click.get_current_context()
-        with connect.session(settings_of(ctx)) as session:
-            try:
-                return function(session, *args, **settings)
-            except (NotFound, PermissionDenied) as error:
-                from daemon.cli import elsewhere
-
-                if hint := elsewhere.hint(session, ctx, error):
-                    raise type(error)(f"{error.message}\n{hint}", **error.details) from None
-                raise
+        with connect.session(settings_of(click.get_current_context())) as session, namespace_hint(session):
+            return function(session, *args, **settings)
 
     return wrapper
+
+
+@contextmanager
+def namespace_hint(session: Session, target: str = "") -> Iterator[None]:
+    """Add to an error that another namespace has the command's object. `target`: a job within an argument."""
+    try:
+        yield
+    except (NotFound, PermissionDenied) as error:
+        from daemon.cli import elsewhere
+
+        if "has_hint" in error.details:
+            raise
+        if hint := elsewhere.hint(session, click.get_current_context(), error, target):
+            raise type(error)(f"{error.message}\n{hint}", **error.details, has_hint=True) from None
+        raise

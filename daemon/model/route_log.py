@@ -20,7 +20,7 @@ class LoggedRequest(Wire, frozen=True, kw_only=True):
     method: str = ""
     #: percent-encoded.
     path: str = ""
-    #: 0: none was logged, as for a WebSocket with Caddy 2.6.
+    #: 0: Caddy has logged none, as when the client has left.
     status: int = 0
     duration_ns: int = 0
     #: the name of the ingress node.

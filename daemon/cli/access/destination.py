@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from daemon.api.task_access import ALLOC_INSTANCES, RunningInstance
-from daemon.cli import targets
+from daemon.cli import resolve, targets
 from daemon.cli.session import Session
 from daemon.model.errors import EncampError, InvalidInput, NotFound, PermissionDenied, Unavailable
 
@@ -34,7 +34,7 @@ def find(session: Session, typed: str) -> Destination:
     try:
         target = targets.find_with_allocations(session, typed)
     except PermissionDenied:
-        return _find_without_reading(session, typed)
+        return _find_without_reading(*resolve.in_namespace(session, typed))
     if isinstance(target, targets.Target):
         return Destination(target.job.namespace, target.job.id, target.one_group().name)
     return Destination(target.namespace, alloc_id=target.id)

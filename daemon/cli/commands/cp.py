@@ -18,7 +18,7 @@ from daemon.cli.access.places import Place, parse_places
 from daemon.cli.framework import command, option
 from daemon.cli.meter import Meter
 from daemon.cli.session import Session
-from daemon.cli.with_session import with_session
+from daemon.cli.with_session import namespace_hint, with_session
 from daemon.copying.receiver import name_of
 from daemon.copying.records import CopyError
 from daemon.model.alloc import Allocation
@@ -68,7 +68,8 @@ def cp(session: Session, source: str, target: str, task: str) -> int:
 
 def _choose(session: Session, remote: Place, task: str) -> tuple[Allocation, str]:
     """The newest available instance, or else the newest that runs, and its task."""
-    chosen = destination.find(session, remote.target)
+    with namespace_hint(session, remote.target):
+        chosen = destination.find(session, remote.target)
     instances = chosen.instances(session)
     if not instances:
         raise NotFound(f"{chosen} has no running instance; `encamp job why {chosen.job_id}` says why")

@@ -17,6 +17,7 @@ from daemon.cli.access import destination, port_pairs
 from daemon.cli.access.forward import Forward
 from daemon.cli.console import Console
 from daemon.cli.framework import Command, option, settings_of
+from daemon.cli.with_session import namespace_hint
 
 _PROGRAM = "encamp.forward.program"
 #: what the program has sent before its end may still be on its way.
@@ -54,7 +55,7 @@ def forward(ctx: click.Context, typed: str, ports: tuple[str, ...], task: str) -
     """
     pairs = [port_pairs.parse(port) for port in ports]
     program = ctx.meta[_PROGRAM]
-    with connect.session(settings_of(ctx)) as session:
+    with connect.session(settings_of(ctx)) as session, namespace_hint(session, typed):
         chosen = destination.find(session, typed)
     console = session.console
     # the program's output may be a dump

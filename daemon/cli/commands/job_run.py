@@ -125,4 +125,6 @@ def run(
         require_rights(session, job, needs, follows=not wishes["detach"])
         require_admission(session, job, wishes["check_index"])
         job, source = prepare_project(session, job, source, needs, options, prefer or "")
-        return submit(session, job, source, **wishes)
+        # scripts may read the lines about evaluations and allocations
+        is_brief = console.is_terminal and not wishes["wait"]
+        return submit(session, job, source, is_brief=is_brief, **wishes)

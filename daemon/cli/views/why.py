@@ -23,15 +23,30 @@ def why(answer: JobWhyResponse) -> Report:
     return lines
 
 
-def _group(group: GroupWhy) -> Report:
+def _counts(group: GroupWhy) -> str:
     running = group.running - group.canaries
-    heading = f'Group "{clean(group.group)}": {running} of {group.desired} running'
+    heading = f"{running} of {group.desired} running"
     if group.canaries:
         heading += f", plus {group.canaries} {'canary' if group.canaries == 1 else 'canaries'}"
     if (done := group.desired - running - group.missing) > 0:
         heading += f", {done} complete"
     if group.missing:
         heading += f", {group.missing} missing"
+    return heading
+
+
+def _run(group: GroupWhy) -> str:
+    """How far a migration is. Counts would read as if it should be running."""
+    if group.running:
+        return "it is running now"
+    if not group.desired:
+        return "this version does not run it"
+    return "it has not completed" if group.missing else "it has completed"
+
+
+def _group(group: GroupWhy) -> Report:
+    standing = f"runs once; {_run(group)}" if group.once else _counts(group)
+    heading = f'Group "{clean(group.group)}": {standing}'
     reasons = list(group.lines)
     if not reasons and group.metric is not None and group.missing:
         reasons = metric_lines(group.metric)

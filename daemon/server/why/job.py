@@ -355,6 +355,7 @@ def _group(
         canaries=canaries,
         lines=tuple(lines),
         metric=metric,
+        once=group.once,
     )
 
 

@@ -35,6 +35,12 @@ from daemon.cli.main import main
 for words in json.loads(sys.argv[1]):
     main(words)
 """
+FETCH = """
+import http.client, os
+connection = http.client.HTTPConnection("127.0.0.1", int(os.environ["ENCAMP_FORWARD_PORT"]))
+connection.request("GET", "/")
+print(connection.getresponse().read().decode())
+"""
 #: these run until they are interrupted, open other programs, or would take the argument for another host.
 NOT_RUN = ("monitor", "tui", "ui", "login", "operator debug", "node leave", "server join")
 
@@ -104,14 +110,25 @@ def test_a_day_of_work(dev_agent, tmp_path, scheme):
     mac.run("context", "use", "work")
     (tmp_path / "site").mkdir()
     (tmp_path / "site/index.html").write_text("hello")
-    script = '["-c", "echo started; exec sleep 300"]'
-    (tmp_path / "web.nomad.hcl").write_text(service(args=script, task='artifact {\nsource = "./site"\n}'))
+    script = json.dumps(
+        ["-c", f"echo started; cd local; exec {sys.executable} -m http.server $NOMAD_PORT_http"]
+    )
+    group = 'network {\nport "http" {}\n}'
+    (tmp_path / "web.nomad.hcl").write_text(
+        service(args=script, memory=128, group=group, task='artifact {\nsource = "./site"\n}')
+    )
     assert 'Job "web" is up' in mac.run("job", "run", "web.nomad.hcl")
     assert "started" in mac.run("logs", "web/g")
     assert (
         mac.run("exec", "web", "sh", "-c", "cat - local/index.html; exit 3", stdin="oh ", code=3)
         == "oh hello"
     )
+    mac.run("cp", "site", "web:local/copy")
+    mac.run("cp", "web:local/copy/index.html", "back.html")
+    assert (tmp_path / "back.html").read_text() == "hello"
+    assert mac.run("forward", "web", "0:http", "--", sys.executable, "-c", FETCH).startswith("hello")
+    mac.run("env", "set", "web", "GREETING=hi")
+    assert "GREETING" in mac.run("env", "list", "web")
     mac.run("var", "put", "app/db", "password=secret")
     assert mac.run("var", "get", "-item", "password", "app/db") == "secret"
 

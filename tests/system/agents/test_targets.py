@@ -63,6 +63,9 @@ def test_logs_and_exec_take_a_job_or_a_group(lead):
 
 def test_a_hint_names_only_namespaces_in_which_the_token_has_rights(lead):
     assert "`worker` is in the namespace data" in lead.run("job", "why", "worker", code=1)
+    for words in (("cp", "worker/g:local", "."), ("forward", "worker", "0:80")):
+        assert lead.run(*words, code=1).count("`worker` is in the namespace data") == 1
+    assert "with its job: shop/db" in lead.run("job", "logs", "-namespace", "shop", "db", code=1)
     assert "There are jobs in data, shop" in lead.run("job", "status", code=None)
     alloc = json.loads(lead.run("job", "allocs", "-json", "worker@data"))[0]["ID"][:8]
     assert "is in the namespace data" in lead.run("alloc", "logs", alloc, code=1)

@@ -356,3 +356,19 @@ def test_the_scores_of_the_best_nodes_with_their_parts() -> None:
     assert score_lines(metric) == [
         "46469a99  0.292 = mean of allocation-spread 0.625, binpack 0.500, node-affinity -0.250"
     ]
+
+
+@pytest.mark.parametrize(
+    ("counts", "words"),
+    [
+        ({"desired": 1}, "it has completed"),
+        ({"desired": 1, "missing": 1}, "it has not completed"),
+        ({"desired": 1, "running": 1}, "it is running now"),
+        ({"desired": 0}, "this version does not run it"),
+    ],
+)
+def test_why_does_not_count_the_instances_of_a_migration(counts, words):
+    answer = JobWhyResponse(
+        id="shop", status="running", groups=(GroupWhy(group="migrate", once=True, **counts),)
+    )
+    assert render(why(answer))[-1] == f'Group "migrate": runs once; {words}'
