@@ -14,6 +14,7 @@ from daemon.cli import alloc_choice, complete, targets
 from daemon.cli.console import write_raw
 from daemon.cli.framework import command, option
 from daemon.cli.logs.options import (
+    LINE_COUNT,
     TAIL_LINES,
     all_option,
     grep_option,
@@ -32,7 +33,7 @@ from daemon.model.job import Job
 tail_option = option(
     "-tail", is_flag=True, help="Print only the end: the last 10 lines, or the amount set by -n or -c."
 )
-lines_option = option("-n", "lines", type=click.IntRange(min=0), help="Print only the last N lines.")
+lines_option = option("-n", "lines", type=LINE_COUNT, help="Print only the last N lines.")
 bytes_option = option("-c", "count_bytes", type=click.IntRange(min=0), help="Print only the last N bytes.")
 job_option = option(
     "-job",

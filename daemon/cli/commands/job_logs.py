@@ -21,6 +21,7 @@ from daemon.cli.logs import archived
 from daemon.cli.logs.archived import Source
 from daemon.cli.logs.merged import Output, merge
 from daemon.cli.logs.options import (
+    LINE_COUNT,
     TAIL_LINES,
     all_option,
     grep_option,
@@ -59,9 +60,7 @@ _COLORS = ("cyan", "green", "magenta", "blue")
 )
 @click.argument("job", metavar="JOB[/GROUP]", shell_complete=complete.jobs)
 @option("-f", "follow", is_flag=True, help="Continue to print new output, also of new allocations.")
-@option(
-    "-n", "lines", type=click.IntRange(min=0), default=None, help="Print only the last N lines of each task."
-)
+@option("-n", "lines", type=LINE_COUNT, default=None, help="Print only the last N lines of each task.")
 @option("-tail", is_flag=True, help="Print only the last 10 lines of each task, or the number set by -n.")
 @option("-stdout", is_flag=True, help="Print only standard output.")
 @option("-stderr", is_flag=True, help="Print only standard error.")

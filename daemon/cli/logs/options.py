@@ -1,9 +1,27 @@
 """The options that the logs of a job and of an allocation share."""
 
+from typing import Any
+
+import click
+
 from daemon.cli.durations import SINCE
 from daemon.cli.framework import option
 
 TAIL_LINES = 10
+
+
+class _LineCount(click.IntRange):
+    """The value of -n, which in kubectl is a namespace."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        if isinstance(value, str) and value[:1].isalpha():
+            self.fail(
+                f"{value!r} is not a number of lines; for a namespace, write `-namespace NAME`.", param, ctx
+            )
+        return super().convert(value, param, ctx)
+
+
+LINE_COUNT = _LineCount(min=0)
 grep_option = option(
     "-grep",
     default="",

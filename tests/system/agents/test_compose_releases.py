@@ -2,13 +2,15 @@
 
 import json
 import shutil
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
 
 from tests.support.engine import api
-from tests.support.harness import wait_for
+from tests.support.harness import environment, wait_for
 from tests.support.images import BUSYBOX, busybox_tar, ensure_busybox, import_image
 from tests.support.meanwhile import Meanwhile
 from tests.support.own_network import HERE
@@ -96,6 +98,19 @@ class Visitor(Meanwhile):
 @pytest.fixture
 def shop(agent, private_engine):
     return Shop(agent, private_engine)
+
+
+@pytest.mark.long
+def test_on_a_terminal_a_project_gets_one_line_for_each_service(shop):
+    services = {"migrate": service("true"), "app": service("exec sleep 9999", depends_on=AFTER_MIGRATION)}
+    (file := shop.agent.directory / "compose.yaml").write_text(
+        json.dumps({"name": "shop", "services": services})
+    )
+    command = f"{sys.executable} -m daemon.cli.main job run -address ipc://{shop.agent.socket} {file}"
+    output = subprocess.check_output(["script", "-qec", command, "/dev/null"], env=environment(), text=True)
+    assert "migrate  completed" in output and "valuation" not in output
+    assert 'Group "migrate": runs once; it has completed' in shop.agent.run("job", "why", "shop").stdout
+    shop.agent.run("job", "stop", "shop")
 
 
 def test_a_failed_migration_runs_again_and_a_running_one_is_awaited(shop):

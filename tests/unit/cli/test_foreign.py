@@ -23,6 +23,7 @@ PATHS = {entry.path for entry in TABLE} | set(ALIASES)
         ("port-forward web 80", "encamp forward"),
         ("run --rm web sh", "encamp once"),
         ("job status -n shop", "-namespace NAME"),
+        ("logs -n shop web", "-namespace NAME"),
         ("status -A", "-namespace '*'"),
         ("logs --follow web", "write `-f`"),
         ("apply -f web.yaml", "without an option"),
