@@ -294,7 +294,7 @@ def test_an_invitation_through_the_route_of_the_web_ui_trusts_the_routes_certifi
     form_cluster(node)
     node.as_root("ingress", "ui", "-tls", "cluster", "ui.example.com")
     invite = ("cluster", "invite", "ada", "-management")
-    assert "`encamp ingress ui HOST`" in node.as_root(*invite, code=None)
+    assert "`encamp ingress ui -address ipc:" in node.as_root(*invite, code=None)
     through_route = (*invite, "-url", "https://ui.example.com")
     assert "either the route or" in node.as_root(*through_route, "-url", f"https://{node.ip}:4646", code=1)
 
