@@ -42,7 +42,7 @@ connection.request("GET", "/")
 print(connection.getresponse().read().decode())
 """
 #: these run until they are interrupted, open other programs, or would take the argument for another host.
-NOT_RUN = ("monitor", "tui", "ui", "login", "operator debug", "node leave", "server join")
+NOT_RUN = ("monitor", "tui", "ui", "login", "operator debug", "node leave", "server join", "once")
 
 
 class Mac:
