@@ -24,6 +24,7 @@ from plugins.common import Stranded as Stranded
 from plugins.common import TaskNotFound as TaskNotFound
 from plugins.common import TaskView
 from plugins.images import ImageStore, PinnedImage
+from plugins.run_config import RunConfig
 
 if TYPE_CHECKING:
     from plugins.cache import Cache
@@ -160,6 +161,7 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
         With `docker` and `podman`, that attempt is destroyed only after this start.
     is_first_start: no earlier agent has called `start` with this id.
     pinned_image: with `docker` and `podman`, what to run in place of whatever the name of the image stands for now.
+    run: the task is one of a one-off or scheduled run. Plugins need not read it.
     """
 
     id: str
@@ -191,6 +193,12 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     kill_timeout_s: int = 0
     is_first_start: bool = False
     pinned_image: PinnedImage | None = None
+    run: RunConfig | None = None
+
+    @property
+    def run_command(self) -> tuple[str, ...]:
+        """The command of a one-off run, which replaces that of `config`; (): there is none."""
+        return self.run.command if self.run is not None else ()
 
     @property
     def network_namespace(self) -> str:
@@ -303,6 +311,18 @@ class DriverContext(msgspec.Struct, frozen=True, kw_only=True):
         return Cache(self.cache_dir or self.data_dir / "cache" / "entries")
 
 
+class Attachment(ABC):
+    """The streams of a task, connected before its start. They outlast the task until all output has been read."""
+
+    @abstractmethod
+    async def relay(self, io: ExecIO) -> None:
+        """Copy in both directions until the output has ended. After a cancellation, it may be called again."""
+
+    @abstractmethod
+    async def close(self) -> None:
+        """Idempotent."""
+
+
 class Driver(ABC):
     """Base class of all task drivers.
 
@@ -345,6 +365,15 @@ class Driver(ABC):
         after the start but before it stored the handle, it calls `start` again with the same id, and the driver takes
         over the running task.
         """
+
+    @classmethod
+    def takes_one_off_runs(cls) -> bool:
+        """Whether `start` obeys `task.run`, and `start_attached` works. A plugin gets both from `ProcessDriver`."""
+        return False
+
+    async def start_attached(self, task: TaskConfig) -> tuple[TaskHandle, Attachment]:
+        """Like `start`, with streams for a client in place of the logs. Only built-in drivers can override it."""
+        raise DriverError(f"driver {self.name!r} cannot attach to its tasks")
 
     async def recover(self, handle: TaskHandle) -> None:
         """Take over a running task again, after a restart of the agent. Raises TaskNotFound when nothing of it is left.

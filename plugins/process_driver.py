@@ -26,6 +26,7 @@ from plugins import configblock, packages
 from plugins.cgroups.layout import Limits, plan
 from plugins.driver import (
     PROGRESS,
+    Attachment,
     Capabilities,
     ConfigError,
     DriverError,
@@ -108,6 +109,19 @@ class ProcessDriver(SupervisedDriver):
         await self.__prepare(task, config)
         return await self.launch(task, await self.__command(task, config), account)
 
+    @classmethod
+    def takes_one_off_runs(cls) -> bool:
+        """Unless the driver has its own way to start tasks or commands, which a run's command would bypass."""
+        methods = ("start", "launch", "exec")
+        return cls.capabilities.exec and all(
+            getattr(cls, name) is getattr(ProcessDriver, name) for name in methods
+        )
+
+    async def start_attached(self, task: TaskConfig) -> tuple[TaskHandle, Attachment]:
+        from plugins.supervisor.attached import start_attached
+
+        return await start_attached(self.start, task, self.context.data_dir)
+
     async def __prepare(self, task: TaskConfig, config: Any) -> None:
         # a driver for encamp 0.4 may have a helper of this name
         if not inspect.ismethod(self.prepare) or "progress" not in inspect.signature(self.prepare).parameters:
@@ -153,7 +167,8 @@ class ProcessDriver(SupervisedDriver):
         path = packages.with_own_programs(usual_path)
         if path != usual_path:
             env["PATH"] = path
-        program = find_program(command.argv[0], task.task_dir, path)
+        argv = task.run_command or command.argv
+        program = find_program(argv[0], task.task_dir, path)
         machine = self.supervisor.machine
         if command.limit_memory and (machine is None or "memory" not in machine.controllers):
             message = "The memory limit is not enforced, because this agent cannot use the memory cgroup"
@@ -165,7 +180,7 @@ class ProcessDriver(SupervisedDriver):
             cgroup, join = cast(dict[str, Any], layout), layout["dirs"]
         spec = ProcessSpec(
             id=task.id,
-            argv=[program, *command.argv[1:]],
+            argv=[program, *argv[1:]],
             env=env,
             cwd=command.work_dir or task.task_dir,
             # without a user, the task runs as the agent's user; only root can change that
@@ -177,6 +192,8 @@ class ProcessDriver(SupervisedDriver):
             network=task.network_namespace,
             join=list(join),
             logs=LogTarget.of(task.logs, task.task),
+            stdio=list(task.run.stdio) if task.run else [],
+            tty=task.run is not None and task.run.terminal is not None,
         )
         try:
             info = await self.supervisor.start(spec)

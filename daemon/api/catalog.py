@@ -49,6 +49,7 @@ from daemon.api.resources import RESOURCES as RESOURCES
 from daemon.api.restarts import *
 from daemon.api.rollouts import *
 from daemon.api.route_logs import *
+from daemon.api.runs import *
 from daemon.api.scaling_policies import *
 from daemon.api.search import *
 from daemon.api.services import *

@@ -13,6 +13,7 @@ from daemon.model.failure import Failure
 from daemon.model.job import Job, JobSource
 from daemon.model.launch import Launches
 from daemon.model.metrics import AllocMetric
+from daemon.model.one_off import RUNS_SINCE
 from daemon.model.scaling import ScalingEvent
 from daemon.model.summary import GroupSummary
 
@@ -98,10 +99,28 @@ class JobAvailability(Wire, frozen=True, kw_only=True):
     expected: int = 0
 
 
+class RunStub(Wire, frozen=True, kw_only=True):
+    """A run of a job's group. `submit_time_ns`: the time of day."""
+
+    job_id: str
+    group: str
+    is_scheduled: bool = False
+    command: tuple[str, ...] = ()
+    submit_time_ns: int = 0
+    #: a value of JobStatus.
+    status: str = ""
+
+
 class JobResponse(Answer, frozen=True, kw_only=True):
     """One job with the summary of its groups. A periodic or parameterized job also has its launches and children."""
 
-    newer: ClassVar[dict[str, int]] = {"failures": 4, "availability": 5, "phase": 5}
+    newer: ClassVar[dict[str, int]] = {
+        "failures": 4,
+        "availability": 5,
+        "phase": 5,
+        "schedules": RUNS_SINCE,
+        "runs": RUNS_SINCE,
+    }
 
     job: Job
     summary: dict[str, GroupSummary] = {}
@@ -117,6 +136,10 @@ class JobResponse(Answer, frozen=True, kw_only=True):
     phase: str = ""
     #: without output.
     failures: tuple[Failure, ...] = ()
+    #: for each group with a schedule, its next and its last runs.
+    schedules: tuple[Launches, ...] = ()
+    #: the runs that have not ended, and the latest detached ones; the newest first.
+    runs: tuple[RunStub, ...] = ()
 
 
 class JobVersionsResponse(Answer, frozen=True, kw_only=True):
@@ -233,7 +256,11 @@ class JobDispatchResponse(Answer, frozen=True, kw_only=True):
 class PeriodicForceRequest(Write, frozen=True, kw_only=True):
     """Launch a periodic job now, regardless of its schedule and of `prohibit_overlap`."""
 
+    newer: ClassVar[dict[str, int]] = {"group": RUNS_SINCE}
+
     job_id: str
+    #: instead of the job, run this group, which has a schedule.
+    group: str = ""
 
 
 class PeriodicForceResponse(Answer, frozen=True, kw_only=True):

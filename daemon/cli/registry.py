@@ -52,6 +52,7 @@ TABLE: tuple[Entry, ...] = (
     Entry("env set", "env:set_", "Store environment variables, and roll them out."),
     Entry("env unset", "env:unset", "Remove environment variables, and roll that out."),
     Entry("env list", "env:list_", "List the encrypted environment variables."),
+    Entry("once", "once:once", "Run a command in a new instance of a job's group."),
     Entry("forward", "forward:forward", "Reach a port of a job from this machine."),
     Entry("cp", "cp:cp", "Copy files and folders to or from a task."),
     Entry("apply", "apply:apply", "Make the cluster match a folder, or follow a git repository."),
@@ -86,7 +87,7 @@ TABLE: tuple[Entry, ...] = (
     Entry("job scale", "job_scale:scale", "Change the count of a group."),
     Entry("job scaling-events", "job_scale:events", "List the latest changes of a job's counts."),
     Entry("job periodic", "", "Manage periodic jobs."),
-    Entry("job periodic force", "job_dispatch:force", "Launch a periodic job now."),
+    Entry("job periodic force", "job_dispatch:force", "Launch a periodic job or a scheduled group now."),
     Entry("job action", "job_action:action", "Run an action that the job file defines."),
     Entry("job eval", "job_eval:evaluate", "Create a new evaluation of a job."),
     Entry("image", "", "Manage the images and folders that were uploaded to the cluster."),
@@ -435,7 +436,7 @@ MISSING = {
 
 #: the commands of the top level by task, the everyday ones first.
 SECTIONS = {
-    "Run and watch jobs": "deploy rollback env forward cp job image alloc deployment eval apply var alerts tui ui",
+    "Run and watch jobs": "deploy rollback once env forward cp job image alloc deployment eval apply var alerts tui ui",
     "Run a cluster": "cluster node server region agent config operator system monitor agent-info uninstall",
     "Expose services": "route ingress service intention connect",
     "Keep data, and be notified": "volume backup-target notifier",

@@ -191,6 +191,10 @@ class Session:
         """Open a stream, to be used as a context manager."""
         return self._connection.stream(method, self._request(method, fields))
 
+    def was_closed(self) -> bool:
+        """Whether the agent has closed the connection since this was first asked. Streams do not report it."""
+        return self._connection.was_closed()
+
     def pages(self, method: Operation[Any, A], **fields: Any) -> Iterator[A]:
         fields.setdefault("namespace", self.settings.namespace)
         token = ""

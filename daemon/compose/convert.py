@@ -17,6 +17,7 @@ from daemon.compose.lifetime import CONDITIONS, is_once, may_end, restart_policy
 from daemon.compose.network import Network
 from daemon.compose.project import Options, Project
 from daemon.compose.registration import write_services
+from daemon.compose.schedule import check_schedule, is_scheduled, write_schedule
 from daemon.compose.service import Service
 from daemon.compose.storage import Needs, Storage
 from daemon.compose.writer import Writer
@@ -47,10 +48,11 @@ def convert(
     found += differences.of_project(project, edition.number, spread=spread)
     if edition.is_first and edition.number > 1:
         differences.on_arrival(
-            services, [each for each in services if not restart_policy(each, once=is_once(each, services))]
+            services, [each for each in services if not restart_policy(each, once=_ends(each, services))]
         )
     for service in services:
         _check(service)
+        check_schedule(service, services)
         differences.check_service(service)
         if service.get("build") is not None:
             check_build(service)
@@ -142,18 +144,31 @@ def _overlap_obstacle(members: list[Service], storages: list[Storage], network: 
     return ""
 
 
-def _group(out: Writer, service: Service, services: list[Service], needs: Needs, network: Network) -> None:
-    """The group of a service, and of its guests: the services that use its network."""
-    members = [service, *(each for each in services if each.group == service.name != each.name)]
-    count, once = service.replicas, is_once(service, services)
-    out.set(service.at("deploy.replicas"), count=count if count != 1 else None)
-    if once:
+def _ends(service: Service, services: list[Service]) -> bool:
+    return is_once(service, services) or is_scheduled(service)
+
+
+def _write_lifetime(out: Writer, service: Service, services: list[Service]) -> None:
+    """How many allocations the group has, when they start, and whether they end."""
+    if is_scheduled(service):
+        write_schedule(out, service)
+        return
+    out.set(service.at("deploy.replicas"), count=service.replicas if service.replicas != 1 else None)
+    if is_once(service, services):
         out.comment("It runs to completion, and again when it changes.")
         out.set(once=True)
     elif may_end(service):
         out.set(service.at("restart"), may_complete=True)
+
+
+def _group(out: Writer, service: Service, services: list[Service], needs: Needs, network: Network) -> None:
+    """The group of a service, and of its guests: the services that use its network."""
+    members = [service, *(each for each in services if each.group == service.name != each.name)]
+    count, once, scheduled = service.replicas, _ends(service, services), is_scheduled(service)
+    _write_lifetime(out, service, services)
     for each in members:
-        _dependencies(out, each, {other.name: other.group for other in services})
+        if not scheduled:
+            _dependencies(out, each, {other.name: other.group for other in services})
         deploy.placement(out, each)
         if each.get("x-encamp.route") and (once or network.mode != "bridge"):
             each.error(
@@ -175,15 +190,19 @@ def _group(out: Writer, service: Service, services: list[Service], needs: Needs,
         writes_host_paths = any(storage.writes_host_paths for storage in storages)
         if local_images and not writes_host_paths:
             needs.bound_by_image[service.name] = local_images
-        out.set(keep_anonymous_volumes=True, sticky_node=bool(local_images) or writes_host_paths or None)
+        out.set(
+            keep_anonymous_volumes=not scheduled or None,
+            sticky_node=bool(local_images) or writes_host_paths or None,
+        )
     for label, source in {
         label: source for each in storages for label, source in each.volumes.items()
     }.items():
         with out.block("volume", label, service.at("volumes")):
             out.set(type="host", source=source)
-    write_restart(out, service, once=once)
-    obstacle = "the service runs only once" if once else _overlap_obstacle(members, storages, network)
-    deploy.update(out, members, count, once=once, obstacle=obstacle)
+    if not scheduled:
+        write_restart(out, service, once=once)
+        obstacle = "the service runs only once" if once else _overlap_obstacle(members, storages, network)
+        deploy.update(out, members, count, once=once, obstacle=obstacle)
     if not once and service.edition == 1:
         write_services(out, service, routes[0])
     for each, storage, route in zip(members, storages, routes, strict=True):

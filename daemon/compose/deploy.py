@@ -122,7 +122,11 @@ def _timeout(service: Service, *, once: bool) -> dict[str, str]:
     if timeout_ns is None:
         return {}
     if not once:
-        service.error(where, "timeout is for a service that runs once", "give its healthcheck a start_period")
+        service.error(
+            where,
+            "timeout is for a service that runs once or has cron",
+            "give its healthcheck a start_period",
+        )
     elif timeout_ns < NS_PER_S:
         service.error(where, "timeout must be at least 1s", "leave it out to wait without limit")
     return {

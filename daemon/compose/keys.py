@@ -168,6 +168,7 @@ SERVICE: dict[str, Form] = {
     "x-encamp": keyed(
         {**forms(f.flag, "once stateless"), "actions": named(f.words), "route": each_of(_ROUTE, or_one=True)}
         | {"timeout": f.duration}
+        | forms(f.text, "cron time_zone")
     ),
 }
 _BACKUP = keyed(forms(f.text, "target cron time_zone") | {"keep": named(f.integer)})

@@ -138,7 +138,7 @@ def _kept_services(project: Project, options: Options, before: Job | None) -> fr
 def _stopped_by_profiles(project: Project, before: Job | None) -> Iterator[Diagnostic]:
     groups = before.task_groups if before is not None and not before.stop else ()
     for name, profile in project.disabled.items():
-        if any(group.count and not group.once and group.task(name) for group in groups):
+        if any(group.is_wanted and not group.once and group.task(name) for group in groups):
             message = f'this stops the service "{name}", because its profile is not enabled'
             advice = f"to keep it, add -profile {shlex.quote(profile)}, or set COMPOSE_PROFILES in .env"
             yield warning(message, None, suggestion=advice)

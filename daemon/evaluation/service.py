@@ -268,7 +268,7 @@ class EvaluationService:
     def _add_to_run_queue(self, evaluation: Evaluation) -> bool:
         """Put the first evaluation of a launched job into the run queue. False for any other evaluation."""
         job = self._state.job(evaluation.namespace, evaluation.job_id)
-        if job is None or not job.parent_id or job.stop:
+        if job is None or not job.parent_id or job.stop or job.run is not None:
             return False
         parent = self._state.job(job.namespace, job.parent_id)
         return self.launches.add(evaluation, job.parent_id, parent.max_running if parent else None)
@@ -295,7 +295,7 @@ class EvaluationService:
     def _restore_run_queue(self) -> None:
         """Read from the state which launched jobs have started."""
         for job in self._state.jobs():
-            if not job.parent_id or job.status == JobStatus.DEAD:
+            if not job.parent_id or job.status == JobStatus.DEAD or job.run is not None:
                 continue
             evals = self._state.evals_by_job(*job.key)
             has_started = job.status == JobStatus.RUNNING or any(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from daemon.health.deadlines import Deadlines
 from daemon.health.doubts import why_in_doubt
 from daemon.jobspec.cron import next_launch_ns
@@ -21,6 +23,8 @@ _RUN_MIN_NS = 300 * NS_PER_S
 
 def is_unfinished(state: State, job: Job) -> bool:
     """Whether a job that has ended has work that failed, was cut off by a drain, or gave up on its `depends_on`."""
+    if job.run is not None:
+        return not all(map(did_its_work, state.allocs_by_job(*job.key)))
     if job.has_dependencies:
         evals = (each for each in state.evals_by_job(*job.key) if each.status == EvalStatus.COMPLETE)
         newest = max(evals, key=lambda each: each.modify_index, default=None)
@@ -73,12 +77,23 @@ def waits_in_vain(state: State, job: Job, deadlines: Deadlines) -> bool:
     return any((other := state.job(job.namespace, name)) is None or other.stop for name in names)
 
 
-def overdue_launch(state: State, parent: Job, deadlines: Deadlines) -> Job | None:
-    """The oldest running launch of a periodic job, if it has outlasted its period and has no limit of its own."""
+def _launches(state: State, parent: Job, group_name: str) -> Iterable[Job]:
+    """The launches of a job, unless none of them runs; or the scheduled runs of one of its groups."""
+    if group_name:
+        return (run for run in state.runs_of(*parent.key) if not run.is_one_off and run.group(group_name))
     children = state.children(*parent.key)
-    if parent.periodic is None or children is None or not children.by_status[JobStatus.RUNNING]:
+    if children is None or not children.by_status[JobStatus.RUNNING]:
+        return ()
+    return filter(None, (state.job(parent.namespace, id_) for id_ in children.ids))
+
+
+def overdue_launch(state: State, parent: Job, deadlines: Deadlines, group_name: str = "") -> Job | None:
+    """The oldest running launch of a periodic job or a scheduled group, if it has outlasted its period and has no
+    limit of its own."""
+    periodic = parent.schedules[group_name].periodic if group_name else parent.periodic
+    if periodic is None:
         return None
-    launches = filter(None, (state.job(parent.namespace, id_) for id_ in children.ids))
+    launches = _launches(state, parent, group_name)
     running = (each for each in launches if each.status is JobStatus.RUNNING and not is_parent(each))
     oldest = min(running, key=lambda each: each.create_index, default=None)
     if oldest is None or all(group.max_run_duration_ns for group in oldest.task_groups):
@@ -86,9 +101,9 @@ def overdue_launch(state: State, parent: Job, deadlines: Deadlines) -> Job | Non
     if not deadlines.has_passed(oldest.submit_time_ns + _RUN_MIN_NS):
         return None
     launch_ns = state.calendar.day_ns(oldest.submit_time_ns)
-    next_ns = next_launch_ns(parent.periodic, launch_ns)
+    next_ns = next_launch_ns(periodic, launch_ns)
     if not next_ns:
         return None
     # a launch may have been forced just before a scheduled one
-    period_ns = max(next_ns - launch_ns, next_launch_ns(parent.periodic, next_ns) - next_ns)
+    period_ns = max(next_ns - launch_ns, next_launch_ns(periodic, next_ns) - next_ns)
     return oldest if deadlines.has_passed(oldest.submit_time_ns + period_ns) else None

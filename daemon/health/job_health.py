@@ -35,6 +35,7 @@ from daemon.model.enums import (
 from daemon.model.failure import Failure
 from daemon.model.job import Job
 from daemon.model.job_kinds import is_parent, is_system
+from daemon.model.launch import Launches
 from daemon.model.migrations import LONG_MIGRATION_NS
 from daemon.model.severity import SEVERITY_OF, Severity
 from daemon.model.summary import GroupSummary
@@ -296,7 +297,7 @@ def _of_parent(state: State, job: Job, deadlines: Deadlines) -> Assessment:
     if children is None or not children.active:
         return Assessment(JobHealth.IDLE)
     deadlines.check_again_in(_RECHECK_NS)
-    if (launch := stuck_launch(state, job, deadlines)) is not None:
+    if (launch := stuck_launch(state, row, deadlines)) is not None:
         return Assessment(JobHealth.DEGRADED, problem=f"launch {launch.id} is not running")
     if (launch := batch.overdue_launch(state, job, deadlines)) is not None:
         return Assessment(
@@ -305,13 +306,12 @@ def _of_parent(state: State, job: Job, deadlines: Deadlines) -> Assessment:
     return Assessment(JobHealth.ACTIVE)
 
 
-def stuck_launch(state: State, parent: Job, deadlines: Deadlines) -> Job | None:
+def stuck_launch(state: State, row: Launches | None, deadlines: Deadlines) -> Job | None:
     """A launch that fits on no node, or whose tasks do not run. Waiting for `max_running` is intended."""
-    row = state.launches(*parent.key)
     if row is None:
         return None
     for run in reversed(row.runs):
-        launch = None if run.outcome else state.job(parent.namespace, run.job_id)
+        launch = None if run.outcome else state.job(row.namespace, run.job_id)
         if launch is not None and assess(state, launch, deadlines).health in (
             JobHealth.BLOCKED,
             JobHealth.UNHEALTHY,

@@ -3,7 +3,8 @@
 Theory: a task lists their names in `encrypted_env`, and the servers record the id of each value in `encrypted_ids`. An
 id is random, so it tells nothing about its value. A value never changes: another value gets another id, which makes a
 new version of the job, and replaces the task. So each version has its own values for as long as it is kept, and an
-automatic revert brings them back. A value belongs to one job, and the ids in a submitted job are ignored.
+automatic revert brings them back. A value belongs to one job, and the ids in a submitted job are ignored. A run
+uses the values of its parent, and keeps them until it has ended.
 """
 
 from collections.abc import Iterable, Iterator
@@ -42,7 +43,9 @@ def value_key(namespace: str, job_id: str, value_id: str) -> str:
 
 def value_keys(versions: Iterable[Job]) -> set[str]:
     """The keys of all values that these versions need."""
-    return {value_key(job.namespace, job.id, value_id) for job in versions for value_id in _value_ids(job)}
+    return {
+        value_key(job.namespace, job.owner_id, value_id) for job in versions for value_id in _value_ids(job)
+    }
 
 
 def _value_ids(job: Job) -> Iterator[str]:

@@ -14,6 +14,7 @@ from daemon.model.dependency import Dependency
 from daemon.model.enclosure import ENCRYPTED_ENV_SINCE, Enclosure
 from daemon.model.enums import JobStatus, JobType
 from daemon.model.multiregion import Multiregion
+from daemon.model.one_off import RUNS_SINCE, RunSpec, Schedule
 from daemon.model.pins import PINS_SINCE, ImagePin
 from daemon.model.policies import (
     Affinity,
@@ -273,9 +274,12 @@ class VersionTag(Wire, frozen=True, kw_only=True):
 class TaskGroup(Wire, frozen=True, kw_only=True):
     """Tasks that run together on one node, in `count` allocations."""
 
-    newer: ClassVar[dict[str, int]] = {"services": 2, "depends_on": 3, "once": 3} | dict.fromkeys(
-        ("sticky_node", "keep_anonymous_volumes", "may_complete"), 4
-    )
+    newer: ClassVar[dict[str, int]] = {
+        "services": 2,
+        "depends_on": 3,
+        "once": 3,
+        "schedule": RUNS_SINCE,
+    } | dict.fromkeys(("sticky_node", "keep_anonymous_volumes", "may_complete"), 4)
 
     name: str
     count: int = 1
@@ -308,6 +312,8 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
     once: bool = False
     #: not in Nomad, in a service job: an allocation may end, and runs again when the job is submitted again.
     may_complete: bool = False
+    #: not in Nomad, in a service job.
+    schedule: Schedule | None = None
 
     @property
     def stop_limit_ns(self) -> int:
@@ -316,6 +322,11 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
         tasks = sum(task.shutdown_delay_ns + task.pre_stop_ns + task.kill_timeout_ns for task in self.tasks)
         requests = REQUEST_DRAIN_NS if self.routed else 0
         return self.shutdown_delay_ns + requests + tasks + 30 * NS_PER_S
+
+    @property
+    def is_wanted(self) -> bool:
+        """Whether it will run, as instances or by its schedule, and so needs its images and volumes."""
+        return bool(self.count or self.schedule)
 
     @property
     def target(self) -> ScalingTarget | None:
@@ -461,7 +472,7 @@ class EnvOverride(Wire, frozen=True, kw_only=True):
 class Job(Wire, frozen=True, kw_only=True):
     """A job as the user describes it: groups of tasks, with rules. (namespace, id) identifies it."""
 
-    newer: ClassVar[dict[str, int]] = {"ui": 2} | dict.fromkeys(
+    newer: ClassVar[dict[str, int]] = {"ui": 2, "run": RUNS_SINCE} | dict.fromkeys(
         ("depends_on", "denied_host_volumes", "multiregion", "colocate"), 3
     )
 
@@ -489,6 +500,8 @@ class Job(Wire, frozen=True, kw_only=True):
     dispatched: bool = False
     parent_id: str = ""
     dispatch_idempotency_token: str = ""
+    #: not in Nomad, and set by the servers: this launch runs one group of its parent once.
+    run: RunSpec | None = None
     #: not in Nomad, for a periodic or parameterized job: how many of its children run at once; 0: all.
     max_running: int = 0
     #: not in Nomad: the dependencies of all groups.
@@ -532,6 +545,21 @@ class Job(Wire, frozen=True, kw_only=True):
     def may_use_host_volume(self, name: str) -> bool:
         """Whether a host volume may serve a request of the type `csi`. `name` may end with an allocation's number."""
         return not {name, name.rpartition("[")[0]} & {*self.denied_host_volumes}
+
+    @property
+    def is_one_off(self) -> bool:
+        """Whether it is a run of `encamp once`."""
+        return self.run is not None and not self.run.is_scheduled
+
+    @property
+    def owner_id(self) -> str:
+        """The job whose names and encrypted values it uses: for a run its parent, else itself."""
+        return self.id if self.run is None else self.parent_id
+
+    @property
+    def schedules(self) -> dict[str, Schedule]:
+        """By the name of the group."""
+        return {group.name: group.schedule for group in self.task_groups if group.schedule is not None}
 
     def running_group(self, name: str) -> "TaskGroup | None":
         """The group, unless it was removed or has a count of 0."""

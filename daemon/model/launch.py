@@ -3,6 +3,7 @@
 from typing import ClassVar
 
 from daemon.model.base import Wire
+from daemon.model.one_off import RUNS_SINCE
 
 #: launches kept for each job, newest first.
 RUNS_KEPT = 30
@@ -26,7 +27,7 @@ class Run(Wire, frozen=True, kw_only=True):
 class Launches(Wire, frozen=True, kw_only=True):
     """The launches of one parent job. Times are UTC ns. `next_ns` 0: no launch is planned, or not yet."""
 
-    newer: ClassVar[dict[str, int]] = {"last_success_ns": 4}
+    newer: ClassVar[dict[str, int]] = {"last_success_ns": 4, "group": RUNS_SINCE}
 
     namespace: str
     job_id: str
@@ -36,6 +37,12 @@ class Launches(Wire, frozen=True, kw_only=True):
     modify_index: int = 0
     #: when a launch has last completed, which may be before all `runs`.
     last_success_ns: int = 0
+    #: in the table of schedules: the group that has the schedule.
+    group: str = ""
+
+    @property
+    def schedule_key(self) -> tuple[str, str, str]:
+        return (self.namespace, self.job_id, self.group)
 
     @property
     def last_failed(self) -> Run | None:

@@ -410,6 +410,7 @@ class NodeAgent:
             random_=self._random,
             consul=lambda: self.names.consul.agent if self.names.consul else None,
             serve_api=self._serve_api,
+            is_exec_disabled=config.client.disable_remote_exec,
             reaches_leader=self._heartbeat.reaches_leader,
             is_cut_off=lambda: self._heartbeat.silent_s > EXPIRY_S,
             drained_namesake=self._allocations.drained_namesake,

@@ -58,7 +58,7 @@ def record_submitter(submission: Submission) -> Job:
 
 def clear_parent(submission: Submission) -> Job:
     """Only the servers launch children: a job file that names a parent makes an independent job."""
-    return replace(submission.job, parent_id="", dispatched=False, dispatch_idempotency_token="")
+    return replace(submission.job, parent_id="", dispatched=False, dispatch_idempotency_token="", run=None)
 
 
 def keep_stored_fields(submission: Submission) -> Job:
@@ -180,9 +180,22 @@ def refuse_problems(submission: Submission) -> None:
         raise refusal(f"job {submission.job.id!r} was refused", submission.problems, submission.limits)
 
 
+def refuse_change_of_run(submission: Submission) -> None:
+    """Another version would run it again. Raises: InvalidInput."""
+    current = submission.current
+    if current is not None and current.run is not None:
+        raise InvalidInput(f'job "{current.id}" is a run of job "{current.parent_id}", and cannot be changed')
+
+
 def require_scalable_count(submission: Submission) -> None:
     """Raises: InvalidInput."""
     job = submission.job
+    for group in job.task_groups:
+        if group.schedule is not None and group.count:
+            raise InvalidInput(
+                f"{job.id}/{group.name} runs by its schedule, and has no instances; `encamp job periodic force` "
+                "runs it now"
+            )
     if sum(group.count for group in job.task_groups) > JOB_COUNT_MAX:
         raise InvalidInput(f"the counts of all groups of job {job.id!r} would exceed {JOB_COUNT_MAX}")
 

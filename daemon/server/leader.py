@@ -44,6 +44,8 @@ from daemon.server.controllers.ingress.probe_controller import FirstProbeControl
 from daemon.server.controllers.ingress.routes import RouteController
 from daemon.server.controllers.key_rotation import KeyRotation
 from daemon.server.controllers.launches.controller import LaunchController
+from daemon.server.controllers.launches.leftovers import LeftoverRuns
+from daemon.server.controllers.launches.schedules import ScheduleController
 from daemon.server.controllers.locks import Locks
 from daemon.server.controllers.mass_loss.controller import MassLossController
 from daemon.server.controllers.multiregion.controller import RolloutController
@@ -99,6 +101,7 @@ class Leader:
         add = self._add
         self.quarantine = add(QuarantineController(context))
         self.launches = add(LaunchController(context))
+        self.schedules = add(ScheduleController(context))
         self.mass_loss = add(MassLossController(context))
         self.nodes = add(
             HeartbeatController(
@@ -118,8 +121,7 @@ class Leader:
         members = self.autopilot.health
         self.alerts = add(AlertController(context, members, pool, examine, routes, self.waits, encrypter))
         self.routes = add(routes)
-        add(RouteFailureController(context, routes))
-        add(FirstProbeController(context, routes))
+        self._add_route_watchers(routes)
         self.autoscaler = add(Autoscaler(context, routes))
         self.certificates = add(CertificateController(context, routes, tokens, acme))
         self.deliveries = add(deliveries)
@@ -150,6 +152,10 @@ class Leader:
         self._add(StateBackups(self._context, repositories, encrypter, blobs))
         self._add(UploadRecovery(self._context, repositories, blobs))
 
+    def _add_route_watchers(self, routes: RouteController) -> None:
+        self._add(RouteFailureController(self._context, routes))
+        self._add(FirstProbeController(self._context, routes))
+
     def _add_planned_work(self) -> None:
         """The controllers that go by the availability of instances."""
         self._add(DrainController(self._context, self.waits))
@@ -164,6 +170,7 @@ class Leader:
         add = self._add
         add(QuotaRegion(context))
         add(Purges(context))
+        add(LeftoverRuns(context))
         add(UnusedUploads(context))
         add(Revocations(context, regions))
         add(RolloutController(context, regions))

@@ -47,6 +47,8 @@ def with_failures(
         found += _of_tasks(tables, after, states)
     if not found or (job := tables.jobs.get((after.namespace, after.job_id))) is None:
         return None
+    if job.is_one_off:
+        return None
     top = job
     while top.parent_id and (parent := tables.jobs.get((job.namespace, top.parent_id))) is not None:
         top = parent

@@ -81,6 +81,8 @@ class JobIndex:
         self._tops = SortedKeys()
         self._lower = SortedKeys()
         self._children: dict[JobKey, Children] = {}
+        #: by parent. Runs end and go with their parent, so they are never orphans.
+        self.run_ids: dict[JobKey, set[str]] = {}
         #: all jobs, and those whose parent is not among them.
         self._known: set[JobKey] = set()
         self._orphans: set[JobKey] = set()
@@ -103,6 +105,9 @@ class JobIndex:
             del self.system[before.key]
         if job is None or (before is not None and after is not None and not job.parent_id):
             return
+        if job.run is not None:
+            self._run_changed(job, is_new=before is None, is_removed=after is None)
+            return
         if before is None or after is None:
             self._move_children(job.key, is_there=after is not None)
         if before is None and job.parent_id and (job.namespace, job.parent_id) not in self._known:
@@ -115,6 +120,17 @@ class JobIndex:
             self._orphans.discard(job.key)
         if job.parent_id:
             self._count(job, before, after)
+
+    def _run_changed(self, run: Job, *, is_new: bool, is_removed: bool) -> None:
+        parent = (run.namespace, run.parent_id)
+        if is_new:
+            self._lower.add(run.key)
+            self.run_ids.setdefault(parent, set()).add(run.id)
+        elif is_removed:
+            self._lower.remove(run.key)
+            self.run_ids[parent].remove(run.id)
+            if not self.run_ids[parent]:
+                del self.run_ids[parent]
 
     def _set_claims(self, key: JobKey, claims: list[Claim]) -> None:
         for host in {each.route.host for each in self.claims.pop(key, ())}:

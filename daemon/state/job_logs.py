@@ -11,7 +11,9 @@ from daemon.model.log_archive import AFTER_SNAPSHOT, JobLogs
 from daemon.model.scopes import DEFAULT
 from daemon.state.tables import Tables
 
-_LAUNCH_SUFFIX = re.compile(r"/(periodic-[0-9]{10}|dispatch-([^/]*-)?[0-9]{10}-[0-9a-f]{8})$")
+_LAUNCH_SUFFIX = re.compile(
+    r"/(periodic-([^/]*-)?[0-9]{10}|(dispatch-([^/]*-)?|once-)[0-9]{10}-[0-9a-f]{8})$"
+)
 
 
 def logs_of(tables: Tables, namespace: str, job_id: str) -> JobLogs | None:

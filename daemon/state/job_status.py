@@ -15,7 +15,7 @@ def derived_status(
     """
     if job.type == JobType.SYSTEM or job.periodic is not None or job.parameterized_job is not None:
         return JobStatus.DEAD if job.stop else JobStatus.RUNNING
-    if live_allocs or rolling:
+    if live_allocs or rolling or (not job.stop and job.schedules):
         return JobStatus.RUNNING
     if open_evals:
         return JobStatus.PENDING

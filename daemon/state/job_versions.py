@@ -52,6 +52,7 @@ def as_launched(stored: Job | None, spec: Job) -> Job:
     return replace(
         spec,
         parent_id=stored.parent_id,
+        run=stored.run,
         dispatched=stored.dispatched,
         dispatch_idempotency_token=stored.dispatch_idempotency_token,
         payload=stored.payload,

@@ -12,8 +12,11 @@ from daemon.state.tables import Tables
 
 
 def with_end(tables: Tables, child: Job, day_ns: int, index: int) -> Launches | None:
-    """The parent's row with this child's outcome; None when its history does not contain the child."""
-    row = tables.launches.get((child.namespace, child.parent_id))
+    """The row of the parent or its schedule, with this child's outcome; None when it does not list the child."""
+    if child.run is None:
+        row = tables.launches.get((child.namespace, child.parent_id))
+    else:
+        row = tables.schedules.get((child.namespace, child.parent_id, child.task_groups[0].name))
     if row is None:
         return None
     place = next((at for at, run in enumerate(row.runs) if run.job_id == child.id), None)
@@ -38,6 +41,8 @@ def _outcome(tables: Tables, child: Job) -> str:
         )
         # the number of ends may be right although one allocation has ended twice and another one never
         done = done and ((not trouble and not _replaced(counts, child)) or _each_ended_well(tables, child))
+    if child.run is not None and done and not _has_done_its_work(tables, child):
+        return "stopped"
     if child.stop and not done:
         return "stopped"
     return "complete" if done else "failed"
@@ -57,3 +62,8 @@ def _each_ended_well(tables: Tables, child: Job) -> bool:
         if alloc.client_status == ClientStatus.COMPLETE and not alloc.next_allocation
     }
     return all((group.name, at) in well for group in child.task_groups for at in range(group.count))
+
+
+def _has_done_its_work(tables: Tables, run: Job) -> bool:
+    """A run that was stopped is not replaced, and its allocation counts as complete."""
+    return not any(alloc.server_terminal for alloc in tables.allocs.by_job(run.key, brief=True))

@@ -310,6 +310,10 @@ class State:
         """The archived logs that nodes keep under this job."""
         return job_logs.kept_logs(self._tables, namespace, job_id)
 
+    def runs_of(self, namespace: str, job_id: str) -> list[Job]:
+        """The one-off and scheduled runs of a job, the oldest first. They are not among its `children`."""
+        return self._tables.runs_of((namespace, job_id))
+
     def launches(self, namespace: str, job_id: str) -> Launches | None:
         """When a job was and will be launched, and how its launches ended."""
         return self._tables.launches.get((namespace, job_id))

@@ -251,6 +251,7 @@ class Tables:
         self.summaries = table("summaries", JobSummary, _job_key, "summaries")
         self.rollouts = table("rollouts", Rollout, lambda row: row.key, "rollouts")
         self.launches = table("launches", Launches, _job_key, "launches")
+        self.schedules = table("schedules", Launches, lambda row: row.schedule_key, "launches")
         self.failures = table("failures", JobFailures, _job_key, "failures")
         self.job_logs = table("job_logs", JobLogs, _job_key, "failures")
         self.scaling = table("scaling", JobScaling, _job_key, "scaling")
@@ -319,6 +320,12 @@ class Tables:
         for name in names:
             setattr(self, name, getattr(old, name))
             self.stored[name] = old.stored[name]
+
+    def runs_of(self, parent: JobKey) -> list[Job]:
+        """The runs of a job, the oldest first."""
+        namespace, _ = parent
+        runs = (self.jobs.get((namespace, run_id)) for run_id in self.job_index.run_ids.get(parent, ()))
+        return sorted(filter(None, runs), key=lambda run: run.create_index)
 
     def put_job(self, job: Job) -> None:
         """Insert or replace the latest version."""

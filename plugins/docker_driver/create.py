@@ -28,6 +28,7 @@ from plugins.docker_driver.permissions import capabilities, check_privileges, re
 from plugins.docker_driver.settings import DockerSettings
 from plugins.docker_driver.units import duration_s
 from plugins.driver import DriverError, Limits, TaskConfig
+from plugins.run_config import RunConfig
 
 LABEL_TASK: Final = "encamp.task_id"
 LABEL_ALLOC: Final = "encamp.alloc_id"
@@ -126,11 +127,13 @@ def create_body(
         ("Hostname", config.hostname),
         ("MacAddress", config.mac_address),
         ("Entrypoint", config.entrypoint),
-        ("Cmd", _command(config)),
+        ("Cmd", list(task.run_command) or _command(config)),
         ("Healthcheck", config.healthchecks and _healthcheck(config.healthchecks)),
     ):
         if value:
             body[key] = value
+    if task.run is not None:
+        _adapt_to_run(body, task.run)
     endpoint = _endpoint(config)
     is_shared = mode in ("host", "none") or mode.startswith("container:")
     if endpoint and (is_shared or mode in ("bridge", "default")):
@@ -143,6 +146,19 @@ def create_body(
     if endpoint:
         body["NetworkingConfig"] = {"EndpointsConfig": {mode: endpoint}}
     return body
+
+
+def _adapt_to_run(body: dict[str, Any], run: RunConfig) -> None:
+    # Traefik finds containers by their labels, and must not take a run for an instance
+    labels = {key: value for key, value in body["Labels"].items() if not key.startswith("traefik.")}
+    body["Labels"] = labels | {"traefik.enable": "false"}
+    if not run.is_attached:
+        return
+    body |= dict.fromkeys(("OpenStdin", "StdinOnce", "AttachStdin", "AttachStdout", "AttachStderr"), True)
+    body["Tty"] = run.terminal is not None
+    body["HostConfig"]["LogConfig"] = {"Type": "none"}
+    if run.terminal is not None:
+        body["HostConfig"]["ConsoleSize"] = list(run.terminal)
 
 
 def _check_joining(config: DockerConfig) -> None:

@@ -26,6 +26,7 @@ from plugins.common import TaskView
 from plugins.configblock import decode
 from plugins.cpu_rate import CpuRate
 from plugins.docker_driver import preflight
+from plugins.docker_driver.attached import ContainerAttachment
 from plugins.docker_driver.cgroups import SharedParent
 from plugins.docker_driver.config import DockerConfig
 from plugins.docker_driver.create import LABEL_ALLOC, LABEL_TASK, container_name, joins_allocation
@@ -61,6 +62,7 @@ from plugins.docker_driver.units import duration_s, split_image
 from plugins.docker_driver.view import view_of
 from plugins.docker_driver.visibility import why_hidden
 from plugins.driver import (
+    Attachment,
     Capabilities,
     ConfigError,
     Driver,
@@ -272,6 +274,35 @@ class DockerDriver(Driver):
         self._track(task.id, state)
         self._tasks[task.id].cpu = CpuRate(started_ns=time.monotonic_ns())
         return self._handle(task.id, state)
+
+    @classmethod
+    def takes_one_off_runs(cls) -> bool:
+        return True
+
+    async def start_attached(self, task: TaskConfig) -> tuple[TaskHandle, Attachment]:
+        assert task.run is not None
+        terminal = task.run.terminal
+
+        def has_ended() -> bool:
+            tracked = self._tasks.get(task.id)
+            if tracked is None:
+                return True
+            # a container that has ended before its start returned has no known process
+            was_brief = not tracked.state.pid
+            return was_brief or tracked.has_ended()
+
+        attachment = ContainerAttachment(self.engine, tty=terminal is not None, has_ended=has_ended)
+        self.launcher.before_start[task.id] = attachment.open
+        try:
+            handle = await self.start(task)
+            if terminal is not None:
+                await attachment.resize(*terminal)
+        except BaseException:
+            await attachment.close()
+            raise
+        finally:
+            del self.launcher.before_start[task.id]
+        return handle, attachment
 
     async def _image(self, task: TaskConfig, config: DockerConfig) -> str:
         if task.pinned_image is not None:

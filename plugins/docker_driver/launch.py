@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from pathlib import Path
 from typing import Any, ClassVar, Final, TypeVar
@@ -85,6 +85,8 @@ class Launcher:
         self.node_name = node_name
         self.report = report
         self.logger = logger
+        #: task id -> what is called with the id of its container, between the creation and the start.
+        self.before_start: dict[str, Callable[[str], Awaitable[None]]] = {}
         #: container name -> its change that is in progress.
         self._changes: dict[str, asyncio.Future[Any]] = {}
 
@@ -343,6 +345,8 @@ class Launcher:
                     return str(found["Id"])
         container_id = str(made["Id"])
         try:
+            if task.id in self.before_start:
+                await self.before_start[task.id](container_id)
             await self._change(name, lambda client: client.start(container_id))
         except DriverError as error:
             await self._clean_up(name, container_id)

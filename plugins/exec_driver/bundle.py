@@ -61,6 +61,8 @@ class Wanted(NamedTuple):
     shared_network: TaskNetwork | None = None
     #: whether the task is in a restricted namespace.
     is_restricted: bool = False
+    #: the rows and columns of its terminal; None: it has none.
+    terminal: tuple[int, int] | None = None
 
 
 def configuration(wanted: Wanted) -> dict[str, Any]:
@@ -91,8 +93,12 @@ def configuration(wanted: Wanted) -> dict[str, Any]:
 def _process(wanted: Wanted) -> dict[str, Any]:
     bounding, ambient = wanted.capabilities
     held = bounding if wanted.account.uid == 0 else ambient
+    terminal: dict[str, Any] = {"terminal": False}
+    if wanted.terminal is not None:
+        rows, columns = wanted.terminal
+        terminal = {"terminal": True, "consoleSize": {"height": rows, "width": columns}}
     return {
-        "terminal": False,
+        **terminal,
         "args": wanted.argv,
         "env": [f"{key}={value}" for key, value in wanted.env.items()],
         "cwd": wanted.work_dir,

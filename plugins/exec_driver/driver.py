@@ -29,6 +29,7 @@ from plugins.cgroups.detect import ENABLE_MEMORY, Machine
 from plugins.cgroups.layout import plan_for_runtime
 from plugins.common import TaskView
 from plugins.driver import (
+    Attachment,
     Capabilities,
     ConfigError,
     DriverContext,
@@ -177,6 +178,15 @@ class ExecDriver(SupervisedDriver):
             await self.supervisor.protect_reservations(grown=True)
         return self.remember(info, state)
 
+    @classmethod
+    def takes_one_off_runs(cls) -> bool:
+        return True
+
+    async def start_attached(self, task: TaskConfig) -> tuple[TaskHandle, Attachment]:
+        from plugins.supervisor.attached import start_attached
+
+        return await start_attached(self.start, task, self.context.data_dir, runtime_makes_terminal=True)
+
     def _etc_of(self, task: TaskConfig) -> list[Piece]:
         shown = map(os.path.normpath, self._config.chroot_env or [ETC])
         return with_own_files(self._etc.pieces(), task.task_dir) if ETC in shown else []
@@ -229,9 +239,11 @@ class ExecDriver(SupervisedDriver):
             )
         pieces = view(task, self._config.chroot_env, etc)
         env = {"PATH": DEFAULT_PATH, **task.env}
-        program = find_inside(config.command, env["PATH"], pieces, task.task_dir)
+        command, *args = task.run_command or (config.command, *config.args)
+        program = find_inside(command, env["PATH"], pieces, task.task_dir)
         return Wanted(
-            argv=[program, *config.args],
+            argv=[program, *args],
+            terminal=task.run.terminal if task.run else None,
             env=env,
             work_dir=config.work_dir or "/",
             account=account,
@@ -273,6 +285,8 @@ class ExecDriver(SupervisedDriver):
         self, task: TaskConfig, account: Account, bundle: Path, key: str, state: dict[str, Any]
     ) -> ProcessSpec:
         options = ["--no-pivot"] if self._config.no_pivot_root else []
+        if task.run is not None and task.run.console_socket:
+            options += ["--console-socket", task.run.console_socket]
         pid_file = str(bundle / "pid")
         return ProcessSpec(
             id=task.id,
@@ -284,6 +298,7 @@ class ExecDriver(SupervisedDriver):
             cgroup=cast(dict[str, Any], state["cgroup"]),
             logs=LogTarget.of(task.logs, task.task),
             launcher=Launcher(pid_file=pid_file),
+            stdio=list(task.run.stdio) if task.run else [],
         )
 
     async def destroy(self, task_id: str) -> None:

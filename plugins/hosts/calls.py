@@ -36,6 +36,7 @@ class DriverFacts(msgspec.Struct, frozen=True, kw_only=True):
     capabilities: Capabilities = Capabilities()
     task_config: Schema
     plugin_config: Schema | None = None
+    takes_one_off_runs: bool = False
 
 
 class ProbeFacts(msgspec.Struct, frozen=True, kw_only=True):

@@ -20,6 +20,7 @@ import msgspec
 from plugins.common import DriverError, ExitResult, TaskNotFound
 from plugins.configblock import decode
 from plugins.driver import (
+    Attachment,
     Driver,
     DriverContext,
     DriverEvent,
@@ -302,6 +303,15 @@ class HostedDriver(Driver):
             account = find_account(task.user or str(os.geteuid()))
             check_allowed(self.name, account, settings.denied_host_uids, settings.denied_host_gids)
         return await self.plugin.hosts.here(self._start(task))
+
+    @classmethod
+    def takes_one_off_runs(cls) -> bool:
+        return cls.facts.takes_one_off_runs
+
+    async def start_attached(self, task: TaskConfig) -> tuple[TaskHandle, Attachment]:
+        from plugins.supervisor.attached import start_attached
+
+        return await start_attached(self.start, task, self.context.data_dir)
 
     async def recover(self, handle: TaskHandle) -> None:
         """Take over a running task again."""

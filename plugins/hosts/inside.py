@@ -57,6 +57,7 @@ def description_of(plugins: PluginManager) -> Description:
             capabilities=kind.capabilities,
             task_config=describe(kind.task_config),
             plugin_config=describe(kind.plugin_config) if kind.plugin_config is not None else None,
+            takes_one_off_runs=kind.takes_one_off_runs(),
         )
         for name, kind in plugins.drivers().items()
     ]

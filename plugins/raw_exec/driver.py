@@ -70,6 +70,10 @@ class RawExecDriver(ProcessDriver):
         )
         return Fingerprint(attributes={"driver.raw_exec": "1"}, description=note)
 
+    @classmethod
+    def takes_one_off_runs(cls) -> bool:
+        return True
+
     async def start(self, task: TaskConfig) -> TaskHandle:
         if not (self.context.dev or self._config.enabled):
             raise DriverError("driver 'raw_exec' is disabled on this node")

@@ -141,6 +141,11 @@ class SupervisorClient:
                 "a network. The agent replaces it when it starts while no task of raw_exec, exec or java runs here: "
                 "drain the node, then restart the agent"
             )
+        if spec.stdio and self._keeper.version < protocol.STDIO:
+            raise SupervisorUnavailable(
+                f"the supervisor of {self.directory} (pid {self.pid}) is of an older version and cannot attach to "
+                "tasks; use -detach, or drain the node and restart its agent"
+            )
         key = key_of(spec.id)
         try:
             self._keeper.spares.open(key, make=True)

@@ -27,10 +27,12 @@ if TYPE_CHECKING:
     from typing import Any
 
 #: increased with every addition; a newer client asks an older supervisor to replace itself.
-VERSION = 4
+VERSION = 5
 #: the first version that knows `network` in a specification. Older ones ignore it, and would start the task in the
 #: network of the host.
 NETWORKS = 2
+#: the first version that knows `stdio` in a specification.
+STDIO = 5
 #: largest message on the socket itself; well below the default socket buffer of 208 KiB.
 INLINE_MAX_BYTES = 48 * 1024
 #: largest body that is accepted; by default, the kernel limits argv and env of a process to 2 MiB.

@@ -37,15 +37,15 @@ async def run_command(
     on_resize: Callable[[], None] = lambda: None,
 ) -> ExitResult:
     """Run a command next to a task, and transfer its streams. Cancelling kills it. Raises: DriverError."""
-    session = _Terminal() if spec.tty else _Pipes()
+    session = _new_terminal() if spec.tty else _Pipes()
     outputs: list[asyncio.Task[None]] = []
     inputs: list[asyncio.Task[None]] = []
     command = asyncio.ensure_future(client.run(task_id, spec, session.child))
     try:
-        outputs = [asyncio.ensure_future(_deliver(fd, name, io)) for fd, name in session.outputs]
-        inputs = [asyncio.ensure_future(_feed(session, io))]
-        if isinstance(session, _Terminal):
-            inputs.append(asyncio.ensure_future(_resize(session, io, on_resize)))
+        outputs = [asyncio.ensure_future(deliver(fd, name, io)) for fd, name in session.outputs]
+        inputs = [asyncio.ensure_future(feed(session, io))]
+        if isinstance(session, Terminal):
+            inputs.append(asyncio.ensure_future(resize(session, io, on_resize)))
         while not command.done():
             pending: list[asyncio.Future[Any]] = [command, *(task for task in outputs if not task.done())]
             await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
@@ -66,7 +66,7 @@ async def run_command(
         session.close()
 
 
-class _Session:
+class Streams:
     """The file descriptors of one command: `child` is given to the command, the others stay here."""
 
     child: tuple[int, int, int]
@@ -87,7 +87,7 @@ class _Session:
         self.end_input()
 
 
-class _Pipes(_Session):
+class _Pipes(Streams):
     def __init__(self) -> None:
         in_read, self.stdin = os.pipe2(os.O_CLOEXEC)
         out_read, out_write = os.pipe2(os.O_CLOEXEC)
@@ -98,15 +98,12 @@ class _Pipes(_Session):
             os.set_blocking(fd, False)
 
 
-class _Terminal(_Session):
-    def __init__(self) -> None:
-        self.master, slave = os.openpty()
+class Terminal(Streams):
+    def __init__(self, master: int) -> None:
+        self.master = master
         os.set_blocking(self.master, False)
-        self.child = (slave, os.dup(slave), os.dup(slave))
         self.stdin = os.dup(self.master)
         self.outputs = [(self.master, "stdout")]
-        # a usable default until the caller sends the real size
-        self.resize(24, 80)
 
     def resize(self, rows: int, columns: int) -> None:
         """Change the terminal's size; the kernel sends SIGWINCH."""
@@ -118,6 +115,15 @@ class _Terminal(_Session):
             with contextlib.suppress(OSError):
                 os.write(self.stdin, b"\x04")
         super().end_input()
+
+
+def _new_terminal() -> Terminal:
+    master, slave = os.openpty()
+    terminal = Terminal(master)
+    terminal.child = (slave, os.dup(slave), os.dup(slave))
+    # a usable default until the caller sends the real size
+    terminal.resize(24, 80)
+    return terminal
 
 
 async def _until(add: Callable[..., Any], remove: Callable[[int], Any], fd: int) -> None:
@@ -145,7 +151,7 @@ def _writable(fd: int) -> Coroutine[Any, Any, None]:
     return _until(loop.add_writer, loop.remove_writer, fd)
 
 
-async def _deliver(fd: int, name: Literal["stdout", "stderr"], io: ExecIO) -> None:
+async def deliver(fd: int, name: Literal["stdout", "stderr"], io: ExecIO) -> None:
     while True:
         try:
             data = os.read(fd, _CHUNK_BYTES)
@@ -161,7 +167,7 @@ async def _deliver(fd: int, name: Literal["stdout", "stderr"], io: ExecIO) -> No
         await io.output(name, data)
 
 
-async def _feed(session: _Session, io: ExecIO) -> None:
+async def feed(session: Streams, io: ExecIO) -> None:
     async for data in io.stdin():
         view = memoryview(data)
         while view:
@@ -174,7 +180,7 @@ async def _feed(session: _Session, io: ExecIO) -> None:
     session.end_input()
 
 
-async def _resize(session: _Terminal, io: ExecIO, on_resize: Callable[[], None]) -> None:
+async def resize(session: Terminal, io: ExecIO, on_resize: Callable[[], None]) -> None:
     async for rows, columns in io.resizes():
         session.resize(rows, columns)
         on_resize()

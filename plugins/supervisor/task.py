@@ -158,13 +158,15 @@ class Task:
             self.open_pumps()
             fds.append(os.open(os.devnull, os.O_RDONLY | os.O_CLOEXEC))
             fds += [self._open_for_task(stream) for stream in STREAMS]
+            for number, path in enumerate(self.spec.get("stdio") or ()):
+                fds.append(self._open_attached(path, is_input=number == 0))
             if self.layout is not None and not self.spec.get("launcher"):
                 for problem in group.create(self.layout):
                     log(f"{self.id}: {problem}")
             spec = self.spec
             if self.layout is None:
                 spec = {**spec, "env": {**spec["env"], MARKER: self.marker}}
-            self._child = spawn.fork(spec, (fds[0], fds[1], fds[2]))
+            self._child = spawn.fork(spec, (fds[-3], fds[-2], fds[-1]))
             self._note_child(self._child)
         except OSError as error:
             self.fail(
@@ -201,7 +203,18 @@ class Task:
     def _open_for_task(self, stream: str) -> int:
         path = os.path.join(self.records.path(self.key), stream)
         # read and write: so the task never gets SIGPIPE, and the pipe exists as long as the task
-        fd = os.open(path, os.O_RDWR | os.O_CLOEXEC)
+        return self._given_to_user(os.open(path, os.O_RDWR | os.O_CLOEXEC))
+
+    def _open_attached(self, path: str, *, is_input: bool) -> int:
+        mode = os.O_RDONLY if is_input else os.O_WRONLY
+        if self.spec.get("tty"):
+            mode = os.O_RDWR
+        # the agent may have closed the other end meanwhile, and the supervisor must not wait for it
+        fd = os.open(path, mode | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC)
+        os.set_blocking(fd, True)
+        return self._given_to_user(fd)
+
+    def _given_to_user(self, fd: int) -> int:
         uid = max(self.spec.get("log_uid", -1), self.spec.get("uid", -1))
         if uid >= 0:
             # programs that open /dev/stdout again must own it

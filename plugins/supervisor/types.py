@@ -76,6 +76,10 @@ class ProcessSpec(msgspec.Struct, frozen=True, kw_only=True):
     join: list[str] = []
     logs: LogTarget | None = None
     launcher: Launcher | None = None
+    #: the files that it gets as its three streams, in place of the logs; []: none.
+    stdio: list[str] = []
+    #: `stdio` is a terminal, which becomes its controlling one.
+    tty: bool = False
 
 
 class CommandSpec(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

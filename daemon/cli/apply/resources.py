@@ -512,7 +512,7 @@ class DeclaredJob(Resource):
 
 def project_volume(job: Job, name: str) -> DynamicVolume:
     """A new volume of a Compose project."""
-    groups = (each for each in job.task_groups if each.count and (job.colocate or each.volumes))
+    groups = (each for each in job.task_groups if each.is_wanted and (job.colocate or each.volumes))
     constraints = dict.fromkeys((*job.constraints, *(each for group in groups for each in group.constraints)))
     return DynamicVolume(
         id=str(uuid.uuid4()),

@@ -1,34 +1,20 @@
-"""`encamp alloc exec`: runs a command inside a task, with a terminal if there is one.
-
-Theory: the terminal is set to raw mode, so that every key goes to the command, including Ctrl-C. The command gets
-changes of the window size. The terminal is always restored at the end. `~.` at the beginning of a line ends a session
-that hangs.
-"""
+"""`encamp alloc exec`: runs a command inside a task, with a terminal if there is one."""
 
 from __future__ import annotations
 
-import os
-import signal
 import sys
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
 from typing import Any
 
 import click
 
-from daemon.api.alloc_files import ALLOC_EXEC, ExecInput, ExecOutput
+from daemon.api.alloc_files import ALLOC_EXEC
 from daemon.cli import alloc_choice, complete
-from daemon.cli.console import write_raw
 from daemon.cli.framework import command, option
-from daemon.cli.session import Session, StreamPort
-from daemon.cli.tail import Escape
+from daemon.cli.relay import Relay
+from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
-from daemon.model.base import decode, encode
-from daemon.model.errors import EncampError, InvalidInput, PeerFault
-
-CHUNK = 16 * 1024
-TICK_S = 1.0
+from daemon.model.errors import InvalidInput
 
 
 @command(
@@ -112,135 +98,4 @@ def run(
     """Run something in a task. Returns its exit code."""
     request = {"id": alloc.id, "namespace": alloc.namespace, "task": task, "tty": terminal, **what}
     with session.stream(ALLOC_EXEC, **request) as stream:
-        return _Run(stream, terminal, interactive, escape).run()
-
-
-class _NotSent(Exception):
-    """The stream takes no more input. The argument is its error."""
-
-
-class _Run:
-    """One running command: stdin to the stream, the stream to stdout and stderr."""
-
-    def __init__(self, stream: StreamPort, terminal: bool, interactive: bool, escape: bytes) -> None:
-        self._stream = stream
-        self._terminal = terminal
-        self._escape = Escape(escape if terminal else b"")
-        self._stdin: int | None = sys.stdin.fileno() if interactive else None
-
-    def run(self) -> int:
-        """Run until the command ends; return its exit code."""
-        try:
-            return self._relay()
-        except _NotSent as failure:
-            # a command may end before it has read all its input
-            if (code := self._output()) is None:
-                raise failure.args[0] from None
-            return code
-
-    def _relay(self) -> int:
-        with ExitStack() as stack:
-            resized = -1
-            if self._terminal:
-                assert self._stdin is not None
-                stack.enter_context(_raw(self._stdin))
-                resized = stack.enter_context(_resizes())
-                self._send_size()
-            elif self._stdin is None:
-                self._send(ExecInput(close=True))
-            while True:
-                fds = [fd for fd in (self._stdin, resized) if fd is not None and fd >= 0]
-                # a send that waits reads no output, and a command whose output is not read takes no more input
-                ready, readable = self._stream.poll(fds if self._stream.can_send else [], TICK_S)
-                if resized in readable:
-                    os.read(resized, CHUNK)
-                    self._send_size()
-                if ready and (code := self._output()) is not None:
-                    return code
-                if self._stdin in readable and not self._input():
-                    return 1
-
-    def _output(self) -> int | None:
-        """Print the output that has arrived. Returns the exit code when the command has ended, otherwise None."""
-        while True:
-            try:
-                data = self._stream.recv(0)
-            except TimeoutError:
-                return None
-            if data is None:
-                raise PeerFault("the node closed the session without an exit code")
-            frame = decode(data, ExecOutput)
-            if frame.stdout:
-                write_raw(sys.stdout, frame.stdout)
-            if frame.stderr:
-                write_raw(sys.stderr, frame.stderr)
-            if frame.error:
-                sys.stderr.write(f"Error: {frame.error}\n")
-            if frame.exited:
-                # -1 means that no command has run
-                return 1 if frame.exit_code < 0 else frame.exit_code or int(bool(frame.error))
-
-    def _input(self) -> bool:
-        """Send what the user typed. Returns False when the user ends the session."""
-        assert self._stdin is not None
-        data = os.read(self._stdin, CHUNK)
-        if not data:
-            self._stdin = None
-            self._send(ExecInput(close=True))
-            return True
-        sent, leave = self._escape.feed(data)
-        if sent:
-            self._send(ExecInput(stdin=sent))
-        return not leave
-
-    def _send(self, frame: ExecInput) -> None:
-        try:
-            self._stream.send(encode(frame))
-        except EncampError as error:
-            raise _NotSent(error) from None
-
-    def _send_size(self) -> None:
-        size = os.get_terminal_size(sys.stdout.fileno())
-        self._send(ExecInput(rows=size.lines, columns=size.columns))
-
-
-@contextmanager
-def _raw(fd: int) -> Iterator[None]:
-    """Set the terminal to raw mode, and restore it afterwards, also on SIGTERM and SIGHUP."""
-    import termios
-    import tty
-
-    before = termios.tcgetattr(fd)
-
-    def leave(number: int, _: Any) -> None:
-        raise SystemExit(128 + number)
-
-    handlers = {number: signal.signal(number, leave) for number in (signal.SIGTERM, signal.SIGHUP)}
-    try:
-        tty.setraw(fd)
-        yield
-    finally:
-        termios.tcsetattr(fd, termios.TCSADRAIN, before)
-        for number, handler in handlers.items():
-            signal.signal(number, handler)
-
-
-@contextmanager
-def _resizes() -> Iterator[int]:
-    """A file descriptor that becomes readable when the terminal's size changes."""
-    reader, writer = os.pipe()
-    os.set_blocking(writer, False)
-
-    def wake(*_: Any) -> None:
-        try:
-            os.write(writer, b"r")
-        except BlockingIOError:
-            return
-
-    before = signal.signal(signal.SIGWINCH, wake)
-    try:
-        yield reader
-    finally:
-        signal.signal(signal.SIGWINCH, before)
-        os.close(reader)
-        os.close(writer)
+        return Relay(session, stream, terminal, interactive, escape).run()

@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 
 from daemon.api.jobs import JOB_DISPATCH, JOB_GET, PERIODIC_FORCE
-from daemon.cli import complete, resolve
+from daemon.cli import complete, resolve, targets
 from daemon.cli.durations import DURATION
 from daemon.cli.following import follow
 from daemon.cli.following.judge import Outcome
@@ -111,21 +111,36 @@ def dispatch(
     return 2 if ended.exit_code else 0
 
 
-@command("force", example="encamp job periodic force nightly")
-@click.argument("job", shell_complete=complete.jobs)
+@command("force", example="encamp job periodic force nightly\nencamp job periodic force -wait shop/cleanup")
+@click.argument("job", metavar="JOB[/GROUP]", shell_complete=complete.jobs)
 @option("-detach", is_flag=True, help="Do not follow the launch.")
+@option("-wait", is_flag=True, help="Wait until the launch is complete. Exits 2 if it fails.")
 @verbose_option
 @json_option
 @with_session
-def force(session: Session, job: str, detach: bool, verbose: bool, as_json: bool) -> int:
-    """Launch a periodic job now, regardless of its schedule and prohibit_overlap."""
-    stub = resolve.job(session, job)
-    answer = session.call(PERIODIC_FORCE, job_id=stub.id, namespace=stub.namespace)
+def force(session: Session, job: str, detach: bool, wait: bool, verbose: bool, as_json: bool) -> int:
+    """Launch a periodic job now, regardless of its schedule and prohibit_overlap.
+
+    JOB/GROUP runs a group that has a schedule, such as a Compose service with `cron`, unless it is running already.
+    """
+    if detach and wait:
+        raise InvalidInput("-detach and -wait cannot be combined")
+    stub, group = targets.locate(session, job)
+    answer = session.call(PERIODIC_FORCE, job_id=stub.id, group=group, namespace=stub.namespace)
     report = [f"Launched Job ID = {answer.job_id}", f"Evaluation ID   = {answer.eval_id or '<none>'}"]
     session.show(answer, report, as_json=as_json)
-    if detach or not answer.eval_id:
+    follower = follow.Follower(session, stub.namespace, verbose=verbose)
+    if answer.eval_id and not detach:
+        if not wait:
+            return follow.evaluation(session, answer.eval_id, stub.namespace, verbose=verbose).exit_code
+        # with max_running, it may have to wait for its turn
+        verdict = follower.evaluation(answer.eval_id, limit_s=FOLLOW_S)
+        if verdict.outcome is not Outcome.PLACED:
+            return follower.end(verdict).exit_code
+    if not wait:
         return 0
-    return follow.evaluation(session, answer.eval_id, stub.namespace, verbose=verbose).exit_code
+    launch = follower.fetch(JOB_GET, id=answer.job_id).job
+    return 2 if follower.completion(launch, launch.version, FOLLOW_S).exit_code else 0
 
 
 def _payload(source: str | None) -> bytes:

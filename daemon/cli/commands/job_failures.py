@@ -5,9 +5,10 @@ from __future__ import annotations
 import time
 
 import click
+from msgspec.structs import replace
 
 from daemon.api.failures import JOB_FAILURES
-from daemon.cli import complete, resolve
+from daemon.cli import complete, resolve, targets
 from daemon.cli.commands.usage import memory_curve
 from daemon.cli.framework import command, json_option
 from daemon.cli.session import Session
@@ -18,7 +19,7 @@ from daemon.model.errors import NotFound
 
 
 @command("failures", example="encamp job failures web\nencamp job failures -json nightly")
-@click.argument("job", shell_complete=complete.jobs)
+@click.argument("job", metavar="JOB[/GROUP]", shell_complete=complete.jobs)
 @json_option
 @with_session
 def failures(session: Session, job: str, as_json: bool) -> None:
@@ -28,18 +29,24 @@ def failures(session: Session, job: str, as_json: bool) -> None:
     """
     session, job = resolve.in_namespace(session, job)
     namespace, console = session.namespace, session.console
+    group = ""
     try:
         found = session.call(JOB_FAILURES, id=job)
     except NotFound:
-        stub = resolve.job(session, job)
+        stub, group = targets.locate(session, job)
         namespace = stub.namespace
         found = session.call(JOB_FAILURES, id=stub.id, namespace=namespace)
+    if group:
+        found = replace(
+            found, failures=tuple(failure for failure in found.failures if failure.group == group)
+        )
     if as_json:
         console.json(found.failures)
         return
+    subject = f'Group "{found.job_id}/{group}"' if group else f'Job "{found.job_id}"'
     count = sum(each.count for each in found.failures)
     console.line(
-        f'Job "{clean(found.job_id)}" has had {many(count, "failure") if count else "no failure"} in the last '
+        f"{clean(subject)} has had {many(count, 'failure') if count else 'no failure'} in the last "
         f"seven days."
     )
     for each in found.failures:

@@ -179,7 +179,7 @@ class _Logs:
         if answer is None:
             return
         self._start_index = max((alloc.create_index for alloc in self._allocs(self._job_id)), default=0)
-        self._follows_launches = self._wants_history and is_parent(answer.job)
+        self._follows_launches = self._wants_history and (is_parent(answer.job) or bool(answer.schedules))
         if self._follows_launches:
             self._ended_launches = {id_ for id_, has_ended in self._launches().items() if has_ended}
 
@@ -255,7 +255,11 @@ class _Logs:
     def _runs(self) -> Sequence[Run]:
         """The latest launches, the newest first."""
         answer = self._job()
-        return answer.launches.runs if answer is not None and answer.launches is not None else ()
+        if answer is None:
+            return ()
+        rows = [row for row in answer.schedules if self._group in ("", row.group)]
+        runs = (run for row in (*rows, answer.launches) if row is not None for run in row.runs)
+        return sorted(runs, key=lambda run: -run.launch_ns) if rows else list(runs)
 
     def _follow_all(self, started: list[Source]) -> None:
         """Print until the job has ended."""

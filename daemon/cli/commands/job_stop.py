@@ -99,6 +99,10 @@ def _stop(
     # after a purge, there are no allocations to wait for; so without -detach, the purge comes last
     answer = session.call(JOB_DEREGISTER, purge=purge and detach, **wish)
     started = _stop_launches(session, stub.id, common) if launches else []
+    # the servers have stopped the job's runs with it
+    started += [
+        run.job_id for run in found.runs if run.status != JobStatus.DEAD and run.job_id not in started
+    ]
     if not launches and found.children:
         _warn_of_launches(session, found.children, purge=purge)
     if detach:
@@ -106,7 +110,11 @@ def _stop(
             _purge_launches(session, stub.id, common)
         session.console.line(f"Evaluation ID: {answer.eval_id or '<none>'}")
         return 0
-    codes = [_wait(session, session.call(JOB_GET, id=id_, **at).job, "", verbose) for id_ in started]
+    codes = []
+    for launch_id in started:
+        # a one-off run is removed as soon as it has ended
+        with suppress(NotFound):
+            codes.append(_wait(session, session.call(JOB_GET, id=launch_id, **at).job, "", verbose))
     code = max([*codes, _wait(session, found.job, answer.eval_id, verbose)])
     if purge and code == 0:
         if launches:

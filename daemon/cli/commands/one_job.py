@@ -18,6 +18,7 @@ from daemon.cli.text import many
 from daemon.cli.views import deployments as deployment_view
 from daemon.cli.views import jobs as view
 from daemon.cli.views import launches as launch_view
+from daemon.cli.views import runs as run_view
 from daemon.cli.views.failures import recent
 from daemon.cli.views.metrics import failures
 from daemon.model.errors import EncampError
@@ -56,6 +57,8 @@ def show(
             "Launches": answer.launches,
             "NextLaunch": answer.next_launch_ns,
             "Children": answer.children,
+            "Schedules": answer.schedules,
+            "Runs": answer.runs,
             "Summary": answer.summary,
             "LatestDeployment": latest,
             "Allocations": allocs,
@@ -68,6 +71,7 @@ def show(
         return
     console.lines(launch_view.launches(answer, time.time_ns()))
     console.section("Launches", launch_view.runs(answer, all_=verbose))
+    console.lines(run_view.of_run(answer.job, allocs) + run_view.of_job(answer, time.time_ns(), all_=verbose))
     console.section("Summary", view.summary(answer.summary))
     console.lines(recent(stub.id, answer.failures, time.time_ns()))
     if with_evals or verbose:

@@ -75,7 +75,7 @@ class Nodes:
 
 def require_settings(session: Session, job: Job, needs: Needs, node: Node | None = None) -> None:
     """Raises Conflict, with all that an agent lacks, unless a node of the project allows its containers."""
-    tasks = (task for group in job.task_groups if group.count for task in group.tasks)
+    tasks = (task for group in job.task_groups if group.is_wanted for task in group.tasks)
     # what runs already is allowed
     changed = (
         task for task in tasks if getattr(needs.deployed.get(task.name), "config", None) != task.config

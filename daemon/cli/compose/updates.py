@@ -220,7 +220,7 @@ def pull_first(
     whole, pushed = canonicalize(job), [image for image, is_pushed in built.items() if is_pushed]
     kept = {group.name for group in whole.task_groups if not is_destructive(before, whole, group.name)}
     renewed = set(built)
-    for group in (each for each in whole.task_groups if each.count):
+    for group in (each for each in whole.task_groups if each.is_wanted):
         own = {each.node_id: each for each in running if each.task_group == group.name}
         for alloc in own.values() or (running[:1] if job.colocate else ()):
             for task in group.tasks:

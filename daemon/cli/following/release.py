@@ -32,6 +32,8 @@ class Standing(NamedTuple):
 
 def standing(job: Job, group: TaskGroup, allocs: Sequence[Allocation], since_index: int) -> Standing:
     """`allocs`: those of the group. `since_index`: that of the submission."""
+    if group.schedule is not None:
+        return Standing(f"scheduled: {group.schedule}", is_final=True)
     current = [alloc for alloc in allocs if alloc.job_version == job.version]
     is_new = any(alloc.create_index >= since_index for alloc in current)
     if group.once or group.may_complete:
@@ -119,7 +121,7 @@ class ReleaseFollower(Follower):
                 self._since_index,
             )
             for group in job.task_groups
-            if group.count and group.name not in self._finished
+            if group.is_wanted and group.name not in self._finished
         }
 
     def _show_services(self, job: Job) -> None:

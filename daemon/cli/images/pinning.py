@@ -88,7 +88,8 @@ class Pinner:
         return task
 
     def _is_wanted(self, known: TaskImage) -> bool:
-        return self._job.running_group(known.group) is not None
+        group = self._job.group(known.group)
+        return group is not None and group.is_wanted
 
     def _policy(self, known: TaskImage) -> str:
         task = self._task(known)

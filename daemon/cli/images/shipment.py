@@ -225,7 +225,8 @@ def fetch_for_revert(session: Session, earlier: Job) -> None:
     pinner = Pinner(session, earlier, PinRules())
     for known in tasks:
         task = earlier.task(known.group, known.task)
-        pin = task.image_pin if task is not None and earlier.running_group(known.group) else None
+        group = earlier.group(known.group)
+        pin = task.image_pin if task is not None and group is not None and group.is_wanted else None
         if pin is not None and not (known.pin is not None and known.pin.is_same_image(pin)):
             try:
                 pinner.fetch(known, replace(pin, was_running=False))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import tzinfo
 
 from daemon.api.jobs import JobResponse
@@ -32,8 +33,11 @@ def launches(answer: JobResponse, now_ns: int, *, zone: tzinfo | None = None) ->
 
 def runs(answer: JobResponse, *, all_: bool = False, zone: tzinfo | None = None) -> Report:
     """The last launches, newest first."""
-    found = answer.launches.runs if answer.launches is not None else ()
-    shown = found if all_ else found[:10]
+    return run_table(answer.launches.runs if answer.launches is not None else (), all_=all_, zone=zone)
+
+
+def run_table(launched: Sequence[Run], *, all_: bool, zone: tzinfo | None) -> Report:
+    shown = launched if all_ else launched[:10]
     rows: list[list[Cell]] = [
         [
             run.job_id or "<none>",
@@ -45,8 +49,8 @@ def runs(answer: JobResponse, *, all_: bool = False, zone: tzinfo | None = None)
         for run in shown
     ]
     lines = table(("Job", "Launched", "Outcome", "Ended", "Note"), rows) if rows else []
-    if len(found) > len(shown):
-        lines.append(f"... and {len(found) - len(shown)} older; -verbose shows all that are kept")
+    if len(launched) > len(shown):
+        lines.append(f"... and {len(launched) - len(shown)} older; -verbose shows all that are kept")
     return lines
 
 

@@ -61,6 +61,8 @@ def _check(job: Job, dependency: Dependency, report: Report) -> None:
             nearest(dependency.group, [each.name for each in job.task_groups]) or "set job for another job's"
         )
         report.error("group", f'the job has no group "{dependency.group}"', advice)
+    elif target.schedule is not None:
+        report.error("group", f'the group "{target.name}" runs by its schedule, so nothing can wait for it')
     elif dependency.condition == "complete" and not job.ends(target):
         advice = 'write once = true in that group, or wait for "healthy"'
         report.error(

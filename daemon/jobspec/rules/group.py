@@ -49,7 +49,8 @@ def check_group(job: Job, group: TaskGroup, report: Report) -> None:
     if group.max_run_duration_ns:
         report.need(group.max_run_duration_ns > 0, "max_run_duration", "max_run_duration cannot be negative")
         batch = job.type in (JobType.BATCH, JobType.SYSBATCH)
-        report.need(batch, "max_run_duration", "only batch jobs have a max_run_duration")
+        message = "only batch jobs and groups with a schedule have a max_run_duration"
+        report.need(batch or group.schedule is not None, "max_run_duration", message)
     disk = group.ephemeral_disk.size_mb
     report.below("ephemeral_disk").need(
         disk >= 10, "size", f"an ephemeral disk must have at least 10 MB, not {disk}"
@@ -68,7 +69,7 @@ def _check_volumes(job: Job, group: TaskGroup, report: Report) -> None:
             "the names of the job and the group do not form a valid volume name",
             "use letters, digits, - and _, and at most 117 characters in total",
         )
-        is_parent = job.periodic or job.parameterized_job
+        is_parent = job.periodic or job.parameterized_job or group.schedule
         report.need(
             not is_parent,
             "keep_anonymous_volumes",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from daemon.jobspec.rules.problem import Report, step
 from daemon.model.enums import JobType
-from daemon.model.job import Job
+from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import ParameterizedConfig, PeriodicConfig
 
 _BATCH = (JobType.BATCH, JobType.SYSBATCH)
@@ -39,11 +39,34 @@ def check_launches(job: Job, report: Report) -> None:
             "to limit the allocations of a batch job, set max_running in the group",
         )
     for group in job.task_groups:
+        _check_schedule(job, group, report.below(step("group", group.name)))
         if group.max_running:
             inner = report.below(step("group", group.name))
             inner.need(group.max_running > 0, "max_running", "max_running cannot be negative")
             message = "only groups of batch jobs have a max_running"
             inner.need(job.type is JobType.BATCH, "max_running", message)
+
+
+def _check_schedule(job: Job, group: TaskGroup, report: Report) -> None:
+    if group.schedule is None:
+        return
+    from daemon.jobspec.cron import spec_doubt, spec_problem, zone_problem
+
+    inner = report.below("schedule")
+    if job.type is not JobType.SERVICE or job.multiregion is not None:
+        message = "only a group of a service job in one region can have a schedule"
+        inner.error("", message, "give a batch job a periodic block")
+    if problem := spec_problem(group.schedule.cron):
+        inner.error("cron", problem, 'e.g. "0 3 * * *"')
+    elif doubt := spec_doubt(group.schedule.cron):
+        inner.warn("cron", doubt)
+    if problem := zone_problem(group.schedule.time_zone):
+        inner.error("time_zone", problem)
+    inner.need(bool(group.tasks), "", "a group with a schedule needs a task")
+    inner.need("/" not in group.name, "", "the name of a group with a schedule cannot contain a slash")
+    for key in ("count", "scaling", "once", "may_complete"):
+        report.need(not getattr(group, key), key, f"a group with a schedule cannot have {key}", "remove it")
+    report.need(not group.routed, "", "a group with a schedule cannot have a route")
 
 
 def _check_periodic(periodic: PeriodicConfig, report: Report) -> None:

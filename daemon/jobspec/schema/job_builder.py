@@ -120,6 +120,8 @@ class _JobBuilder(Builder):
         self._warn_if_zero(fields, "max_run_duration")
         # `count` and the `min` of a scaling block are each other's default
         scaling, count = fields.one("scaling"), fields.values.get("count")
+        if count is None and fields.one("schedule"):
+            count = 0
         lowest = scaling.values.get("min", 1 if count is None else count) if scaling else 1
         return self.plain(
             definition,

@@ -43,6 +43,7 @@ from daemon.model.job import (
     VolumeRequest,
 )
 from daemon.model.multiregion import Multiregion, MultiregionRegion, MultiregionStrategy
+from daemon.model.one_off import Schedule
 from daemon.model.pins import ImagePin
 from daemon.model.policies import (
     Affinity,
@@ -698,11 +699,16 @@ TASK = job_block("task", Task, DESTRUCTIVE, "One program. Directly inside a job,
 
 # Groups and jobs
 
+SCHEDULE = job_block("schedule", Schedule, IN_PLACE,
+    "In a service job, the group has no instances, but runs to completion on a cron schedule.",
+    Key("cron", "The cron expression.", ALLOWED, default="required"),
+    Key("time_zone", "The IANA time zone of the expression.", ALLOWED),
+)
 GROUP = job_block("group", TaskGroup, IN_PLACE,
     "Tasks that run together on one node. Each copy of the group is an allocation.",
     Key("count", "How many allocations run.", ALLOWED),
     Key("shutdown_delay", "The time between deregistering the group's services and stopping its tasks.", ALLOWED),
-    Key("max_run_duration", "In a batch job, an allocation fails when it has run for this long.",
+    Key("max_run_duration", "In a batch job or with a `schedule`, an allocation fails when it has run for this long.",
         ALLOWED, default="no limit"),
     Key("max_running", "In a batch job, how many allocations run at a time; 0 means all.", ALLOWED, own=True),
     Key("once", "In a service job, the group runs to completion, and again only when it changes.",
@@ -726,7 +732,7 @@ GROUP = job_block("group", TaskGroup, IN_PLACE,
     Child("depends_on", DEPENDS_ON, own=True), Child("disconnect", DISCONNECT), Child("scaling", SCALING),
     Child("ephemeral_disk", EPHEMERAL_DISK), Child("secret", SECRET, field="", many=True, labels=1),
     Child("service", SERVICE, update=CONDITIONAL), Child("consul", CONSUL, field="", api="Consul"),
-    Child("vault", VAULT, field=""),
+    Child("vault", VAULT, field=""), Child("schedule", SCHEDULE, own=True),
     Child("meta", None, ALLOWED, update=CONDITIONAL,
         doc="Values that the group's tasks get as `NOMAD_META_<key>`. They override those of the job."),
     label="name",

@@ -3,7 +3,8 @@
 Theory: the address that a query comes from identifies the allocation, and so the job. A colocated job is entirely on
 this node, so the answer needs no server: it has the allocations' own addresses, at which every port answers. For any
 other job, the answer has the addresses of the group's first service. A member of segments resolves the groups
-that share one with it. Its own job's names come first, so another job cannot take them over.
+that share one with it. Its own job's names come first, so another job cannot take them over. A run counts as a
+member of its parent, to which no name leads.
 """
 
 from __future__ import annotations
@@ -60,7 +61,8 @@ class Aliases:
         jobs: dict[tuple[str, str], dict[str, AllocRunner]] = defaultdict(dict)
         for runner in self._runners():
             if (network := runner.placed.network) is not None and not runner.done.is_set():
-                jobs[runner.placed.job.key][network.address] = runner
+                job = runner.placed.job
+                jobs[job.namespace, job.owner_id][network.address] = runner
         found = []
         for own in (each for each in jobs.values() if not client or client in each):
             found.append(_of_job(own))
@@ -107,7 +109,7 @@ def _with_servers(client: str, placed: Placed) -> JobAliases:
 def _of_job(own: Mapping[str, AllocRunner]) -> JobAliases:
     """`own`: the job's allocations, by their addresses."""
     job = _newest(own)
-    names: dict[str, tuple[str, ...]] = {}
+    names: dict[str, tuple[str, ...]] = dict(job.run.aliases) if job.run else {}
     for group in job.task_groups:
         for alias in {alias for network in group.networks for alias in network.aliases}:
             if job.colocate:
@@ -121,7 +123,7 @@ def _of_job(own: Mapping[str, AllocRunner]) -> JobAliases:
             names[alias] = (*names.get(alias, ()), *more)
     clients = tuple(at for at, each in own.items() if not (job.colocate and _segments(each.placed.group)))
     return JobAliases(
-        namespace=job.namespace, job_id=job.id, clients=clients, is_colocated=job.colocate, names=names
+        namespace=job.namespace, job_id=job.owner_id, clients=clients, is_colocated=job.colocate, names=names
     )
 
 
@@ -158,12 +160,12 @@ def _is_listed(runner: AllocRunner, of_job: Mapping[str, AllocRunner]) -> bool:
     """With start-first, the names lead to the old allocation until its replacement has taken over."""
     old = runner.placed.alloc.overlaps
     waits = old and any(each.placed.alloc.id == old and not each.is_leaving for each in of_job.values())
-    return not (waits or runner.is_leaving)
+    return not (waits or runner.is_leaving or runner.placed.job.run)
 
 
 def _newest(own: Mapping[str, AllocRunner]) -> Job:
     """During an update, the newest version knows the names that the others do not know yet."""
-    return max((runner.placed.job for runner in own.values()), key=lambda each: each.version)
+    return max((runner.placed.job for runner in own.values()), key=lambda job: (job.run is None, job.version))
 
 
 def _segments(group: TaskGroup) -> tuple[Segment, ...]:

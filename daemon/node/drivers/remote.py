@@ -11,6 +11,7 @@ from daemon.node.drivers.images import RemoteImageStore
 from daemon.node.drivers.starts import Starts
 from plugins.common import TaskView
 from plugins.driver import (
+    Attachment,
     Capabilities,
     Driver,
     DriverError,
@@ -65,6 +66,23 @@ class RemoteDriver:
         return await self._starts.run(
             task.id, lambda: self._host.call(self._driver.start(task), timeout_s=START_S)
         )
+
+    @property
+    def takes_one_off_runs(self) -> bool:
+        return self._driver.takes_one_off_runs()
+
+    async def start_attached(self, task: TaskConfig) -> tuple[TaskHandle, Attachment]:
+        """Like `start`, for a task that has a client."""
+        return await self._starts.run(
+            task.id, lambda: self._host.call(self._driver.start_attached(task), timeout_s=START_S)
+        )
+
+    async def relay(self, attachment: Attachment, io: ExecIO) -> None:
+        """`io` is called on the drivers' loop."""
+        await self._host.call(attachment.relay(io))
+
+    async def detach(self, attachment: Attachment) -> None:
+        await self._host.call(attachment.close(), timeout_s=_SHORT_S)
 
     async def recover(self, handle: TaskHandle) -> None:
         """Take over a running task again, after a restart of the agent."""

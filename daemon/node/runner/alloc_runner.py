@@ -29,6 +29,7 @@ from daemon.node.network.programs import NetworkProblem
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
 from daemon.node.runner.alloc_core import AllocCore
+from daemon.node.runner.attached import AttachedRun
 from daemon.node.runner.deps import RunnerDeps
 from daemon.node.runner.effects import (
     AwaitPredecessor,
@@ -76,6 +77,8 @@ class AllocRunner:
         self.core = AllocCore(self._spec(placed), record)
         self._restored = record is not None
         self._has_rebooted = self._restored and deps.rebooted
+        is_attached = placed.job.run is not None and placed.job.run.is_attached
+        self.attached = AttachedRun(is_restored=self._restored) if is_attached else None
         self._inputs: deque[i.AllocInput | Placed] = deque()
         self._woken = asyncio.Event()
         self._timers = Timers(self._on_timer)
@@ -273,7 +276,11 @@ class AllocRunner:
             else:
                 for name in self.core.tasks:
                     context = TaskContext(name, lambda: self.placed, self.layout, self._deps, self.post)
-                    self._task_runners[name] = TaskRunner(context, self._scope, self.confirmed, self.core)
+                    self._task_runners[name] = TaskRunner(
+                        context, self._scope, self.confirmed, self.core, self.attached
+                    )
+                if self.attached is not None:
+                    self._scope.spawn(self.attached.watch(self.stop), "client")
                 self._inputs.appendleft(self._first_input())
                 self._woken.set()
                 while not self.done.is_set():
@@ -286,6 +293,8 @@ class AllocRunner:
                 await self._setup.close()
             finally:
                 await self._scope.close()
+                if self.attached is not None:
+                    await self.attached.close()
 
     def _first_input(self) -> i.AllocInput:
         if self._restored:
@@ -508,7 +517,7 @@ class AllocRunner:
     async def check_replaceable(self) -> None:
         """Raises Conflict if a replacement could not start, e.g. because a secret or an artifact is gone by now."""
         for name, runner in list(self._task_runners.items()):
-            if self.is_leaving or not self.core.tasks[name].record.state.started_at_ns:
+            if self.is_leaving or self.placed.job.run or not self.core.tasks[name].record.state.started_at_ns:
                 continue
             if why := await runner.hooks.obstacle(runner.driver().capabilities):
                 raise Conflict(f'job "{self.placed.job.id}" could not start on another node. {why}')
@@ -530,6 +539,8 @@ class AllocRunner:
             raise Conflict(
                 f"allocation {self.alloc_id} is stopping or has terminated; it cannot be restarted"
             )
+        if self.placed.job.run is not None:
+            raise Conflict(f"allocation {self.alloc_id} belongs to a run, which is never repeated")
         is_in_backoff = task in self.core.tasks and self.core.tasks[task].record.phase == Phase.BACKOFF
         if task and not is_in_backoff:
             self.running(task)  # raises unless it runs

@@ -83,6 +83,8 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     consul: Callable[[], LocalAgent | None] = lambda: None
     #: raises OSError if the disk of one of these directories is no longer mounted. Blocking.
     check_mounted: Callable[[list[str]], None] = lambda paths: None
+    #: users may not run commands on this node.
+    is_exec_disabled: bool = False
     #: None: tasks get no API socket.
     serve_api: ServeApi | None = None
     #: whether a task has run in this version of its job.

@@ -29,6 +29,7 @@ from daemon.node.drivers.starts import EndedAgent
 from daemon.node.runner import inputs as i
 from daemon.node.runner import last_lines, task_events
 from daemon.node.runner.alloc_core import AllocCore
+from daemon.node.runner.attached import AttachedRun
 from daemon.node.runner.effects import Abort, Destroy, Launch, Recover, RunPreStop, StopTask, TaskEffect
 from daemon.node.runner.elsewhere import DRIVER_GRACE_S, may_run_elsewhere
 from daemon.node.runner.hooks.base import HookError, Running, TaskContext
@@ -76,8 +77,16 @@ _EXIT_CODE_WAIT_S = 300.0
 class TaskRunner:
     """Owned by the allocation's runner. Its asyncio tasks run in the runner's scope."""
 
-    def __init__(self, context: TaskContext, scope: Scope, confirmed: asyncio.Event, core: AllocCore) -> None:
+    def __init__(
+        self,
+        context: TaskContext,
+        scope: Scope,
+        confirmed: asyncio.Event,
+        core: AllocCore,
+        attached: AttachedRun | None = None,
+    ) -> None:
         """It only reads the `core`."""
+        self._attached = attached
         self._confirmed = confirmed
         self.context = context
         self._alloc_core = core
@@ -254,6 +263,8 @@ class TaskRunner:
             driver = self._deps.drivers.get(placed.task(self._name).driver)
         except DriverError as error:
             return self._failed(attempt, error.message, recoverable=error.recoverable)
+        if why := self._refusal_of_run(driver, attempt):
+            return self._failed(attempt, why, setup=True)
         try:
             start = await self.hooks.prestart(driver.capabilities)
             start.has_run = "image" in self.context.task.config and self._deps.has_run(placed, self._name)
@@ -281,6 +292,22 @@ class TaskRunner:
             return replace(answer, recoverable=True)
         return answer
 
+    def _refusal_of_run(self, driver: RemoteDriver, attempt: int) -> str:
+        """Why the task of a run must not start; "" if it may, and for any other task."""
+        run = self.context.placed().job.run
+        if run is None:
+            return ""
+        if attempt > 1:
+            return "a run is never repeated"
+        if self._deps.is_exec_disabled and not run.is_scheduled:
+            return "one-off runs are disabled on this node (client.disable_remote_exec)"
+        if (run.command or run.is_attached) and not driver.takes_one_off_runs:
+            return (
+                f"the driver {driver.name!r} can only run a task's own command, with -detach; `encamp exec` runs "
+                "a command in a running task"
+            )
+        return ""
+
     async def _check_volumes_mounted(self, placed: Placed, start: Start) -> None:
         """Raises OSError if the disk of one of the group's host volumes is no longer mounted."""
         volumes = {**start.volumes, **self._deps.view().host_volumes}
@@ -292,7 +319,10 @@ class TaskRunner:
         self, driver: RemoteDriver, config: TaskConfig, attempt: int
     ) -> i.Launched | i.LaunchFailed:
         try:
-            handle = await driver.start(config)
+            if self._attached is None:
+                handle = await driver.start(config)
+            else:
+                handle = await self._attached.start(driver, config)
             return i.Launched(attempt=attempt, handle=handle, stderr_start=self._stderr_start)
         except DriverError as error:
             ended = isinstance(error, EndedAgent)

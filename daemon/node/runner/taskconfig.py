@@ -42,6 +42,7 @@ from plugins.driver import (
     TaskConfig,
     TaskHandle,
 )
+from plugins.run_config import RunConfig
 
 
 class NodeView(msgspec.Struct, frozen=True, kw_only=True):
@@ -130,6 +131,8 @@ class Start:
     #: what a CSI plugin needs besides.
     mounts: list[Mount] = field(default_factory=list)
     env: dict[str, str] = field(default_factory=dict)
+    #: the user's variables for a one-off run. They must not reach the task's `config`.
+    run_env: dict[str, str] = field(default_factory=dict)
     #: for the registry of its image. `lacks_credentials`: the servers have not said whether there are any.
     credentials: RegistryCredentials | None = None
     lacks_credentials: bool = False
@@ -198,7 +201,7 @@ def build(
         group=alloc.task_group,
         task=name,
         config=config,
-        env={**env, **added_env},
+        env={**env, **added_env, **start.run_env, **devices.env},
         user=user,
         limits=_limits(alloc.allocated_resources.tasks.get(name), task, node.cpu_total_mhz),
         ports=port_mappings(placed, task),
@@ -211,7 +214,8 @@ def build(
         mounts=mounts,
         anonymous_volumes_dir=start.anonymous_volumes_dir,
         devices=devices,
-        logs=_logs(task, layout),
+        logs=_logs(placed.job, task, layout),
+        run=_run_config(placed.job),
     )
 
 
@@ -263,13 +267,17 @@ def _mounts(
     )
 
 
-def _logs(task: Task, layout: AllocLayout) -> LogConfig:
+def _run_config(job: Job) -> RunConfig | None:
+    return RunConfig(command=job.run.command, is_attached=job.run.is_attached) if job.run else None
+
+
+def _logs(job: Job, task: Task, layout: AllocLayout) -> LogConfig:
     return LogConfig(
         dir=str(layout.logs),
         max_files=task.log_config.max_files,
         max_file_size_mb=task.log_config.max_file_size_mb,
         rate_limit_bytes=task.log_config.rate_limit_bytes,
-        disabled=task.log_config.disabled,
+        disabled=task.log_config.disabled or (job.run is not None and job.run.is_attached),
     )
 
 

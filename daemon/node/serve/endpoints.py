@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -29,6 +30,10 @@ from daemon.node.serve.stats import host_usage, task_usage, with_devices
 from daemon.node.services.checks import Checks
 from daemon.rpc.dispatch import Call, handles
 from plugins.driver import ConfigError, DriverError
+
+#: how long the client of a run waits for the node to get its allocation.
+_ARRIVAL_S = 30.0
+_ARRIVAL_POLL_S = 0.01
 
 
 class NodeEndpoints:
@@ -217,6 +222,17 @@ class NodeEndpoints:
         task_runner, id_ = runner.running(request.task or names[0])
         command = task_runner.action(request.action) if request.action else [*request.command]
         await run_command(task_runner.driver(), id_, command, tty=request.tty, stream=call.stream)
+
+    @handles(api.ALLOC_ATTACH)
+    async def attach(self, request: api.AttachRequest, call: Call) -> None:
+        """Allocations.Attach. The client may know of the allocation before this node does."""
+        from daemon.node.serve.attach import attach
+
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_ARRIVAL_S):
+                while request.id not in self._runners:  # noqa: ASYNC110 - it takes milliseconds
+                    await asyncio.sleep(_ARRIVAL_POLL_S)
+        await attach(self._runner(request.id), request, call.stream)
 
 
 _WORDS = {Health.PASSING: "success", Health.WARNING: "warning", Health.FAILING: "failure"}

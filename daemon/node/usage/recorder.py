@@ -72,7 +72,8 @@ class UsageRecorder:
         if self._file is None and not (size.memory_limit_mb or placed.task(name).fail_on_oom):
             return
         job, alloc = placed.job, placed.alloc
-        ids = (job.parent_id, job.id) if job.parent_id else (job.id, "")
+        # what a user runs once says nothing about the needs of the job
+        ids = (job.parent_id, job.id) if job.parent_id and not job.is_one_off else (job.id, "")
         key = Key(alloc.namespace, *ids, job.create_index, alloc.id, alloc.task_group, name)
         self._runs[task_id] = driver, Run(key, size, monotonic(), is_new=is_new)
         self._on_oom[task_id] = on_oom

@@ -22,11 +22,17 @@ BATCH_S = 3600.0
 _POLL_S = 0.05
 
 
-async def await_ends(site: Site, volumes: Sequence[DynamicVolume], *, only_batch: bool) -> None:
-    """Wait for users that end by themselves, or that the servers stop. Raises: Conflict."""
+async def await_ends(
+    site: Site, volumes: Sequence[DynamicVolume], *, only_batch: bool, with_one_offs: bool = False
+) -> None:
+    """Wait for users that end by themselves, or that the servers stop. Raises: Conflict.
+
+    One-off runs count only `with_one_offs`, which is for a step in which the servers stop them.
+    """
 
     def awaited() -> list[User]:
-        return [user for user in site.users_of(volumes) if user.placed.is_batch or not only_batch]
+        users = (user for user in site.users_of(volumes) if with_one_offs or not user.placed.job.is_one_off)
+        return [user for user in users if user.placed.is_batch or not only_batch]
 
     limit_s = BATCH_S if only_batch else _stop_limit_s(awaited())
     try:
@@ -70,7 +76,7 @@ class Pause:
 
         `starts_over`: completed tasks run again afterwards, because their work is undone. Raises: Conflict.
         """
-        await await_ends(self._site, self._volumes, only_batch=True)
+        await await_ends(self._site, self._volumes, only_batch=True, with_one_offs=starts_over or is_move)
         if not starts_over:
             await self._await_prestart_tasks()
         if is_move:
@@ -106,7 +112,7 @@ class Pause:
 
     def _allocs_to_pause(self, is_move: bool) -> list[User]:
         """The users of the volumes, and the allocations that pause together with them."""
-        users = self._site.users_of(self._volumes)
+        users = [user for user in self._site.users_of(self._volumes) if not user.placed.job.is_one_off]
         companions = self._site.order.paused_with(users)
         return users + [user for user in companions if user.can_pause(is_move=is_move)]
 

@@ -49,7 +49,9 @@ class Reconciler:
         facts = self.facts
         for group in facts.job.task_groups if facts else ():
             allocs = by_group.pop(group.name, [])
-            if facts is not None and not facts.job.stop and group.count > 0:
+            if facts is not None and facts.job.run is not None and allocs and not facts.job.stop:
+                decisions.append(_without_repetition(group.name, allocs, self.nodes))
+            elif facts is not None and not facts.job.stop and group.count > 0:
                 decisions.append(GroupPass(facts, group, allocs).run())
             else:
                 decisions.append(self._retire(group.name, allocs))
@@ -64,6 +66,21 @@ class Reconciler:
     def _retire(self, name: str, allocs: list[Allocation]) -> GroupDecision:
         stopped = stop_all(self.input.job, name, allocs, self.nodes)
         return stopped if self.facts is None else keep_until_replaced(self.facts, stopped, allocs)
+
+
+def _without_repetition(name: str, allocs: list[Allocation], nodes: Mapping[str, NodeView]) -> GroupDecision:
+    """A run gets one allocation. Whatever ends that, nothing replaces it."""
+    decision = GroupDecision(name)
+    for alloc in allocs:
+        node = nodes.get(alloc.node_id)
+        if alloc.client_terminal or (node is not None and node.held):
+            continue
+        if node_lost(node):
+            decision.stops.append(Stop(alloc, StopReason.NODE_LOST, ClientStatus.LOST))
+        elif alloc.desired_transition.migrate and not alloc.server_terminal:
+            reason = StopReason.REQUEST if alloc.desired_transition.by_user else StopReason.MIGRATION
+            decision.stops.append(Stop(alloc, reason))
+    return decision
 
 
 def _keeps_its_place(alloc: Allocation) -> bool:

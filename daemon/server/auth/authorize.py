@@ -7,7 +7,8 @@ from typing import Any
 
 from daemon.api.access import Capable, Filtered, InNamespace, OnNamed, OnVariable, Role, Target
 from daemon.api.rights import Rights, variable_name
-from daemon.model.job import Job
+from daemon.api.runs import ALLOC_ATTACH
+from daemon.model.job import Job, Task
 from daemon.rpc.dispatch import Call
 from daemon.server.queries import find, find_job, namespace_of
 from daemon.state.state import State
@@ -75,6 +76,15 @@ def _authorize_in_namespace(state: State, request: Any, call: Call, needs: InNam
     capability = deciding_capability(call.rights, capability, namespace)
     call.require(capability, namespace)
     if capability == "alloc-exec" and call.target is not None and not _is_isolated(state, request, call):
+        call.require("alloc-node-exec", namespace)
+    if call.operation is ALLOC_ATTACH:
+        call.require("dispatch-job", namespace)
+
+
+def require_exec(task: Task, namespace: str, call: Call) -> None:
+    """Raises PermissionDenied, unless the caller may run commands in such a task."""
+    call.require("alloc-exec", namespace)
+    if task.driver not in _ISOLATING:
         call.require("alloc-node-exec", namespace)
 
 

@@ -29,7 +29,10 @@ class Purges(Controller):
         ended = sorted(
             key
             for key in state.table("purges").values()
-            if all(alloc.client_terminal for alloc in state.allocs_by_job(*key, brief=True))
+            if all(map(self._has_left_nodes, (key, *(run.key for run in state.runs_of(*key)))))
         )
         if ended:
             await self._context.propose(JobsPurge(time_ns=self._context.clock.now_ns(), jobs=tuple(ended)))
+
+    def _has_left_nodes(self, key: tuple[str, str]) -> bool:
+        return all(alloc.client_terminal for alloc in self._context.state.allocs_by_job(*key, brief=True))

@@ -21,6 +21,7 @@ from daemon.server.controllers import dependencies
 from daemon.server.controllers.csi import jobs as csi
 from daemon.server.controllers.disruptions import outages
 from daemon.server.controllers.ingress import admission as ingress
+from daemon.server.controllers.launches.admission import check_node_of_schedules
 from daemon.server.controllers.multiregion import admission as multiregion
 from daemon.server.controllers.volumes import admission as volumes
 from daemon.server.pins import admission as pins
@@ -85,7 +86,9 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Check(vault.check_secrets),
     Check(uploads.check_uploads),
     Check(env_steps.check_values),
+    Check(check_node_of_schedules),
     Check(job_steps.check_kind),
+    Guard(job_steps.refuse_change_of_run, tuple(Purpose)),
     Guard(edition_steps.require_edition),
     Guard(job_steps.refuse_problems),
     Guard(place_steps.require_evaluation_priority, (Purpose.REGISTER,)),

@@ -22,11 +22,12 @@ from daemon.model.base import encode
 from daemon.model.enums import JobStatus
 from daemon.model.job import Job
 from daemon.model.job_kinds import is_parent
-from daemon.model.launch import Launches, Run
+from daemon.model.launch import RUNS_KEPT, Launches, Run
 from daemon.model.summary import JobSummary
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
 from daemon.server.controllers.launches.periodic import next_ns
+from daemon.server.controllers.launches.schedules import planned
 from daemon.server.queries import (
     PAGE_MAX,
     blocking,
@@ -202,6 +203,29 @@ class JobListEndpoints:
         runs = tuple(replace(run, outcome="pending") if waits(run) else run for run in row.runs)
         return replace(row, runs=runs)
 
+    def _schedules(self, job: Job) -> tuple[Launches, ...]:
+        day_ns = self._context.clock.wall_ns()
+        rows = (planned(self._context.state, job, name, day_ns) for name in job.schedules)
+        return tuple(filter(None, map(self._with_pending, rows)))
+
+    def _runs(self, job: Job) -> tuple[api.RunStub, ...]:
+        state = self._context.state
+        runs = state.runs_of(*job.key)
+        ended_ids = [run.id for run in runs if run.is_one_off and run.status is JobStatus.DEAD]
+        recent_ids = ended_ids[-RUNS_KEPT:]
+        return tuple(
+            api.RunStub(
+                job_id=run.id,
+                group=run.task_groups[0].name,
+                is_scheduled=run.run.is_scheduled,
+                command=run.run.command,
+                submit_time_ns=state.calendar.day_ns(run.submit_time_ns),
+                status=run.status.value,
+            )
+            for run in reversed(runs)
+            if run.run is not None and (run.status is not JobStatus.DEAD or run.id in recent_ids)
+        )
+
     @handles(api.JOB_SUMMARY)
     async def summary(self, request: api.IdQuery, call: Call) -> api.JobResponse:
         """One job with its counts; the index rises when they change."""
@@ -245,6 +269,8 @@ class JobListEndpoints:
                 ),
                 failures=failures_of(state, key, self._context.clock.now_ns(), quotes=False),
                 health_description=found.problem or revert_notice(state, job),
+                schedules=self._schedules(job),
+                runs=self._runs(job),
             )
 
         launches = ("launches",) if is_parent(call.target) else ()

@@ -52,19 +52,19 @@ class LaunchEndpoints(Endpoints):
 
     @handles(api.PERIODIC_FORCE)
     async def force(self, request: api.PeriodicForceRequest, call: Call) -> api.PeriodicForceResponse:
-        """Launch a periodic job now."""
+        """Launch a periodic job now, or a group that has a schedule."""
         self._context.admit("the launch")
         self._context.check_open("the launch")
         parent: Job = call.target
-        if parent.periodic is None or parent.parameterized_job is not None:
-            raise InvalidInput(
-                f"job {parent.id!r} is not periodic: there is nothing to force", reason="not_periodic"
-            )
+        _check_forcible(parent, request.group)
         if parent.stop:
             raise InvalidInput(f"job {parent.id!r} is stopped; run it again first")
         require_places(self._context.state, parent, call.rights, "launched")
         due = Due(self._context.clock.wall_ns(), 0)
-        changes = await self._leader().launches.propose(parent, due, forced=True)
+        if request.group:
+            changes = await self._leader().schedules.propose(parent, request.group, due, forced=True)
+        else:
+            changes = await self._leader().launches.propose(parent, due, forced=True)
         launched = changes.result_as(Launched)
         return api.PeriodicForceResponse(
             index=changes.index,
@@ -73,3 +73,16 @@ class LaunchEndpoints(Endpoints):
             eval_create_index=launched.create_index if launched.eval_id else 0,
             existing=launched.existing,
         )
+
+
+def _check_forcible(job: Job, group_name: str) -> None:
+    """Raises: InvalidInput."""
+    is_periodic = job.periodic is not None and job.parameterized_job is None
+    if group_name in job.schedules or (is_periodic and not group_name):
+        return
+    if job.schedules:
+        choices = ", ".join(f"{job.id}/{name}" for name in job.schedules)
+        raise InvalidInput(f"name a group that has a schedule: {choices}")
+    if is_periodic:
+        raise InvalidInput(f"job {job.id!r} is launched as a whole; leave out the group")
+    raise InvalidInput(f"job {job.id!r} is not periodic: there is nothing to force", reason="not_periodic")

@@ -50,6 +50,7 @@ class LogArchiveEndpoints:
             # after a restore, any node may have logs of allocations that the snapshot does not know
             times += [(node.id, recovery.modify_time_ns) for node in state.nodes()]
         job_ids = [request.job_id]
+        job_ids += [run.id for run in state.runs_of(owner.namespace, request.job_id)]
         if state.children(owner.namespace, request.job_id) is not None:
             parent = owner.namespace, request.job_id
             job_ids += [job.id for job in state.jobs() if (job.namespace, job.parent_id) == parent]

@@ -53,6 +53,7 @@ from daemon.server.endpoints.removal_preflight import RemovalPreflightEndpoints
 from daemon.server.endpoints.resource import PlainEndpoints, ResourceEndpoints
 from daemon.server.endpoints.restarts import RestartEndpoints
 from daemon.server.endpoints.route_logs import RouteLogEndpoints
+from daemon.server.endpoints.runs import RunEndpoints
 from daemon.server.endpoints.scaling import ScalingEndpoints, ScalingPolicyEndpoints
 from daemon.server.endpoints.search import SearchEndpoints
 from daemon.server.endpoints.services import ServiceEndpoints
@@ -129,7 +130,6 @@ def endpoints(parts: Parts) -> list[object]:
         BindingRuleEndpoints(context, parts.tokens),
         BlobEndpoints(context, parts.blobs),
         ConsulEndpoints(context, parts.encrypter, parts.config.public_kv_prefixes),
-        CSIEndpoints(context, leader, parts.tokens),
         ConnectEndpoints(context, parts.authorities),
         DeploymentEndpoints(context, leader),
         DiskEndpoints(context, parts.to_node),
@@ -158,6 +158,7 @@ def endpoints(parts: Parts) -> list[object]:
         RestartEndpoints(context, leader, parts.to_node),
         RoleEndpoints(context),
         RouteLogEndpoints(context, parts.to_node, leader),
+        RunEndpoints(context, parts.tokens),
         ScalingEndpoints(context, leader, admission),
         ScalingPolicyEndpoints(context, leader),
         SearchEndpoints(context, leader),
@@ -187,4 +188,5 @@ def _volume_endpoints(parts: Parts) -> list[object]:
         VolumeDataEndpoints(context, leader, Repositories(context, parts.tokens), parts.to_node),
         VolumeStepEndpoints(context, leader, Repositories(context, parts.tokens), parts.registry_logins),
         BackupTargetEndpoints(context, Repositories(context, parts.tokens)),
+        CSIEndpoints(context, leader, parts.tokens),
     ]

@@ -42,7 +42,7 @@ from daemon.server.auth.acl import Acl
 from daemon.server.auth.node_secret import authenticate, own_alloc, runs_on, task_of
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
-from daemon.server.queries import WAIT_MAX_S
+from daemon.server.queries import WAIT_MAX_S, find_job
 from daemon.server.variables.access import shared_by_vault
 from daemon.server.variables.encrypted_values import EncryptedValues
 from daemon.server.variables.encrypter import Encrypter
@@ -122,7 +122,8 @@ class TemplateEndpoints:
         alloc = await self._alloc_of(request)
         state = self._context.state
         task = task_of(state, alloc, request.task)
-        values = EncryptedValues(state, self._encrypter).of_task(alloc.namespace, alloc.job_id, task)
+        owner_id = find_job(state, alloc.namespace, alloc.job_id).owner_id
+        values = EncryptedValues(state, self._encrypter).of_task(alloc.namespace, owner_id, task)
         return EncryptedEnvResponse(index=state.index, values=values)
 
     @handles(NODE_RESTART_SLOT)

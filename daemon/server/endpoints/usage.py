@@ -244,11 +244,12 @@ class UsageEndpoints:
 
 
 def _job_request(job: Job, window: Window) -> api.ReadUsageRequest:
+    is_part_of_parent = job.parent_id and not job.is_one_off
     return api.ReadUsageRequest(
         id="",
         namespace=job.namespace,
-        job_id=job.parent_id or job.id,
-        launch_id=job.id if job.parent_id else "",
+        job_id=job.parent_id if is_part_of_parent else job.id,
+        launch_id=job.id if is_part_of_parent else "",
         created=job.create_index,
         **window._asdict(),
     )

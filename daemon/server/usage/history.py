@@ -44,7 +44,11 @@ def nodes_of(state: State, job: Job, since: int, alloc: str = "") -> list[str]:
     children = state.children(*job.key)
     found = {
         each.node_id
-        for job_id in (job.id, *(children.ids if children else ()))
+        for job_id in (
+            job.id,
+            *(children.ids if children else ()),
+            *(run.id for run in state.runs_of(*job.key)),
+        )
         for each in state.allocs_by_job(job.namespace, job_id, brief=True)
         if each.id.startswith(alloc)
         and (not each.client_terminal or time_of_day(state, each.modify_time_ns) >= since)

@@ -41,8 +41,8 @@ class EncryptedValues:
             for task in group.tasks:
                 for name, value in given.get((group.name, task.name), {}).items():
                     value_id = task.encrypted_ids[name]
-                    if value_key(*job.key, value_id) not in stored:
-                        rows.append(self.seal(*job.key, value_id, value))
+                    if value_key(job.namespace, job.owner_id, value_id) not in stored:
+                        rows.append(self.seal(job.namespace, job.owner_id, value_id, value))
         return tuple(rows)
 
     def seal(self, namespace: str, job_id: str, value_id: str, value: str) -> EncryptedValue:

@@ -106,6 +106,7 @@ def why(
         health=assessment.health.value,
         failures=failures_of(state, job.key, now_ns, quotes=False),
         waits=tuple(_migration_lines(state, job, now_ns)),
+        notes=tuple(_schedule_lines(state, job)),
     )
     if is_parent(job) and not job.stop:
         return _of_parent(state, job, answer, now_ns, current)
@@ -120,6 +121,8 @@ def why(
     due = replaced_later(state, job, evals, allocs, now_ns)
     groups = []
     for group in without_repeats(state, job).task_groups:
+        if group.schedule is not None:
+            continue
         found = with_deployment(state, job, _group(state, job, group, evals, allocs, due), allocs, now_ns)
         found = with_held(state, job, _with_nodes(state, job, found, allocs, now_ns), allocs)
         if not job.stop:
@@ -193,7 +196,7 @@ def _of_parent(
             (f" ({each.desired_description})" for each in allocs if each.desired_description), ""
         )
         headline = f"the last launch, {run.job_id}, failed{cause}. {headline[0].upper()}{headline[1:]}"
-    if (launch := stuck_launch(state, job, Deadlines(now_ns))) is not None:
+    if (launch := stuck_launch(state, state.launches(*job.key), Deadlines(now_ns))) is not None:
         waiting = why(state, launch, now_ns, with_chains=False, quotes=False, current=current)
         answer = replace(answer, groups=waiting.groups)
         problem = "cannot be placed" if waiting.health == JobHealth.BLOCKED else "is not running"
@@ -304,6 +307,15 @@ def with_namespace_in_commands(answer: JobWhyResponse, namespace: str) -> JobWhy
         waits=completed(answer.waits),
         notes=completed(answer.notes),
     )
+
+
+def _schedule_lines(state: State, job: Job) -> Iterator[str]:
+    for name, schedule in job.schedules.items():
+        line = f'Group "{name}" runs by its schedule, {schedule}.'
+        row = state.table("schedules").get((*job.key, name))
+        if row is not None and (failed := row.last_failed):
+            line += f" Its last run has failed; `encamp job why {shlex.quote(failed.job_id)}` says why."
+        yield line
 
 
 def _group(

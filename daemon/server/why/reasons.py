@@ -263,7 +263,7 @@ def _name(node: Node) -> str:
 
 def queued_reason(state: State, job: Job) -> str:
     """The text for a launched job that has not begun; "" when it has, or when nothing limits it."""
-    if not job.parent_id or job.stop or job.status != JobStatus.PENDING:
+    if not job.parent_id or job.run is not None or job.stop or job.status != JobStatus.PENDING:
         return ""
     parent = state.job(job.namespace, job.parent_id)
     if (parent is not None and not parent.max_running) or not _not_begun(state, job):

@@ -109,7 +109,9 @@ class Draft(PlainDraft):
         if job.parent_id:
             # any other job may be submitted again, and must find its data
             self.remove(self.tables.bindings, job.key)
-        self._forget_values((job, *(self.tables.old_versions.pop(job.key) or ())), kept=())
+        for group_name in job.schedules:
+            self.remove(self.tables.schedules, (*job.key, group_name))
+        self._forget_values(job, (job, *(self.tables.old_versions.pop(job.key) or ())))
         self.tables.sources.pop(job.key)
         self._summary.forget(job.key)
         if self.tables.summaries.pop(job.key) is not None:
@@ -288,8 +290,12 @@ class Draft(PlainDraft):
         summaries = self._summary.write(tables, self.index)
         for child in self._ended:
             row = with_end(tables, child, self.day_ns, self.index)
-            if row is not None:
+            if row is not None and row.group:
+                self.put(tables.schedules, row)
+            elif row is not None:
                 self.put(tables.launches, row)
+            if child.run is not None:
+                self._forget_values(child, (child,))
         if self._removed:
             for former in former_nodes(tables, self._removed, self.day_ns):
                 self.put(tables.former_nodes, former)
@@ -338,18 +344,22 @@ class Draft(PlainDraft):
         kept = trimmed_versions(old, needed, keeps_revert=tables.feature_level >= 4)
         if len(kept) != len(old):
             tables.old_versions.put(key, kept)
-            self._forget_values(old, kept=(job, *kept))
+            self._forget_values(job, old)
             sources = tables.sources.get(key)
             if sources:
                 live = {job.version, *(version.version for version in kept)}
                 tables.sources.put(key, {number: text for number, text in sources.items() if number in live})
 
-    def _forget_values(self, versions: Collection[Job], *, kept: Collection[Job]) -> None:
-        """Remove the encrypted values of these versions, unless a kept one needs them."""
-        values = self.tables.encrypted_values
-        if len(values):
-            for key in sorted(value_keys(versions) - value_keys(kept)):
-                self.remove(values, key)
+    def _forget_values(self, job: Job, versions: Collection[Job]) -> None:
+        """Remove the encrypted values of these versions of a job, unless a kept version or a live run needs them."""
+        tables = self.tables
+        if not len(tables.encrypted_values) or not (keys := value_keys(versions)):
+            return
+        owner = (job.namespace, job.owner_id)
+        users = [tables.jobs.get(owner), *(tables.old_versions.get(owner) or ())]
+        users += [run for run in tables.runs_of(owner) if run.status is not JobStatus.DEAD]
+        for key in sorted(keys - value_keys(filter(None, users))):
+            self.remove(tables.encrypted_values, key)
 
     def _write_eval(self, before: Evaluation | None, after: Evaluation) -> None:
         _note(self._evals, after.id, before, after)

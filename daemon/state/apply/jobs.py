@@ -17,6 +17,7 @@ from daemon.state.apply.acl import key_fault
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.job_logs import purge_logs, remember_nodes
 from daemon.state.apply.launches import plan_launches
+from daemon.state.apply.run_stops import stop_run
 from daemon.state.apply.uploads import removed_upload
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobDeregister, JobRegister, JobsPurge, NamespaceDelete
@@ -130,6 +131,8 @@ def apply_deregister(draft: Draft, command: JobDeregister) -> None:
         )
         return
     _cancel_rollout(draft, key, "the job was stopped")
+    for run in draft.tables.runs_of(key):
+        stop_run(draft, run)
     if command.purge and not _must_stop_first(draft, stored, command):
         purge_job(draft, stored)
         _finish(draft, stored, True, command.evaluation)
@@ -164,6 +167,11 @@ def _must_stop_first(draft: Draft, job: Job, command: JobDeregister) -> bool:
     """A node kills the tasks of a purged job at once. That is the way out if a stopped job's tasks never end."""
     if draft.tables.feature_level < JobsPurge.since or (job.stop and command.no_shutdown_delay):
         return False
+    return any(is_on_nodes(draft, member) for member in (job, *draft.tables.runs_of(job.key)))
+
+
+def is_on_nodes(draft: Draft, job: Job) -> bool:
+    """Whether an allocation of the job has not ended on its node."""
     return any(not alloc.client_terminal for alloc in draft.tables.allocs.by_job(job.key, brief=True))
 
 
@@ -172,12 +180,26 @@ def apply_jobs_purge(draft: Draft, command: JobsPurge) -> None:
     """Finish purges that have waited for the end of the tasks."""
     for key in command.jobs:
         job = draft.tables.jobs.get(key)
-        if job is not None and key in draft.tables.purges:
+        if job is None or key not in draft.tables.purges:
+            continue
+        if job.run is None:
             purge_job(draft, job)
+        else:
+            purge_run(draft, job)
+
+
+def purge_run(draft: Draft, run: Job, *, keeps_history: bool = False) -> None:
+    """Remove a run with its evaluations, which nobody follows any more."""
+    has_logs = run.run is not None and not run.run.is_attached
+    purge_job(draft, run, keeps_history=keeps_history or not has_logs)
+    for evaluation in draft.tables.evals_of_job(run.key):
+        draft.remove_eval(evaluation)
 
 
 def purge_job(draft: Draft, job: Job, *, keeps_history: bool = False) -> None:
-    """Remove a job, its versions and allocations; its open evaluations end."""
+    """Remove a job, its versions, allocations and runs; its open evaluations end."""
+    for run in draft.tables.runs_of(job.key):
+        purge_run(draft, run, keeps_history=keeps_history)
     allocs = list(draft.tables.allocs.by_job(job.key))
     if keeps_history:
         remember_nodes(draft, allocs)

@@ -22,6 +22,7 @@ from daemon.state.commands.cluster import CalendarStep
 
 def plan_launches(draft: Draft, before: Job | None, job: Job, next_ns: int) -> None:
     """Store when a job is due, after it was registered or stopped. An unchanged schedule keeps its times."""
+    _plan_schedules(draft, before, job)
     if job.periodic is None or job.parameterized_job is not None:
         return
     row = draft.tables.launches.get(job.key)
@@ -50,6 +51,19 @@ def plan_launches(draft: Draft, before: Job | None, job: Job, next_ns: int) -> N
             modify_index=draft.index,
         ),
     )
+
+
+def _plan_schedules(draft: Draft, before: Job | None, job: Job) -> None:
+    """A new or changed schedule of a group counts from now on, and so does that of a job that was stopped."""
+    table = draft.tables.schedules
+    earlier = before.schedules if before is not None else {}
+    for name in sorted(earlier.keys() - job.schedules.keys()):
+        draft.remove(table, (*job.key, name))
+    is_resumed = before is not None and before.stop
+    for name, schedule in job.schedules.items():
+        if is_resumed or earlier.get(name) != schedule:
+            row = table.get((*job.key, name)) or Launches(namespace=job.namespace, job_id=job.id, group=name)
+            draft.put(table, replace(row, last_ns=draft.day_ns, next_ns=0, modify_index=draft.index))
 
 
 @applies(PeriodicLaunch)
@@ -89,7 +103,7 @@ def apply_launch(draft: Draft, command: PeriodicLaunch) -> None:
         reason=reason,
     )
     if child is None:
-        draft.put(draft.tables.launches, _with_run(row, run, draft.index))
+        draft.put(draft.tables.launches, with_run(row, run, draft.index))
         draft.changes.result = Launched(skipped=reason)
         return
     existing = draft.tables.jobs.get(child.key)
@@ -97,8 +111,8 @@ def apply_launch(draft: Draft, command: PeriodicLaunch) -> None:
         draft.put(draft.tables.launches, replace(row, modify_index=draft.index))
         draft.changes.result = Launched(job_id=existing.id, existing=True, create_index=existing.create_index)
         return
-    draft.put(draft.tables.launches, _with_run(row, run, draft.index))
-    _add_child(draft, child, command.evaluation)
+    draft.put(draft.tables.launches, with_run(row, run, draft.index))
+    add_child(draft, child, command.evaluation)
 
 
 @applies(JobDispatch)
@@ -131,15 +145,15 @@ def apply_dispatch(draft: Draft, command: JobDispatch) -> None:
         return
     row = draft.tables.launches.get(key) or Launches(namespace=parent.namespace, job_id=parent.id)
     run = Run(job_id=child.id, launch_ns=draft.day_ns)
-    draft.put(draft.tables.launches, replace(_with_run(row, run, draft.index), last_ns=draft.day_ns))
-    _add_child(draft, child, command.evaluation)
+    draft.put(draft.tables.launches, replace(with_run(row, run, draft.index), last_ns=draft.day_ns))
+    add_child(draft, child, command.evaluation)
 
 
-def _with_run(row: Launches, run: Run, index: int) -> Launches:
+def with_run(row: Launches, run: Run, index: int) -> Launches:
     return replace(row, runs=(run, *row.runs[: RUNS_KEPT - 1]), modify_index=index)
 
 
-def _add_child(draft: Draft, child: Job, evaluation: Evaluation | None) -> None:
+def add_child(draft: Draft, child: Job, evaluation: Evaluation | None) -> None:
     job = replace(
         child,
         version=0,

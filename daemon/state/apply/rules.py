@@ -25,6 +25,7 @@ from daemon.state.apply import (  # noqa: F401
     resources,
     restore,
     rollouts,
+    runs,
     scaling,
     settings,
     tags,

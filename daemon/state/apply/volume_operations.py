@@ -194,6 +194,10 @@ def _stop_users(
     users = volumes.users(records, leaving=is_leaving)
     for user in users:
         job = draft.tables.jobs.get((user.namespace, user.job_id))
+        if job is not None and job.is_one_off:
+            if operation.kind != BACKUP:
+                _end(draft, user)
+            continue
         is_batch = job is not None and job.type in (JobType.BATCH, JobType.SYSBATCH)
         if is_batch and Step.STOP in operation.steps:
             continue  # this batch job began after the step `wait`; the node waits until it has finished

@@ -8,6 +8,7 @@ from daemon.model.enclosure import ENCRYPTED_ENV_SINCE
 from daemon.model.encrypted_env import EncryptedValue
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import SUBMITTER_SINCE, Job, JobSource
+from daemon.model.one_off import RUNS_SINCE
 from daemon.state.commands.base import Command
 
 
@@ -74,6 +75,36 @@ class JobDispatch(Command, frozen=True, kw_only=True):
 
     child: Job
     evaluation: Evaluation | None = None
+
+
+class OneOffLaunch(Command, frozen=True, kw_only=True):
+    """Register a one-off run. `values`: the encrypted values that its parent lacks."""
+
+    since: ClassVar[int] = RUNS_SINCE
+
+    run: Job
+    evaluation: Evaluation
+    values: tuple[EncryptedValue, ...] = ()
+
+
+class ScheduledLaunch(Command, frozen=True, kw_only=True):
+    """Register the run of a group's schedule for one time. A forced one does not change the schedule's times."""
+
+    since: ClassVar[int] = RUNS_SINCE
+
+    run: Job
+    evaluation: Evaluation
+    launch_ns: int
+    next_ns: int = 0
+    forced: bool = False
+
+
+class RunsRemove(Command, frozen=True, kw_only=True):
+    """Stop these one-off runs, and remove them."""
+
+    since: ClassVar[int] = RUNS_SINCE
+
+    runs: tuple[tuple[str, str], ...]
 
 
 class JobScale(Command, frozen=True, kw_only=True):

@@ -185,6 +185,9 @@ Intention.Upsert                    write-intentions             operator
 Job.Deployments                     read-job                     operator reader
 Job.Deregister                      deregister-job               operator
 Job.Dispatch                        dispatch-job                 operator
+Job.RunOnce                         dispatch-job                 operator
+Job.WithdrawRun                     dispatch-job                 operator
+Allocations.Attach                  alloc-exec                   operator
 Job.Evaluate                        evaluate-job                 operator
 Job.Failures                        read-job                     operator reader
 Job.GetJob                          read-job                     operator reader

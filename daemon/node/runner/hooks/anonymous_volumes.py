@@ -22,6 +22,8 @@ class AnonymousVolumeHook(TaskHook):
             name = anonymous_name(placed.job.id, placed.group.name)
             known = (await volumes.of(placed.alloc, placed.group)).get(name)
             start.anonymous_volumes_dir = known.path if known else await volumes.anonymous_path(placed.alloc)
+        elif placed.job.run is not None and placed.job.run.anonymous_volume:
+            start.anonymous_volumes_dir = start.volumes[placed.job.run.anonymous_volume].path
 
     async def poststart(self, running: Running) -> None:
         """Register the directory, if the driver has created it."""

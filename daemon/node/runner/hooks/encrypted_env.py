@@ -28,7 +28,9 @@ class EncryptedEnvHook(TaskHook):
         names = self.context.task.encrypted_env
         last = self.context.delivered.env
         values = {name: last[name] for name in names} if last.keys() >= set(names) else await self._fetch()
-        start.delivered.env |= values
+        run = self.context.placed().job.run
+        start.run_env = {name: values[name] for name in run.env_names} if run else {}
+        start.delivered.env |= {name: value for name, value in values.items() if name not in start.run_env}
         start.delivered.first += values.values()
 
     async def _fetch(self) -> dict[str, str]:

@@ -86,8 +86,10 @@ class ServiceHook:
         if placed is not self._placed or rendered != self._rendered:
             self._placed = placed
             self._rendered = rendered
+            # a run has services only for their upstreams
+            has_services = placed.group.all_services and placed.job.run is None
             self._registrations = (
-                registrations_of(placed, self._deps.view(), rendered) if placed.group.all_services else ()
+                registrations_of(placed, self._deps.view(), rendered) if has_services else ()
             )
         if not self._registrations and not self._instances and not self._running_checks:
             return None

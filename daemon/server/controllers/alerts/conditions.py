@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Iterator, Mapping
+from functools import partial
 from typing import Any
 
 from daemon.health.batch import START_NS, overdue_launch
@@ -47,18 +48,23 @@ def of_jobs(state: State, healths: Healths, now_ns: int) -> Iterator[Alert]:
         job = state.job(row.namespace, row.job_id)
         if job is not None and is_parent(job) and not job.stop:
             yield from _of_launches(state, job, row, now_ns)
+    for row in state.table("schedules").values():
+        job = state.job(row.namespace, row.job_id)
+        if job is not None and not job.stop:
+            yield from _of_launches(state, job, row, now_ns)
     yield from _oom_kills(state)
 
 
-def _about(key: tuple[str, str], path: str, text: str, **fields: Any) -> Alert:
-    """An alert about a job. `path` and `text` are templates of its id and summary, with `{}` for the job."""
-    namespace, id_ = key
+def _about(key: tuple[str, str], path: str, text: str, *, group: str = "", **fields: Any) -> Alert:
+    """An alert about a job, or a group. `path` and `text` are templates of its id and summary, with `{}` for that."""
+    namespace, job_id = key
+    id_ = f"{job_id}/{group}" if group else job_id
     name = f"job {id_}" if namespace == "default" else f"job {namespace}/{id_}"
     return Alert(
         id=path.format(f"{namespace}/{id_}"),
         summary=text.replace("{}", name, 1),
         namespace=namespace,
-        job_id=id_,
+        job_id=job_id,
         **fields,
     )
 
@@ -148,12 +154,12 @@ def of_waits(state: State, waits: Waits, now_ns: int) -> Iterator[Alert]:
 
 def _of_launches(state: State, job: Job, row: Launches, now_ns: int) -> Iterator[Alert]:
     """The alerts about launches that have failed, have not started, or run too long."""
+    about = partial(_about, job.key, group=row.group)
     if failed := [run for run in row.runs if run.outcome == "failed"]:
         last = max(failed, key=lambda each: each.ended_ns)
         # dispatches are independent of each other: a later one does not repair an earlier one
         is_ongoing = job.parameterized_job is None and row.last_failed is not None
-        yield _about(
-            job.key,
+        yield about(
             "launch/{}/failed",
             "a launch of {} has failed",
             status="firing" if is_ongoing else "event",
@@ -162,18 +168,16 @@ def _of_launches(state: State, job: Job, row: Launches, now_ns: int) -> Iterator
             since_ns=last.ended_ns,
             event_ns=last.ended_ns,
         )
-    if (launch := stuck_launch(state, job, Deadlines(now_ns))) is not None:
+    if (launch := stuck_launch(state, row, Deadlines(now_ns))) is not None:
         text = "a launch of {} is not running"
         since_ns = state.calendar.day_ns(launch.submit_time_ns)
-        yield _about(job.key, "launch/{}/not-started", text, launch_id=launch.id, since_ns=since_ns)
+        yield about("launch/{}/not-started", text, launch_id=launch.id, since_ns=since_ns)
     elif row.runs and row.runs[0].outcome == "skipped":
         run = row.runs[0]
         text = f"a launch of {{}} was skipped: {run.reason}"
-        yield _about(job.key, "launch/{}/not-started", text, launch_id=run.job_id, since_ns=run.launch_ns)
-    if overdue_launch(state, job, Deadlines(now_ns)) is not None:
-        yield _about(
-            job.key, "launch/{}/overdue", "a launch of {} has been running for longer than its period"
-        )
+        yield about("launch/{}/not-started", text, launch_id=run.job_id, since_ns=run.launch_ns)
+    if overdue_launch(state, job, Deadlines(now_ns), row.group) is not None:
+        yield about("launch/{}/overdue", "a launch of {} has been running for longer than its period")
 
 
 def _oom_kills(state: State) -> Iterator[Alert]:

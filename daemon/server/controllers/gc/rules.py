@@ -136,6 +136,8 @@ def _last_failed(state: State, now_ns: int, ages: Ages) -> Generator[None, None,
     for checked, job in enumerate(list(state.jobs()), 1):
         if checked % _AT_ONCE == 0:
             yield None
+        if job.is_one_off:
+            continue
         if job.stop or not any(each.failed for each in state.summary(*job.key).summary.values()):
             continue
         for alloc in state.allocs_by_job(*job.key):
@@ -279,7 +281,9 @@ def _may_delete_job(state: State, job: Job, now_ns: int, ages: Ages) -> bool:
         return False
     if not job.stop and job.type not in (JobType.BATCH, JobType.SYSBATCH):
         return False
-    if _stays_until_purged(job):
+    if job.is_one_off and now_ns - job.status_time_ns < ages.failed_ns:
+        return False  # its result stays as long as its logs
+    if _stays_until_purged(job) or any(run.status != JobStatus.DEAD for run in state.runs_of(*job.key)):
         return False
     if (children := state.children(*job.key)) and children.active:
         return False

@@ -81,7 +81,8 @@ def _slots(state: State, namespace: str, node_id: str) -> Iterator[Slot]:
             slot_keys.update((row.job_id, binding.group, binding.index) for binding in on_node)
     for job_id, group_name, index in sorted(slot_keys):
         job = state.job(namespace, job_id)
-        if job is not None and (group := job.group(group_name)) is not None:
+        # a run never moves
+        if job is not None and job.run is None and (group := job.group(group_name)) is not None:
             yield _slot(state, job, group, index, node_id)
 
 

@@ -67,7 +67,8 @@ def backup_steps(state: State, volumes: Sequence[DynamicVolume]) -> tuple[Step, 
     A `before` command needs a running task. If there is none, the volumes are kept offline during the backup instead.
     """
     policies = [each.backup for each in volumes if each.backup is not None]
-    is_unused = not state.volumes.users(volumes, leaving=False)
+    jobs = (state.job(user.namespace, user.job_id) for user in state.volumes.users(volumes, leaving=False))
+    is_unused = all(job is not None and job.is_one_off for job in jobs)
     if not any(each.stop_tasks or (each.before and is_unused) for each in policies):
         return Step.CHECK, Step.BACKUP, Step.PRUNE
     if is_current(state, volumes[0].node_id):

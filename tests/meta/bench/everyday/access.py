@@ -1,8 +1,10 @@
 """The workloads of `access`. A fourth machine is the laptop. It talks to one server, and the task is on another."""
 
+import statistics
 import subprocess
 import sys
 import time
+import timeit
 from contextlib import contextmanager, suppress
 from functools import partial
 
@@ -29,6 +31,7 @@ _LATENCY = Row(
     "forward, added to a query", "ms", "the median round trip of 100 bytes, less that of a direct one"
 )
 _SAMPLE_S = 0.25
+_RUNS = 7
 
 
 def _memory_mb(machines):
@@ -120,11 +123,28 @@ def _copy(product, laptop, node):
     node.shell("rm /large")
 
 
+def _once(product, laptop, node):
+    for job, network in (("ports", "host"), ("lone", "bridge")):
+        row = Row(
+            f"once true, {network} network", "s", f"the median of {_RUNS}; Docker runs on the node itself"
+        )
+        commands = {
+            "encamp": partial(laptop.run, product.program, "once", job, "true"),
+            "docker run": partial(node.run, "docker", "run", "--rm", f"--network={network}", "web:1", "true"),
+        }
+        for peer, command in commands.items():
+            yield row, statistics.median(timeit.repeat(command, number=1, repeat=_RUNS)), peer
+
+
 def reach(product):
     node = product.follower()
     fill_in("ports.nomad.hcl", machine=node.name, megabytes=_MEGABYTES)
     product.command("job run ports.nomad.hcl")
+    fill_in("lone.yaml", machine=node.name)
+    product.command("job run lone.yaml")
     with product.developer() as laptop:
+        yield from _once(product, laptop, node)
+        product.command("job stop -purge -yes lone")
         _start_sshd(laptop, node)
         yield from _forward(product, laptop, node)
         yield from _copy(product, laptop, node)

@@ -1,0 +1,86 @@
+"""Job.RunOnce and Job.WithdrawRun: one-off runs."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.model.base import NS_PER_S
+from daemon.model.enums import Trigger
+from daemon.model.errors import InvalidInput
+from daemon.model.job import Job
+from daemon.rpc.dispatch import Call, handles
+from daemon.server.auth.authorize import require_exec
+from daemon.server.auth.tokens import TokenStore
+from daemon.server.context import ServerContext
+from daemon.server.controllers.launches.one_off import check_request, chosen_task, enclosure_of, one_off_run
+from daemon.server.env_steps import new_value_id
+from daemon.server.places import marked, require_places
+from daemon.server.variables.encrypted_values import EncryptedValues
+from daemon.state.changes import Launched
+from daemon.state.commands import OneOffLaunch, RunsRemove
+
+
+class RunEndpoints:
+    """Handlers of Job.RunOnce and Job.WithdrawRun."""
+
+    def __init__(self, context: ServerContext, tokens: TokenStore) -> None:
+        self._context = context
+        self._tokens = tokens
+        self._values = EncryptedValues(context.state, tokens.encrypter)
+
+    @handles(api.RUN_ONCE)
+    async def run_once(self, request: api.RunOnceRequest, call: Call) -> api.RunOnceResponse:
+        """Derive a run from the job's latest version, and ask for its evaluation."""
+        context = self._context
+        job: Job = call.target
+        _, task = chosen_task(job, request)
+        require_exec(task, job.namespace, call)
+        if request.memory_mb > task.resources.memory_mb:
+            call.require("register-job", job.namespace)
+        context.admit("the run")
+        context.check_open("the run")
+        check_request(job, request)
+        if request.env:
+            await self._tokens.need_key()
+        now_ns = context.clock.now_ns()
+        run, withheld = one_off_run(
+            context.state,
+            job,
+            request,
+            id_=f"{job.id}/once-{context.clock.wall_ns() // NS_PER_S}-{context.ids.new()[:8]}",
+            env_ids={name: new_value_id(context) for name in request.env},
+            now_ns=now_ns,
+        )
+        run = replace(run, submitted_by=context.submitter(call))
+        if job.restricted is not None:
+            run = marked(context.state, run)
+        require_places(context.state, job, call.rights, "run")
+        command = OneOffLaunch(
+            time_ns=now_ns,
+            run=run,
+            evaluation=context.evaluation(run, Trigger.JOB_REGISTER),
+            values=self._values.sealed(run, enclosure_of(request, task.name)),
+        )
+        changes = await context.propose(command)
+        launched = changes.result_as(Launched)
+        return api.RunOnceResponse(
+            index=changes.index,
+            job_id=launched.job_id,
+            eval_id=launched.eval_id,
+            task=task.name,
+            withheld_volumes=withheld,
+        )
+
+    @handles(api.RUN_WITHDRAW)
+    async def withdraw(self, request: api.RunWithdrawRequest, call: Call) -> api.Empty:
+        """Stop a one-off run, which is removed once its task has ended."""
+        run: Job = call.target
+        call.require("alloc-exec", run.namespace)
+        if not run.is_one_off:
+            raise InvalidInput(f'job "{run.id}" is not a one-off run; `encamp job stop` stops it')
+        self._context.admit("the stop", stopping=True)
+        changes = await self._context.propose(
+            RunsRemove(time_ns=self._context.clock.now_ns(), runs=(run.key,))
+        )
+        return api.Empty(index=changes.index)

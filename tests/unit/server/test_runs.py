@@ -1,0 +1,261 @@
+"""Runs on a whole server: what they get of their group, who may start them, and how they end."""
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.model.base import encode
+from daemon.model.enums import ClientStatus, JobStatus, JobType
+from daemon.model.errors import Conflict, InvalidInput, PermissionDenied
+from daemon.model.job import VolumeMount, VolumeRequest
+from daemon.model.node import HostVolume
+from daemon.model.one_off import Schedule
+from daemon.model.policies import Constraint
+from daemon.model.resources import Network, Port
+from daemon.model.service import Service
+from daemon.server.controllers.alerts.conditions import of_jobs
+from daemon.state.job_versions import VERSIONS_KEPT
+from tests.support.aclkit import WITH_ACLS, ask, token_for
+from tests.support.serverkit import Kit, make_job
+from tests.unit.server.test_env_steps import CURRENT, cluster, project
+
+__all__ = ["cluster"]
+
+
+async def once(kit, **fields):
+    request = api.RunOnceRequest(job_id="web", group="g", command=("true",), **fields)
+    answer = await kit.call(api.RUN_ONCE, request)
+    await kit.settled(answer.eval_id)
+    return answer
+
+
+async def wait_with_heartbeats(cluster, seconds):
+    for _ in range(seconds // 5):
+        await cluster.kit.beat(cluster.node)
+        await asyncio.sleep(5)
+
+
+def alert_ids(cluster):
+    return [alert.id for alert in of_jobs(cluster.state, {}, cluster.kit.server.context.clock.now_ns())]
+
+
+def scheduled(word="one", cron="* * * * *", **changes):
+    job = project({"A": word}, **changes)
+    [group] = job.task_groups
+    task = replace(group.tasks[0], encrypted_env=(), env={"RELEASE": word})
+    nightly = replace(group, name="nightly", count=0, tasks=(task,), schedule=Schedule(cron=cron))
+    return replace(job, task_groups=(group, nightly))
+
+
+async def force(kit):
+    answer = await kit.call(api.PERIODIC_FORCE, api.PeriodicForceRequest(job_id="web", group="nightly"))
+    await kit.settled(answer.eval_id)
+    return kit.server.context.state.job("default", answer.job_id)
+
+
+async def test_a_run_shares_a_node_with_a_static_port_and_is_no_instance(cluster, kit):
+    network = Network(reserved_ports=(Port(label="http", value=8080),))
+    await cluster.release(make_job(group={"networks": (network,), "services": (Service(name="web"),)}))
+    run_id = (await once(kit, detach=True)).job_id
+    [alloc] = kit.allocs(run_id)
+    [port] = alloc.allocated_resources.shared.ports
+    assert port.label == "http" and port.value != 8080
+    assert not (await cluster.job(run_id)).task_groups[0].all_services
+
+    await kit.report(cluster.node, alloc, ClientStatus.FAILED, exit_code=1)
+    await wait_with_heartbeats(cluster, 120)
+    parent = await kit.call(api.JOB_GET, api.IdQuery(id="web"))
+    assert len(kit.allocs(run_id)) == 1 and (parent.health, parent.failures) == ("healthy", ())
+    assert [(run.job_id, run.status) for run in parent.runs] == [(run_id, "dead")]
+
+
+@pytest.mark.parametrize("end", ["stop", "drain", "loss"])
+async def test_nothing_repeats_a_run(cluster, kit, end):
+    await kit.run(make_job(count=0))
+    run_id = (await once(kit, detach=True)).job_id
+    [alloc] = kit.allocs(run_id)
+    await kit.report(cluster.node, alloc, ClientStatus.RUNNING)
+    other = await kit.node("n2", attributes=CURRENT)
+    if end == "stop":
+        await kit.call(api.ALLOC_STOP, api.AllocStopRequest(id=alloc.id))
+    elif end == "drain":
+        spec = api.DrainSpec(deadline_ns=-1)
+        await kit.call(api.NODE_DRAIN, api.NodeDrainRequest(node_id=cluster.node.id, drain_spec=spec))
+    else:
+        cluster.node = other
+        await wait_with_heartbeats(cluster, 120)
+    await kit.until("its end", lambda: not kit.live(run_id))
+    await kit.end_stopped()
+    await kit.beat(other)
+    await kit.settled((await kit.call(api.JOB_EVALUATE, api.JobEvaluateRequest(id=run_id))).eval_id)
+    answer = await kit.call(api.JOB_GET, api.IdQuery(id=run_id))
+    assert len(kit.allocs(run_id)) == 1 and answer.job.status is JobStatus.DEAD
+    with pytest.raises(InvalidInput, match="cannot be changed"):
+        await kit.run(replace(answer.job, meta={"again": "yes"}))
+
+
+async def test_a_run_keeps_its_values_until_it_has_ended(cluster, kit):
+    await cluster.release(project({"A": "first", "B": "file"}))
+    run_id = (await once(kit, detach=True, env={"B": "hunter2"})).job_id
+    assert b"hunter2" not in encode(await cluster.job(run_id))
+    for number in range(VERSIONS_KEPT + 1):
+        await cluster.release(project({"A": str(number), "B": "file"}))
+        await kit.call(api.SYSTEM_GC, api.Write())
+    [alloc] = kit.allocs(run_id)
+    assert await cluster.values(alloc) == {"A": "first", "B": "hunter2"}
+    before = cluster.stored_count()
+    await kit.report(cluster.node, alloc, ClientStatus.COMPLETE)
+    assert cluster.stored_count() == before - 2
+    assert (await cluster.values())["B"] == "file"
+
+
+@pytest.mark.parametrize(
+    ("count", "read_only", "all_volumes", "withheld"),
+    [
+        (1, False, False, ("data",)),
+        (1, False, True, ()),
+        (1, True, False, ()),
+        (2, False, False, ()),
+        (0, False, False, ()),
+    ],
+)
+async def test_a_volume_with_one_writer_is_withheld(cluster, kit, count, read_only, all_volumes, withheld):
+    await kit.node("n2", attributes=CURRENT, host_volumes={"data": HostVolume(name="data", path="/data")})
+    mount = VolumeMount(volume="v", destination="/data", read_only=read_only)
+    group = {"volumes": {"v": VolumeRequest(name="v", source="data")}}
+    await kit.run_and_settle(make_job(count=count, group=group, task={"volume_mounts": (mount,)}))
+    answer = await once(kit, all_volumes=all_volumes)
+    [task] = (await cluster.job(answer.job_id)).tasks
+    assert answer.withheld_volumes == withheld and len(task.volume_mounts) == 1 - len(withheld)
+
+
+async def test_a_run_of_a_colocated_job_is_on_its_node(cluster, kit):
+    await kit.node("n2", attributes=CURRENT)
+    await kit.run_and_settle(make_job(colocate=True))
+    [instance] = kit.live("web")
+    fitting, too_large = [await once(kit, memory_mb=3000) for _ in range(2)]
+    assert [alloc.node_id for alloc in kit.allocs(fitting.job_id)] == [instance.node_id]
+    assert not kit.allocs(too_large.job_id)
+
+    await wait_with_heartbeats(cluster, 65)
+    assert cluster.state.job("default", too_large.job_id) is None
+    assert not list(cluster.state.evals_by_job("default", too_large.job_id))
+
+
+async def test_a_purge_stops_the_runs_and_waits_for_them(cluster, kit):
+    await kit.run(make_job(count=0))
+    run_id = (await once(kit, detach=True, env={"A": "b"})).job_id
+    await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="web", purge=True))
+    assert not kit.live(run_id) and len(list(cluster.state.jobs())) == 2
+    with pytest.raises(InvalidInput, match="stopped"):
+        await once(kit)
+    await kit.end_stopped()
+    await kit.until("the purge", lambda: not list(cluster.state.jobs()))
+    assert not cluster.stored_count()
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"env": {"A=": "b"}},
+        {"env": {"A": "\0"}},
+        {"timeout_ns": -1},
+        {"memory_mb": 1},
+        {"tty": True, "detach": True},
+    ],
+)
+async def test_bad_requests_leave_nothing(cluster, kit, fields):
+    await kit.run(make_job(count=0))
+    with pytest.raises(InvalidInput):
+        await once(kit, **fields)
+    assert len(list(cluster.state.jobs())) == 1
+
+
+@pytest.mark.parametrize(
+    ("driver", "capabilities", "memory_mb", "lacking"),
+    [
+        ("exec", "alloc-exec", 0, "dispatch-job"),
+        ("exec", "dispatch-job submit-job", 0, "alloc-exec"),
+        ("raw_exec", "dispatch-job alloc-exec", 0, "alloc-node-exec"),
+        ("exec", "dispatch-job alloc-exec", 65, "register-job"),
+    ],
+)
+async def test_a_run_needs_the_rights_of_exec_and_dispatch(driver, capabilities, memory_mb, lacking):
+    kit = await Kit(WITH_ACLS).start()
+    try:
+        await kit.run(make_job(count=0, task={"driver": driver, "config": {"command": "/bin/true"}}))
+
+        async def attempt(name, words):
+            listed = ", ".join(f'"{word}"' for word in words.split())
+            token = await token_for(kit, name, f'namespace "default" {{ capabilities = [{listed}] }}')
+            return await ask(kit, api.RUN_ONCE, token, job_id="web", group="g", memory_mb=memory_mb)
+
+        with pytest.raises(PermissionDenied, match=lacking):
+            await attempt("less", capabilities)
+        assert (await attempt("enough", f"{capabilities} {lacking}")).job_id.startswith("web/once-")
+    finally:
+        await kit.close()
+
+
+async def test_a_schedule_neither_overlaps_nor_repeats_and_raises_alerts(cluster, kit):
+    await cluster.release(scheduled())
+    assert [alloc.task_group for alloc in kit.allocs("web")] == ["g"]
+    await wait_with_heartbeats(cluster, 125)
+    [row] = (await kit.call(api.JOB_GET, api.IdQuery(id="web"))).schedules
+    *skipped, first = row.runs
+    assert {run.outcome for run in skipped} == {"skipped"}
+    assert alert_ids(cluster) == ["launch/default/web/nightly/not-started"]
+    with pytest.raises(Conflict, match="still running"):
+        await force(kit)
+
+    [alloc] = kit.allocs(first.job_id)
+    await kit.report(cluster.node, alloc, ClientStatus.FAILED, exit_code=3)
+    await kit.until("its end", lambda: cluster.state.job("default", first.job_id).status is JobStatus.DEAD)
+    parent = await kit.call(api.JOB_GET, api.IdQuery(id="web"))
+    assert parent.health == "healthy" and [failure.group for failure in parent.failures] == ["nightly"]
+    assert "launch/default/web/nightly/failed" in alert_ids(cluster) and len(kit.allocs(first.job_id)) == 1
+
+    await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="web"))
+    await wait_with_heartbeats(cluster, 125)
+    assert len(cluster.state.runs_of("default", "web")) == 1 and not alert_ids(cluster)
+    await kit.purge("web")
+    assert not len(cluster.state.table("schedules"))
+
+
+async def test_a_schedule_runs_the_last_release_that_has_succeeded(cluster, kit):
+    async def release_of_run():
+        await asyncio.sleep(1)
+        run = await force(kit)
+        await kit.report(cluster.node, kit.allocs(run.id)[0], ClientStatus.COMPLETE)
+        return run.tasks[0].env["RELEASE"]
+
+    await cluster.release(scheduled("one", "@yearly"))
+    await cluster.release(scheduled("two", "@yearly"))
+    assert await release_of_run() == "two"
+    await cluster.release(scheduled("broken", "@yearly"), healthy=False)
+    assert await release_of_run() == "two"
+
+
+async def test_a_scheduled_run_without_a_node_gives_way_to_the_next(cluster, kit):
+    job = scheduled()
+    group, nightly = job.task_groups
+    nowhere = replace(nightly, constraints=(Constraint(l_target="${node.class}", r_target="none"),))
+    await kit.run(replace(job, task_groups=(replace(group, count=0), nowhere)))
+    await wait_with_heartbeats(cluster, 65)
+    assert alert_ids(cluster) == ["launch/default/web/nightly/not-started"]
+    await kit.run(replace(job, task_groups=(replace(group, count=0), nightly)))
+    await wait_with_heartbeats(cluster, 60)
+    *earlier, newest = cluster.state.runs_of("default", "web")
+    assert all(run.status is JobStatus.DEAD for run in earlier) and kit.live(newest.id)
+
+
+async def test_a_scheduled_group_has_no_instances(cluster, kit):
+    await kit.run(scheduled())
+    with pytest.raises(InvalidInput, match="by its schedule"):
+        await kit.call(api.JOB_SCALE, api.JobScaleRequest(job_id="web", group="nightly", count=1))
+    with pytest.raises(InvalidInput, match="web/nightly"):
+        await kit.call(api.PERIODIC_FORCE, api.PeriodicForceRequest(job_id="web"))
+    with pytest.raises(InvalidInput, match="service job"):
+        await kit.run(scheduled(job_id="other", type=JobType.BATCH))
