@@ -103,6 +103,8 @@ class _Receiver:
                 os.fchmod(fd, replaced.st_mode & 0o777)
                 with suppress(OSError):
                     os.fchown(fd, replaced.st_uid, replaced.st_gid)
+                # or a power loss could take the old contents and the new
+                os.fsync(fd)
 
 
 def _link(record: Link, folder: int, name: bytes) -> None:

@@ -194,10 +194,17 @@ def check_copies_of_replicas(agent, folder):
     assert "Permission denied" in agent.run("cp", "copy/public", f"raw:{folder}/private", check=False).stderr
 
     with open(agent.directory / "large", "wb") as large:
-        large.truncate(20 * 2**30)
+        large.truncate(4 * 2**30)
     with background(env_of(agent), "cp", large.name, f"raw:{folder}"):
         wait_for("the copy to begin", lambda: len(os.listdir(folder)) == 3)
     wait_for("its file to be removed", lambda: sorted(os.listdir(folder)) == ["private", "public"])
+
+    alloc_id = agent.running("raw")[0]["ID"]
+    with background(env_of(agent), "cp", large.name, f"{alloc_id[:8]}:{folder}") as copy:
+        wait_for("the copy to begin", lambda: len(os.listdir(folder)) == 3)
+        agent.run("alloc", "signal", "-s", "KILL", alloc_id)
+        assert copy.wait(60) == 1 and "has ended during the copy" in copy.stderr.read()
+    assert sorted(os.listdir(folder)) == ["private", "public"]
 
 
 def check_containers(agent, driver):
@@ -236,6 +243,7 @@ def test_podman(make_agent, podman_engine):
     check_containers(make_agent(config).start(), "podman")
 
 
+@pytest.mark.long
 def test_a_node_can_refuse_both(make_agent):
     agent = make_agent("client { disable_remote_exec = true }").start()
     run(agent, "shop", ECHO, network='port "echo" {}')
