@@ -6,11 +6,10 @@ import sys
 import time
 import timeit
 from contextlib import contextmanager, suppress
-from functools import partial
 
 import psutil
 
-from tests.chaos.programs import retry
+from tests.chaos.programs import wait_until
 from tests.meta.bench.everyday.products import SHARE, fill_in
 from tests.meta.bench.everyday.work import Row
 
@@ -30,6 +29,8 @@ _SSH = (
 _LATENCY = Row(
     "forward, added to a query", "ms", "the median round trip of 100 bytes, less that of a direct one"
 )
+#: only what its systemd has started counts for a machine's CPU and memory.
+_AS_UNIT = ("systemd-run", "--quiet", "--collect", "--same-dir", "--setenv=HOME")
 _SAMPLE_S = 0.25
 _RUNS = 7
 
@@ -53,7 +54,9 @@ def _transfer(name, machines, words, peer="encamp"):
     growth_mb = 0.1
     before_cpu_s = sum(machine.cpu_s() for machine in machines)
     began_s = time.monotonic()
-    with subprocess.Popen([*machines[-1].inside(), *words], stdout=subprocess.DEVNULL) as command:
+    with subprocess.Popen(
+        [*machines[-1].inside(), *_AS_UNIT, "--wait", *words], stdout=subprocess.DEVNULL
+    ) as command:
         while command.returncode is None:
             with suppress(subprocess.TimeoutExpired):
                 command.wait(_SAMPLE_S)
@@ -70,13 +73,11 @@ def _transfer(name, machines, words, peer="encamp"):
 
 @contextmanager
 def _in_background(laptop, *words):
-    with psutil.Popen([*laptop.inside(), *words], stdout=subprocess.DEVNULL) as entered:
-        try:
-            yield
-        finally:
-            # nsenter passes no signal on
-            for child in entered.children():
-                child.terminate()
+    laptop.run(*_AS_UNIT, "--unit=tunnel", *words)
+    try:
+        yield
+    finally:
+        laptop.run("systemctl", "stop", "tunnel")
 
 
 def _client(verb, host="127.0.0.1"):
@@ -87,8 +88,10 @@ def _start_sshd(laptop, node):
     laptop.shell("ssh-keygen -q -t ed25519 -N '' -f /root/key && cp /root/key.pub laptop.pub")
     node.shell("mkdir -p /run/sshd /root/.ssh && mv laptop.pub /root/.ssh/authorized_keys")
     node.shell("ssh-keygen -q -t ed25519 -N '' -f /root/host_key")
+    # sshd takes an account that has no line there for a locked one
+    node.configure("shadow", "root:*:::::::\n")
     (SHARE / "sshd_config").write_text("HostKey /root/host_key\nSubsystem sftp internal-sftp\n")
-    node.shell("/usr/sbin/sshd -f $PWD/sshd_config")
+    node.run(*_AS_UNIT, "/usr/sbin/sshd", "-D", "-f", "sshd_config")
 
 
 def _forward(product, laptop, node):
@@ -101,7 +104,8 @@ def _forward(product, laptop, node):
     }
     for peer, words in commands.items():
         with _in_background(laptop, *words):
-            round_trip_ms = float(retry(partial(laptop.run, *_client("query")), 30))
+            assert wait_until(lambda: f":{_PORTS[-1]} " in laptop.run("ss", "-ltn"), 30), words
+            round_trip_ms = float(laptop.run(*_client("query")))
             yield _LATENCY, round_trip_ms - direct_ms, peer
             for verb in ("download", "upload"):
                 yield from _transfer(f"forward, {verb}", machines, _client(verb), peer)
