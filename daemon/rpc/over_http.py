@@ -10,6 +10,7 @@ import sys
 import time
 from collections import deque
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -32,6 +33,7 @@ from plugins.tls import client_context
 CONNECT_S = 20.0
 #: as in daemon/http/__main__.py.
 _REQUEST_BYTES_MAX = 8 * 2**20
+_TLS_RECORD_BYTES = 16 * 1024
 #: OpenSSL's codes for "not yet valid" and "expired".
 _NOT_VALID_NOW = (9, 10)
 _NO_ROUTE = (errno.EHOSTUNREACH, errno.ENETUNREACH)
@@ -135,7 +137,7 @@ class HttpConnection(Calls):
         try:
             while not self._is_lost:
                 try:
-                    data = self._socket.recv(2**18)
+                    data = self._some_bytes()
                 except (BlockingIOError, ssl.SSLWantReadError):
                     self._flush()
                     return
@@ -145,6 +147,15 @@ class HttpConnection(Calls):
                 self._is_lost = not data or self._protocol.state is not State.OPEN
         except OSError:
             self._is_lost = True
+
+    def _some_bytes(self) -> bytes:
+        """As `recv`. TLS returns at most 16 KiB at a time, and the protocol's parser is slow for each piece."""
+        pieces = [self._socket.recv(2**18)]
+        # the next call finds an end or an error again
+        with suppress(OSError):
+            while len(pieces[-1]) == _TLS_RECORD_BYTES and len(pieces) < 16:
+                pieces.append(self._socket.recv(2**18))
+        return b"".join(pieces)
 
     def _take(self, event: Any) -> None:
         if isinstance(event, Frame) and event.opcode in (Opcode.BINARY, Opcode.CONT):

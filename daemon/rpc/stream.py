@@ -11,7 +11,8 @@ from collections.abc import Callable
 
 from daemon.aio.scope import Scope
 from daemon.model.errors import EncampError, PeerFault
-from daemon.rpc.frames import STREAM_CREDIT, Header, Kind
+from daemon.rpc.frames import CHUNK_BYTES, STREAM_CREDIT, Header, Kind
+from daemon.rpc.heap import keep_buffers
 
 SendFrame = Callable[[Header, bytes], None]
 
@@ -43,6 +44,8 @@ class Stream:
             raise self._error
         if self._closed_for_sending():
             raise PeerFault("the stream has ended; nothing can be sent on it any more")
+        if len(data) >= CHUNK_BYTES:
+            keep_buffers()
         self._credit -= 1
         self._frame(Kind.DATA, data)
 
@@ -85,6 +88,8 @@ class Stream:
         if kind == Kind.DATA:
             if len(self._incoming) >= 2 * STREAM_CREDIT:
                 raise PeerFault("the peer sends more on a stream than it was granted")
+            if len(data) >= CHUNK_BYTES:
+                keep_buffers()
             self._incoming.append(data)
         elif kind == Kind.CREDIT:
             self._credit += number

@@ -24,6 +24,7 @@ from daemon.cli.access.sessions import Sessions
 from daemon.cli.console import Console
 from daemon.cli.settings import Settings
 from daemon.model.errors import EncampError, NotFound, PermissionDenied
+from daemon.rpc.heap import keep_buffers
 
 #: each needs two open files over HTTPS, and macOS allows a process 256.
 CONNECTIONS_MAX = 100
@@ -72,6 +73,7 @@ class Forward:
             for listener in listeners:
                 listener.setblocking(False)
                 self._listeners[listener] = self.ports[-1]
+        keep_buffers()
         self._acceptor.start()
         threading.Thread(target=self._check, name="forward check", daemon=True).start()
 

@@ -24,6 +24,7 @@ from daemon.copying.records import CopyError
 from daemon.model.alloc import Allocation
 from daemon.model.errors import EncampError, InvalidInput, NotFound
 from daemon.model.wording import many, size
+from daemon.rpc.heap import keep_buffers
 
 
 @command("cp", example="encamp cp dump.sql shop/db:/tmp/\nencamp cp shop/web:/app/reports .")
@@ -43,6 +44,7 @@ def cp(session: Session, source: str, target: str, task: str) -> int:
     if is_upload:
         os.stat(origin.path)
     alloc, task = _choose(session, remote, task)
+    keep_buffers()
     name = name_of(origin.path)
     fields = {"path": remote.path, "is_upload": is_upload, "name": name if is_upload else ""}
     try:
