@@ -23,7 +23,7 @@ from daemon.model.older import texts as older_texts
 
 #: frames that a side may send before it needs more credit.
 STREAM_CREDIT = 32
-#: the most bytes in one DATA frame.
+#: the most bytes in one DATA frame, unless frame_size.py allows more.
 CHUNK_BYTES = 64 * 1024
 #: the most bytes in one message. A snapshot chunk or a job of a few MB fits; a runaway message does not.
 MESSAGE_BYTES_MAX = 64 * 1024 * 1024

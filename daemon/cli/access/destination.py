@@ -42,6 +42,7 @@ def find(session: Session, typed: str) -> Destination:
 
 def _find_without_reading(session: Session, typed: str) -> Destination:
     """For a token that may only forward. It must name a job in full."""
+    session, typed = resolve.in_namespace(session, typed)
     job_id, _, group = typed.rpartition("/")
     whole_job = Destination(session.namespace, typed)
     other = Destination(session.namespace, job_id, group)

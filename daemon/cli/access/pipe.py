@@ -9,10 +9,11 @@ from __future__ import annotations
 import select
 import socket
 import threading
+import time
 
 from daemon.cli.session import StreamPort
 from daemon.model.errors import EncampError
-from daemon.rpc.frames import CHUNK_BYTES
+from daemon.rpc.frame_size import FrameSize
 
 _TICK_S = 0.5
 #: while the local program reads nothing, only a look at the stream reveals new credit.
@@ -24,6 +25,7 @@ class Pipe:
         self._stream = stream
         self._local = local
         self._unwritten = memoryview(b"")
+        self._size = FrameSize(time.monotonic())
         self._is_reading = True
         self._has_ended = False
 
@@ -40,9 +42,10 @@ class Pipe:
         if not (self._is_reading and self._stream.can_send):
             return False
         try:
-            data = self._local.recv(CHUNK_BYTES)
+            data = self._local.recv(self._size.limit)
         except BlockingIOError:
             return False
+        self._size.count(len(data), time.monotonic())
         # at the end, the empty frame is END_OF_DATA
         self._is_reading = bool(data)
         try:

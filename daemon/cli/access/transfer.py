@@ -15,7 +15,7 @@ from daemon.copying.sender import send
 from daemon.copying.side import Side, shown
 from daemon.model.errors import EncampError, Unavailable
 from daemon.model.wording import many, size
-from daemon.rpc.frames import CHUNK_BYTES
+from daemon.rpc.frame_size import LARGE_CHUNK_BYTES, FrameSize
 
 
 class Progress(Side):
@@ -54,9 +54,12 @@ class Progress(Side):
 
 def upload(stream: StreamPort, source: str, progress: Progress) -> None:
     """Returns when the task has all files. Raises: CopyError, EncampError."""
+    frame_size = FrameSize(time.monotonic())
     try:
-        for chunk in send(os.fsencode(source), progress, CHUNK_BYTES):
-            stream.send(chunk)
+        for chunk in send(os.fsencode(source), progress, LARGE_CHUNK_BYTES):
+            for start in range(0, len(chunk), frame_size.limit):
+                stream.send(chunk[start : start + frame_size.limit])
+            frame_size.count(len(chunk), time.monotonic())
     except EncampError:
         _await_end(stream)
         raise

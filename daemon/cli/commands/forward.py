@@ -40,7 +40,7 @@ class _WithProgram(Command):
     example="encamp forward shop/db 5432\nencamp forward shop/web 8080:http 0:metrics\n"
     "encamp forward shop/db 5432 -- psql -h localhost -U shop",
 )
-@click.argument("typed", metavar="JOB[/GROUP]|ALLOC", shell_complete=complete.jobs)
+@click.argument("typed", metavar="JOB[/GROUP]|ALLOC", shell_complete=complete.jobs_and_allocs)
 @click.argument("ports", nargs=-1, required=True, metavar="[LOCAL:]REMOTE... [-- COMMAND]")
 @option("-task", default="", help="Reach only the network of this task.")
 @click.pass_context

@@ -16,7 +16,7 @@ from daemon.model.errors import Conflict, InvalidInput
 from daemon.node.access.relay import relay
 from daemon.node.ports import ServerStream
 from daemon.node.runner.alloc_runner import AllocRunner
-from daemon.rpc.frames import CHUNK_BYTES
+from daemon.rpc.frame_size import LARGE_CHUNK_BYTES
 from plugins.driver import DriverError
 from plugins.python_command import python_command
 
@@ -38,7 +38,11 @@ async def copy(runner: AllocRunner, request: CopyRequest, stream: ServerStream) 
     except DriverError as error:
         raise InvalidInput(f"cannot copy files of task {request.task!r}: {error.message}") from None
     order = Order(
-        view=view, path=request.path, is_upload=request.is_upload, name=request.name, chunk_bytes=CHUNK_BYTES
+        view=view,
+        path=request.path,
+        is_upload=request.is_upload,
+        name=request.name,
+        chunk_bytes=LARGE_CHUNK_BYTES,
     )
     async with Scope("copy", on_failure=lambda name, error: None) as scope:
         copying = scope.spawn(_run(order, stream), "process")

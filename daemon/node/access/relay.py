@@ -11,7 +11,7 @@ from typing import Any
 from daemon.aio.scope import Scope
 from daemon.api.task_access import END_OF_DATA
 from daemon.node.ports import ServerStream
-from daemon.rpc.frames import CHUNK_BYTES
+from daemon.rpc.frame_size import FrameSize
 
 
 async def relay(
@@ -24,8 +24,10 @@ async def relay(
     loop = asyncio.get_running_loop()
     async with Scope("relay", on_failure=lambda name, error: None) as scope:
         writing = scope.spawn(_write(stream, sock), "write")
-        while data := await loop.sock_recv(sock, CHUNK_BYTES):
+        size = FrameSize(loop.time())
+        while data := await loop.sock_recv(sock, size.limit):
             await stream.send(data)
+            size.count(len(data), loop.time())
         await stream.send(END_OF_DATA)
         await asyncio.wait([writing, scope.spawn(peer_gone(), "peer")], return_when=asyncio.FIRST_COMPLETED)
 

@@ -16,8 +16,9 @@ import pytest
 
 from tests.released.sources import unpack
 from tests.support.engine import private_engine
-from tests.support.harness import Agent, environment, wait_for
+from tests.support.harness import Agent, wait_for
 from tests.support.images import BUSYBOX
+from tests.support.macos import mac_environment
 from tests.support.members import ENCAMP, members
 from tests.support.podman import podman_engine
 from tests.support.shipping import Engine
@@ -90,7 +91,8 @@ def background(env, *words, prefix=()):
 
 
 def env_of(agent):
-    return environment() | {"ENCAMP_ADDR": f"ipc://{agent.socket}"}
+    """That of a Mac, as far as it can be imitated."""
+    return mac_environment(agent.directory) | {"ENCAMP_ADDR": f"ipc://{agent.socket}"}
 
 
 def local_port(process):
@@ -153,7 +155,8 @@ def check_copies(agent, name, folder):
     assert "Copied 1 file" in agent.run("cp", f"{here}/tree", f"{name}:{folder}").stdout
     inside = agent.run("alloc", "exec", "-job", name, "stat", "-c", "%u %s", f"{folder}/tree/sub/data")
     assert inside.stdout == "65534 3000000\n"
-    agent.run("cp", f"{name}/app:{folder}/tree", f"{here}/back")
+    with background(env_of(agent), "cp", f"{name}/app:{folder}/tree", f"{here}/back") as download:
+        assert download.wait(60) == 0, download.stderr.read()
     assert (here / "back/sub/data").read_bytes() == data and os.readlink(here / "back/etc") == "/etc"
 
     assert "cannot write" in refusal(agent, "cp", f"{here}/tree/sub/data", f"{name}:{folder}/tree/etc/")
@@ -296,7 +299,7 @@ def test_a_token_that_may_only_forward_until_it_loses_that_right(machines):
     assert "is refused" in user.run("cp", "shop:local", ".", code=1)
     assert "it has shop/app" in user.run("forward", "shop/db", "echo", code=1)
     inside = user.net.at(user.ip)
-    with background(user.env, "forward", "shop/app", "7000:echo", prefix=inside) as forward:
+    with background(user.env, "forward", "shop/app@default", "7000:echo", prefix=inside) as forward:
         assert local_port(forward) == 7000
         with subprocess.Popen(
             [*inside, sys.executable, "-c", HOLDER], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
