@@ -65,7 +65,7 @@ def authorize(state: State, request: Any, call: Call) -> None:
 
 
 def _authorize_in_namespace(state: State, request: Any, call: Call, needs: InNamespace) -> None:
-    capability = needs.capability
+    capability: str = needs.capability
     namespace = _namespace(request, call)
     if isinstance(needs, Filtered) and namespace == "*" and call.rights.has_somewhere(capability):
         return  # the handler leaves out the namespaces that the caller may not see
