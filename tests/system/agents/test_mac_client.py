@@ -127,6 +127,7 @@ def test_a_day_of_work(dev_agent, tmp_path, scheme):
     mac.run("cp", "web:local/copy/index.html", "back.html")
     assert (tmp_path / "back.html").read_text() == "hello"
     assert mac.run("forward", "web", "0:http", "--", sys.executable, "-c", FETCH).startswith("hello")
+    assert "piped" in mac.run("once", "web", "sh", "-c", "cat; exit 4", stdin="piped", code=4)
     mac.run("env", "set", "web", "GREETING=hi")
     assert "GREETING" in mac.run("env", "list", "web")
     mac.run("var", "put", "app/db", "password=secret")

@@ -1,5 +1,7 @@
 """The words of Docker and kubectl get an answer, and the commands in it exist."""
 
+import re
+
 import pytest
 
 from daemon.cli import foreign
@@ -36,6 +38,11 @@ def test_a_foreign_word_is_answered_with_the_own_one(encamp, line, answer):
 
 def test_no_foreign_word_is_a_command():
     assert not foreign.COMMANDS.keys() & (PATHS | MISSING.keys())
+
+
+def test_the_suggested_commands_exist():
+    suggested = re.findall(r"`encamp ([a-z]+(?: [a-z]+)*)", " ".join(foreign.COMMANDS.values()))
+    assert set(suggested) - PATHS == set()
 
 
 def test_a_kubernetes_manifest_is_recognized(encamp, tmp_path):
