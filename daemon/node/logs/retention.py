@@ -64,7 +64,10 @@ class LogRetention:
     def _add(self, runners: list[AllocRunner]) -> set[str]:
         """Returns the allocations that have lost all their logs to the budget."""
         for runner in sorted(runners, key=lambda runner: runner.core.record.done_at_ns):
-            self.archive.add(_described(runner), runner.core.tasks)
+            run = runner.placed.job.run
+            # the output of an attached run went to its client
+            if run is None or not run.is_attached:
+                self.archive.add(_described(runner), runner.core.tasks)
         affected = self.archive.shrink(self.archive.budget_bytes)
         return {logs.alloc_id for logs in affected if self.archive.get(logs.alloc_id) is None}
 

@@ -559,7 +559,8 @@ def with_dependencies(
     """Add the chain of causes. `evals`: the newest first. `explain`: the answer for another job, without its chains."""
     latest = next((each for each in evals if each.status in (EvalStatus.BLOCKED, EvalStatus.COMPLETE)), None)
     gates, found = Gates(state, job.namespace, now_ns), []
-    for group, shown in zip(job.task_groups, groups, strict=True):
+    unscheduled = [group for group in job.task_groups if group.schedule is None]
+    for group, shown in zip(unscheduled, groups, strict=True):
         if latest is not None and group.name in latest.abandoned:
             reason = latest.abandoned[group.name]
             shown = replace(

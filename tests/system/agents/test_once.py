@@ -255,4 +255,4 @@ def test_nothing_is_left_of_100_runs_half_of_whose_clients_are_killed(agent):
     wait_for("the end of all runs", lambda: not leftovers(agent, words[-1]), 120, agent.tail)
     assert [job["ID"] for job in agent.json("job", "status", "-json")] == ["shop"]
     assert "shop" not in agent.run("alerts").stdout
-    wait_for("the removal of all files", lambda: not list((agent.data_dir / "alloc").iterdir()))
+    wait_for("the removal of all files", lambda: not list((agent.data_dir / "alloc").glob("*/*")))

@@ -6,6 +6,7 @@ import sys
 import time
 import timeit
 from contextlib import contextmanager, suppress
+from functools import partial
 
 import psutil
 
