@@ -80,4 +80,4 @@ ENV_LIST = Operation(
     needs=InNamespace("read-job"), http="GET /v1/job/{job_id}/env")
 ENV_REVEAL = Operation(
     "Env.Reveal", EnvRevealRequest, EnvListResponse, Kind.IDEMPOTENT,
-    needs=InNamespace("read-job"), http="PUT /v1/job/{job_id}/env/reveal")
+    needs=InNamespace("register-job"), http="PUT /v1/job/{job_id}/env/reveal")

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Sequence
+from typing import Any
 
 from daemon.model.job import Task, TaskGroup, VolumeRequest
 from daemon.model.seeds import mount_blocks
@@ -13,6 +14,7 @@ from daemon.model.seeds import mount_blocks
 OF_THE_SYSTEM = re.compile(
     r"/(dev|proc|sys|run|var/run|lib/modules|etc/localtime|etc/timezone)(/.*)?|.*\.sock"
 )
+_MOUNT_KEYS = ("volumes", "mount", "mounts")
 
 
 def has_local_data(group: TaskGroup) -> bool:
@@ -51,6 +53,16 @@ def written_host_paths(task: Task) -> list[str]:
     return [source for source in writable if not OF_THE_SYSTEM.fullmatch(source)]
 
 
+def config_without_writing(task: Task, sources: Collection[str]) -> dict[str, Any]:
+    """Its `config` without the writable mounts of these host paths and engine's volumes."""
+    config = dict(task.config)
+    removed = [(source, False) for source in sources]
+    for key in _MOUNT_KEYS:
+        if removed and key in config:
+            config[key] = [entry for entry in _entries(task, key) if _mount(task, entry) not in removed]
+    return config
+
+
 def anonymous_paths(group: TaskGroup, task: Task) -> list[str]:
     """Where a container has anonymous volumes that outlast it. Only a pin tells those of its image."""
     if not group.keep_anonymous_volumes:
@@ -83,18 +95,26 @@ def _is_shared(volume: VolumeRequest) -> bool:
 
 def _mounts(task: Task) -> Iterator[tuple[str, bool]]:
     """The host paths and named volumes of a container, and whether each is read-only. `config` may be invalid."""
-    for key in ("volumes", "mount", "mounts"):
-        value = task.config.get(key, ())
-        for each in value if isinstance(value, list | tuple) else (value,):
-            if isinstance(each, dict):
-                source, is_named = str(each.get("source", "")), each.get("type", "volume") == "volume"
-                is_read_only = each.get("readonly") is True
-            else:
-                source, _, rest = str(each).partition(":")
-                is_named = bool(task.config.get("volume_driver"))
-                is_read_only = "ro" in rest.replace(":", ",").split(",")[1:]
-            if source and (is_named or _leaves_allocation(source)):
-                yield source, is_read_only
+    for key in _MOUNT_KEYS:
+        for entry in _entries(task, key):
+            if mount := _mount(task, entry):
+                yield mount
+
+
+def _entries(task: Task, key: str) -> Sequence[Any]:
+    value = task.config.get(key, ())
+    return value if isinstance(value, list | tuple) else (value,)
+
+
+def _mount(task: Task, entry: Any) -> tuple[str, bool] | None:
+    if isinstance(entry, dict):
+        source, is_named = str(entry.get("source", "")), entry.get("type", "volume") == "volume"
+        is_read_only = entry.get("readonly") is True
+    else:
+        source, _, rest = str(entry).partition(":")
+        is_named = bool(task.config.get("volume_driver"))
+        is_read_only = "ro" in rest.replace(":", ",").split(",")[1:]
+    return (source, is_read_only) if source and (is_named or _leaves_allocation(source)) else None
 
 
 def _leaves_allocation(path: str) -> bool:

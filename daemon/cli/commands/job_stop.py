@@ -147,7 +147,7 @@ def _remove_remains(
     session: Session, job_id: str, *, purge: bool, launches: bool, common: dict[str, Any]
 ) -> bool:
     """A purged job leaves its launches, and a collected one its logs. False: there is nothing of such a job."""
-    if session.namespace == "*":
+    if session.settings.namespace == "*":
         return False
     common = common | {"namespace": session.namespace}
     left = _launches(session, job_id, session.namespace) if launches else []

@@ -128,9 +128,7 @@ def once(
     with _withdrawn_if_interrupted(session, run, namespace):
         for name in run.withheld_volumes:
             session.console.note(
-                clean(
-                    f'The run does not get the volume "{name}", which has exactly one writer; -volumes mounts it.'
-                )
+                clean(f'The run does not get "{name}", which has exactly one writer; -volumes mounts it.')
             )
         alloc = _placement(session, run, namespace)
         if alloc is None:

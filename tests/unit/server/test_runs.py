@@ -131,6 +131,54 @@ async def test_a_volume_with_one_writer_is_withheld(cluster, kit, count, read_on
     assert answer.withheld_volumes == withheld and len(task.volume_mounts) == 1 - len(withheld)
 
 
+async def test_the_volume_of_a_crashed_writer_is_withheld(cluster, kit):
+    node = await kit.node(
+        "n2", attributes=CURRENT, host_volumes={"data": HostVolume(name="data", path="/data")}
+    )
+    group = {"volumes": {"v": VolumeRequest(name="v", source="data")}}
+    mount = VolumeMount(volume="v", destination="/data")
+    await kit.run_and_settle(make_job(group=group, task={"volume_mounts": (mount,)}))
+    await kit.report(node, kit.live("web")[0], ClientStatus.FAILED, exit_code=1)
+    assert not kit.live("web")
+    assert (await once(kit)).withheld_volumes == ("data",)
+
+
+async def test_each_folder_of_a_shared_volume_has_its_own_writers(cluster, kit):
+    await kit.node("n2", attributes=CURRENT, host_volumes={"data": HostVolume(name="data", path="/data")})
+    database, uploads = (
+        VolumeMount(volume="v", destination=f"/{name}", subpath=name) for name in ("pg", "up")
+    )
+    group = {"volumes": {"v": VolumeRequest(name="v", source="data")}}
+    task = {"driver": "docker", "config": {"image": "app"}, "volume_mounts": (database, uploads)}
+    job = make_job(group=group, task=task)
+    [group] = job.task_groups
+    other = replace(group, name="other", tasks=(replace(group.tasks[0], volume_mounts=(uploads,)),))
+    await kit.run(replace(job, task_groups=(group, other)))
+    answer = await once(kit)
+    [task] = (await cluster.job(answer.job_id)).tasks
+    assert answer.withheld_volumes == ("data/pg",)
+    assert [mount.destination for mount in task.volume_mounts] == ["/up"]
+
+
+@pytest.mark.parametrize(
+    ("key", "written", "kept"),
+    [
+        ("volumes", "/srv/pg:/data", ["/srv/pg:/copy:ro", "/run/app.sock:/app.sock", "local/x:/x"]),
+        (
+            "mount",
+            {"type": "bind", "source": "/srv/pg", "target": "/data"},
+            [{"type": "tmpfs", "target": "/t"}],
+        ),
+    ],
+)
+async def test_a_host_path_with_one_writer_is_withheld(cluster, kit, key, written, kept):
+    await kit.run(make_job(task={"driver": "docker", "config": {"image": "postgres", key: [written, *kept]}}))
+    plain, with_volumes = await once(kit), await once(kit, all_volumes=True)
+    assert plain.withheld_volumes == ("/srv/pg",)
+    assert list((await cluster.job(plain.job_id)).tasks[0].config[key]) == kept
+    assert list((await cluster.job(with_volumes.job_id)).tasks[0].config[key]) == [written, *kept]
+
+
 async def test_a_run_of_a_colocated_job_is_on_its_node(cluster, kit):
     await kit.node("n2", attributes=CURRENT)
     await kit.run_and_settle(make_job(colocate=True))

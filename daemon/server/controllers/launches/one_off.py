@@ -2,21 +2,28 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from daemon.api.runs import RunOnceRequest
-from daemon.model.alloc import Allocation
 from daemon.model.enclosure import Enclosure, TaskValues
 from daemon.model.encrypted_env import value_problems
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job, Task, TaskGroup, VolumeRequest
+from daemon.model.local_data import config_without_writing, written_host_paths
 from daemon.model.one_off import DEFAULT_TIMEOUT_NS, RunSpec
 from daemon.model.policies import HOUR, SECOND
-from daemon.model.volume import ANONYMOUS_SUFFIX, anonymous_name, source_of
+from daemon.model.volume import anonymous_name
 from daemon.server.controllers.launches.runs import derive_run, without_keys
+from daemon.server.controllers.launches.sole_writers import (
+    Storage,
+    anonymous_storage,
+    has_one_writer,
+    host_storage,
+    mounted_storage,
+    written_by_task,
+)
 from daemon.state.state import State
 
 _COMMAND_BYTES_MAX = 128 * 1024
@@ -82,14 +89,15 @@ def one_off_run(
 ) -> OneOffRun:
     """`env_ids`: for each variable of the request, the id under which its value will be stored."""
     group, task = chosen_task(job, request)
-    requests = _requests(state, job, group, task)
-    withheld = {
-        label: volume.source
-        for label, volume in requests.items()
-        if not (request.all_volumes or volume.read_only) and _has_one_writer(state, job, group, volume)
-    }
-    volumes = {label: volume for label, volume in requests.items() if label not in withheld}
+    withheld: set[Storage] = set()
+    if not request.all_volumes:
+        writable = _writable(state, job, group, task)
+        withheld = {storage for storage in writable if has_one_writer(state, job, group, storage)}
+    task = _without_storage(group, task, withheld)
+    volumes = _requests(group, task)
     anonymous = anonymous_name(job.id, group.name)
+    if _has_anonymous_volume(state, job, group) and anonymous_storage(job.id, group) not in withheld:
+        volumes[anonymous] = VolumeRequest(name=anonymous, source=anonymous)
     spec = RunSpec(
         task=task.name,
         command=request.command,
@@ -103,7 +111,7 @@ def one_off_run(
     encrypted_ids = task.encrypted_ids | env_ids
     task = replace(
         _with_memory(task, request.memory_mb),
-        volume_mounts=tuple(mount for mount in mounts if mount.volume in volumes),
+        volume_mounts=tuple(mounts),
         encrypted_env=tuple(sorted(encrypted_ids)),
         encrypted_ids=encrypted_ids,
         lifecycle=None,
@@ -111,7 +119,8 @@ def one_off_run(
     )
     timeout_ns = request.timeout_ns or DEFAULT_TIMEOUT_NS
     group = replace(group, tasks=(task,), volumes=volumes, max_run_duration_ns=timeout_ns)
-    return OneOffRun(derive_run(state, job, group, spec, id_, now_ns), tuple(sorted(withheld.values())))
+    run = derive_run(state, job, group, spec, id_, now_ns)
+    return OneOffRun(run, tuple(sorted(storage.path for storage in withheld)))
 
 
 def _with_memory(task: Task, memory_mb: int) -> Task:
@@ -121,7 +130,30 @@ def _with_memory(task: Task, memory_mb: int) -> Task:
     return replace(task, resources=resources, config=without_keys(task.config, ("memory_hard_limit",)))
 
 
-def _requests(state: State, job: Job, group: TaskGroup, task: Task) -> dict[str, VolumeRequest]:
+def _has_anonymous_volume(state: State, job: Job, group: TaskGroup) -> bool:
+    name = anonymous_name(job.id, group.name)
+    return group.keep_anonymous_volumes and any(volume.name == name for volume in state.volumes.of_job(job))
+
+
+def _writable(state: State, job: Job, group: TaskGroup, task: Task) -> set[Storage]:
+    writable = written_by_task(group, task, 0)
+    if _has_anonymous_volume(state, job, group):
+        writable.add(anonymous_storage(job.id, group))
+    return writable
+
+
+def _without_storage(group: TaskGroup, task: Task, withheld: set[Storage]) -> Task:
+    """Read-only mounts of it stay."""
+    mounts = tuple(
+        mount
+        for mount in task.volume_mounts
+        if mount.read_only or mounted_storage(group.volumes[mount.volume], mount, 0) not in withheld
+    )
+    sources = {source for source in written_host_paths(task) if host_storage(source) in withheld}
+    return replace(task, volume_mounts=mounts, config=config_without_writing(task, sources))
+
+
+def _requests(group: TaskGroup, task: Task) -> dict[str, VolumeRequest]:
     """The volumes that the task mounts, by label. Those that it only reads are requested read-only."""
     requests = {}
     for label, request in group.volumes.items():
@@ -129,50 +161,4 @@ def _requests(state: State, job: Job, group: TaskGroup, task: Task) -> dict[str,
         if mounts:
             is_written = any(mount.seed or not mount.read_only for mount in mounts)
             requests[label] = replace(request, read_only=request.read_only or not is_written)
-    anonymous = anonymous_name(job.id, group.name)
-    if group.keep_anonymous_volumes and any(volume.name == anonymous for volume in state.volumes.of_job(job)):
-        requests[anonymous] = VolumeRequest(name=anonymous, source=anonymous)
     return requests
-
-
-def _has_one_writer(state: State, job: Job, group: TaskGroup, request: VolumeRequest) -> bool:
-    """Whether a program may count on being alone with the data.
-
-    Other runs count only where no instance writes, so that a backup beside a database does not make it look shared.
-    """
-    source = source_of(request, 0)
-    node_ids = {volume.node_id for volume in state.volumes.of_job(job) if volume.name == source}
-    node_ids |= {
-        alloc.node_id
-        for alloc in state.allocs_by_job(*job.key, brief=True)
-        if alloc.task_group == group.name and not alloc.client_terminal
-    }
-    instances: Counter[str] = Counter()
-    runs: Counter[str] = Counter()
-    for node_id in sorted(node_ids):
-        # a CSI volume is the same on all nodes
-        place = "" if request.type == "csi" else node_id
-        for alloc in state.allocs_by_node(node_id):
-            if alloc.namespace == job.namespace and _writes(state, alloc, source):
-                owner = state.job(alloc.namespace, alloc.job_id)
-                writers = runs if owner is not None and owner.run is not None else instances
-                writers[place] += 1
-    return 1 in (instances or runs).values()
-
-
-def _writes(state: State, alloc: Allocation, source: str) -> bool:
-    group = None if alloc.client_terminal else state.volumes.group_of(alloc)
-    if group is None:
-        return False
-    if group.keep_anonymous_volumes and source == anonymous_name(alloc.job_id, group.name):
-        # each instance has a folder of its own in that volume, and a run gets the first one's
-        return alloc.index == 0
-    labels = {
-        label
-        for label, request in group.volumes.items()
-        if source_of(request, alloc.index) == source and not request.read_only
-    }
-    if source in labels and source.endswith(ANONYMOUS_SUFFIX):
-        return True  # another run has it, and its engine makes the mounts
-    mounts = (mount for task in group.tasks for mount in task.volume_mounts)
-    return any(mount.volume in labels and not mount.read_only for mount in mounts)

@@ -61,7 +61,7 @@ LEAST = {
         Alloc.GetAlloc Alloc.List Allocations.Checks Allocations.Stats Deployment.Allocations
         Deployment.GetDeployment Deployment.List Eval.GetEval Eval.List Event.Stream Job.Deployments Job.GetJob
         Image.Check Job.Failures Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
-        Upload.Get Upload.List Env.List Env.Reveal
+        Upload.Get Upload.List Env.List
         Job.LatestDeployment Job.Validate Job.Why Service.Get Service.List
         Rollout.Get Allocations.Traffic Connect.Status Vault.GetAuthority Vault.ListGrants""",
     "read-job-scaling": "Job.ScaleStatus",
@@ -72,7 +72,7 @@ LEAST = {
     "plan-job": "Job.Plan",
     "read-job revert-job": "Job.PlanRollback",
     "register-job": """Allocations.PullImage HostVolume.Release Job.Register Rollout.Stage Route.Retry
-        Registry.List Registry.Login Registry.Logout Env.Change
+        Registry.List Registry.Login Registry.Logout Env.Change Env.Reveal
         Image.Hosts Image.Prepare Upload.Delete Upload.Put Upload.Survey Upload.Write""",
     "unblock-deployment": "Deployment.Unblock Rollout.Unblock",
     "deregister-job": "Job.Deregister",
