@@ -31,7 +31,10 @@ job "shop" {
       driver       = "%s"
       kill_signal  = "SIGKILL"
       env { GREETING = "hello" }
-      resources { memory = 64 }
+      resources {
+        cpu    = 10
+        memory = 64
+      }
       config {
         command = "/bin/false"
         %s
