@@ -128,7 +128,7 @@ def test_pipes_are_exact_a_terminal_works_and_nothing_stays(agent):
 
     with in_terminal(agent, "shop", "sh") as (client, type_, expect):
         expect(b"# " if agent.engine else b" ")
-        type_(b"stty size; echo $((6 * 7)); sleep 86399\n")
+        type_(b"stty size; sh -c 'echo $((6 * 7)); exec sleep 86399'\n")
         expect(b"31 97\r\n42")
         type_(b"\x03")
         expect(b"^C")
