@@ -6,6 +6,7 @@ a server can cause is tried again until a deadline, so that a connection that ar
 
 from __future__ import annotations
 
+import shlex
 import threading
 import time
 from collections.abc import Iterator
@@ -83,7 +84,7 @@ class Dialer:
             raise _Hopeless(error) from None
         alloc_ids = [instance.alloc_id for instance in running if instance.is_available or is_probe]
         if not alloc_ids:
-            advice = f"`encamp job why {self._destination.job_id}` says why"
+            advice = f"`encamp job why {shlex.quote(self._destination.job_id)}` says why"
             if running:
                 advice += f", and the target {running[0].alloc_id[:8]} reaches one all the same"
             raise Unavailable(f"{self._destination} has no available instance; {advice}")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import signal
 import sys
 from collections.abc import Iterator
@@ -74,7 +75,9 @@ def _choose(session: Session, remote: Place, task: str) -> tuple[Allocation, str
         chosen = destination.find(session, remote.target)
     instances = chosen.instances(session)
     if not instances:
-        raise NotFound(f"{chosen} has no running instance; `encamp job why {chosen.job_id}` says why")
+        raise NotFound(
+            f"{chosen} has no running instance; `encamp job why {shlex.quote(chosen.job_id)}` says why"
+        )
     first = instances[0]
     if len(instances) > 1:
         session.console.note(

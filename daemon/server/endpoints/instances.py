@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shlex
+
 from daemon.api import catalog as api
 from daemon.health.availability import Assessor, Purpose
 from daemon.model.alloc import Allocation
@@ -29,7 +31,7 @@ class InstanceEndpoints(Endpoints):
             return api.InstancesResponse(instances=(_instance(alloc, is_available=True),))
         job = find_job(state, namespace, request.job_id)
         if job.stop:
-            raise NotFound(f'job "{job.id}" is stopped; `encamp job start {job.id}` starts it')
+            raise NotFound(f'job "{job.id}" is stopped; `encamp job start {shlex.quote(job.id)}` starts it')
         group = _group(job, request.group)
         assessor = Assessor(state, job, group, Purpose.HEALTH, self._context.clock.now_ns())
         ranked = []

@@ -59,7 +59,7 @@ def test_groups_show_their_commands(encamp: Encamp) -> None:
         (("job", "status", "-jsn"), "Did you mean '-json'"),
         (("job", "status", "-verbos", "x"), "Did you mean '-verbose'"),
         (("job", "run"), "Missing argument 'FILE'"),
-        (("alloc", "logs", "-n", "many", "x"), "'many' is not a valid integer"),
+        (("alloc", "logs", "-n", "many", "x"), "'many' is not a number of lines"),
         (("job", "run", "-timeout", "soon", "x"), "not a valid duration"),
     ],
 )
