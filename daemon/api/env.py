@@ -8,13 +8,15 @@ from daemon.model.base import Wire
 
 
 class EnvChangeRequest(Write, frozen=True, kw_only=True):
-    """Set and unset overrides at once. The job need not exist yet."""
+    """Set and unset overrides at once."""
 
     job_id: str
     #: "": the job's services that have an `env_file`.
     group: str = ""
     values: dict[str, str] = {}
     unset: tuple[str, ...] = ()
+    #: the job need not exist. Otherwise a mistyped name would leave the real job with its old password.
+    is_new_job: bool = False
 
     @property
     def names(self) -> list[str]:

@@ -19,14 +19,29 @@ from daemon.cli.console import write_raw
 from daemon.cli.session import Session, StreamPort
 from daemon.cli.tail import Escape
 from daemon.model.base import decode, encode
-from daemon.model.errors import EncampError, PeerFault, Unavailable
+from daemon.model.errors import EncampError, InvalidInput, PeerFault, Unavailable
 
 CHUNK = 16 * 1024
 TICK_S = 1.0
+_CTRL_C = b"\x03"
+#: a container's first process ignores SIGINT unless it has a handler, so a user who insists is told the way out.
+_INTERRUPTS_BEFORE_HINT = 3
 
 
 class _NotSent(Exception):
     """The stream takes no more input. The argument is its error."""
+
+
+def escape_character(typed: str) -> bytes:
+    """b"" for `none`. Raises: InvalidInput."""
+    if typed == "none":
+        return b""
+    if len(typed) > 1:
+        raise InvalidInput(
+            "the escape character must be one character, or `none`; to set a variable, begin the command with "
+            "`env KEY=VALUE`"
+        )
+    return typed.encode(errors="surrogateescape")[:1]
 
 
 class Relay:
@@ -41,6 +56,7 @@ class Relay:
         #: the user has ended the session with the escape character.
         self.was_escaped = False
         self._escape = Escape(escape if terminal else b"")
+        self._interrupts = 0
         self._stdin: int | None = sys.stdin.fileno() if interactive else None
 
     def run(self) -> int:
@@ -106,10 +122,19 @@ class Relay:
             self._stdin = None
             self._send(ExecInput(close=True))
             return True
+        self._count_interrupts(data)
         sent, leave = self._escape.feed(data)
         if sent:
             self._send(ExecInput(stdin=sent))
         return not leave
+
+    def _count_interrupts(self, typed: bytes) -> None:
+        before = self._interrupts
+        self._interrupts = 0 if typed.strip(_CTRL_C) else before + len(typed)
+        if self._escape.char and before < _INTERRUPTS_BEFORE_HINT <= self._interrupts:
+            char = self._escape.char.decode(errors="replace")
+            sys.stderr.write(f"\r\nCtrl-C goes to the command. To leave, press Enter and type `{char}.`\r\n")
+            sys.stderr.flush()
 
     def _send(self, frame: ExecInput) -> None:
         try:

@@ -106,6 +106,14 @@ def edited(
     return tuple(by_place[place] for place in sorted(by_place))
 
 
+def changed_groups(before: Job, after: Job) -> tuple[str, ...]:
+    return tuple(
+        group.name
+        for old, group in zip(before.task_groups, after.task_groups, strict=True)
+        if [task.encrypted_ids for task in old.tasks] != [task.encrypted_ids for task in group.tasks]
+    )
+
+
 def hides_file(task: Task, name: str) -> bool:
     """Whether an override of this name hides a value that the file gives the task."""
     return name in task.overridden_ids and (bool(task.overridden_ids[name]) or name in task.env)

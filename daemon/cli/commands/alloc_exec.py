@@ -10,7 +10,7 @@ import click
 from daemon.api.alloc_files import ALLOC_EXEC
 from daemon.cli import alloc_choice, complete
 from daemon.cli.framework import command, option
-from daemon.cli.relay import Relay
+from daemon.cli.relay import Relay, escape_character
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
@@ -72,6 +72,7 @@ def exec_(
         argv = argv[1:]
     if not argv:
         raise InvalidInput("specify the command to run, as in `encamp exec shop/web sh`")
+    char = escape_character(escape)
     if job:
         chosen, spec = alloc_choice.choose(session, job, job=True, group=group, task=task)
     else:
@@ -81,7 +82,6 @@ def exec_(
     if tty and not here:
         session.console.warn("no terminal is available; continuing without one")
     terminal = here and interactive and tty is not False
-    char = b"" if escape == "none" else escape.encode()[:1]
     return run(session, chosen, name, terminal=terminal, interactive=interactive, escape=char, command=argv)
 
 

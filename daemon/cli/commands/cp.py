@@ -23,7 +23,7 @@ from daemon.cli.with_session import namespace_hint, with_session
 from daemon.copying.receiver import name_of
 from daemon.copying.records import CopyError
 from daemon.model.alloc import Allocation
-from daemon.model.errors import EncampError, InvalidInput, NotFound
+from daemon.model.errors import EncampError, InvalidInput, NotFound, PermissionDenied
 from daemon.model.wording import many, size
 from daemon.rpc.heap import keep_buffers
 
@@ -44,7 +44,15 @@ def cp(session: Session, source: str, target: str, task: str) -> int:
     remote = goal if is_upload else origin
     if is_upload:
         os.stat(origin.path)
-    alloc, task = _choose(session, remote, task)
+    try:
+        alloc, task = _choose(session, remote, task)
+    except PermissionDenied as error:
+        # that capability would only let it find the instances
+        if error.details.get("capability") == "alloc-forward":
+            raise PermissionDenied(
+                "`cp` is refused: it needs the capabilities read-job and alloc-exec"
+            ) from None
+        raise
     keep_buffers()
     name = name_of(origin.path)
     fields = {"path": remote.path, "is_upload": is_upload, "name": name if is_upload else ""}

@@ -5,7 +5,6 @@ from __future__ import annotations
 import shlex
 import sys
 from collections.abc import Sequence
-from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -39,20 +38,24 @@ _detach_option = option("-detach", is_flag=True, help="Do not follow the rollout
 @option(
     "-file", default="", metavar="PATH", help="Take the lines KEY=VALUE of this file; `-` is standard input."
 )
+@option("-new", is_flag=True, help="Accept a job that is not deployed yet.")
 @_detach_option
 @verbose_option
 @with_session
-def set_(session: Session, /, target: str, assignments: tuple[str, ...], file: str, **wishes: Any) -> int:
+def set_(
+    session: Session, /, target: str, assignments: tuple[str, ...], file: str, new: bool, **wishes: Any
+) -> int:
     """Store environment variables encrypted, and roll them out. A rollout that fails is undone.
 
     A group gets them, or else the job's services that have an `env_file`; all, if none has. They override the values
-    of the job's file until `env unset` or a purge, and may precede the first deployment. The value of a KEY without
+    of the job's file until `env unset` or a purge. The value of a KEY without
     `=` is asked for, or read from standard input.
     """
     values = _read_values(assignments, file)
     if not values:
         raise InvalidInput("specify what to set, as in `encamp env set JOB KEY=VALUE`")
-    return _change(session, target, f"set {some_names(sorted(values))}", {"values": values}, **wishes)
+    change = {"values": values, "is_new_job": new}
+    return _change(session, target, f"set {some_names(sorted(values))}", change, **wishes)
 
 
 @command("unset", example="encamp env unset shop DEBUG")
@@ -113,12 +116,17 @@ def _change(
 
     session, job_id, group = _place(session, typed)
     console = session.console
-    answer = session.call(api.ENV_CHANGE, job_id=job_id, group=group, timeout_s=REGISTER_S, **change)
+    try:
+        answer = session.call(api.ENV_CHANGE, job_id=job_id, group=group, timeout_s=REGISTER_S, **change)
+    except NotFound as error:
+        if not error.details.get("is_unknown_job"):
+            raise
+        advice = "; before a job's first deployment, add -new" if "values" in change else ""
+        raise NotFound(f"nothing was changed: {_absence(session, job_id)}{advice}") from None
     for warning in answer.warnings:
         console.warn(clean(warning))
     if not answer.job_exists:
         console.line(clean(f'{_sentence(what)} for "{typed}", which is not deployed yet.'))
-        _warn_of_similar_job(session, job_id)
         return 0
     if not answer.is_changed:
         console.line("The job has these values already.")
@@ -139,7 +147,9 @@ def _change(
     if not verdict.exit_code:
         return 0
     if is_watched and follow_revert(session, job, answer.version, verbose=verbose, timeout_s=FOLLOW_S):
-        console.progress(["==> The change has failed, and the previous values are back."])
+        console.progress(
+            ["==> The rollout has failed, and the last stable version is back, with its values."]
+        )
     else:
         console.warn(
             clean(f"`encamp env list {shlex.quote(job_id)}` shows whether the job keeps this change")
@@ -151,15 +161,15 @@ def _sentence(text: str) -> str:
     return text[0].upper() + text[1:]
 
 
-def _warn_of_similar_job(session: Session, job_id: str) -> None:
-    """A mistyped name would leave the real job with its old password."""
-    with suppress(PermissionDenied, InvalidInput):
-        try:
-            session.console.warn(
-                clean(f'the job "{resolve.job(session, job_id).id}" is another one, and is unchanged')
-            )
-        except NotFound as error:
-            session.console.warn(error.message)
+def _absence(session: Session, job_id: str) -> str:
+    """Says that there is no such job, and which one may be meant."""
+    text = f'no job is named "{job_id}"'
+    try:
+        return clean(f'{text}, only "{resolve.job(session, job_id).id}"')
+    except NotFound as error:
+        return error.message
+    except (PermissionDenied, InvalidInput):
+        return clean(text)
 
 
 def _read_values(assignments: Sequence[str], file: str) -> dict[str, str]:

@@ -18,7 +18,7 @@ from daemon.api.runs import ALLOC_ATTACH, RUN_ONCE, RUN_WITHDRAW, RunOnceRespons
 from daemon.cli import complete, targets
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, option
-from daemon.cli.relay import Relay
+from daemon.cli.relay import Relay, escape_character
 from daemon.cli.session import Session, StreamPort
 from daemon.cli.text import clean, render
 from daemon.cli.with_session import with_session
@@ -27,6 +27,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.enums import EvalStatus
 from daemon.model.errors import EncampError, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.model.one_off import CLIENT_GRACE_NS
+from daemon.model.volume import ANONYMOUS_SUFFIX
 
 _NO_ROOM = 2
 #: how long one query waits for a change, and how often a slow start is explained.
@@ -61,13 +62,13 @@ _GRACE_S = CLIENT_GRACE_NS / NS_PER_S
 )
 @option(
     "-env",
+    "-e",
+    "env",
     multiple=True,
     metavar="KEY[=VALUE]",
     help="Set a variable; without a value, to the one that it has here. Can be repeated.",
 )
-@option(
-    "-volumes", "all_volumes", is_flag=True, help="Also mount volumes that have exactly one running writer."
-)
+@option("-volumes", "all_volumes", is_flag=True, help="Also mount the data that exactly one instance writes.")
 @option(
     "-it", is_flag=True, expose_value=False, help="Accepted for the habits of Docker: both are the default."
 )
@@ -80,8 +81,7 @@ _GRACE_S = CLIENT_GRACE_NS / NS_PER_S
     help="Run the command in a terminal. Default: yes, if encamp itself runs in one.",
 )
 @option(
-    "-e",
-    "escape",
+    "-escape",
     default="~",
     metavar="CHAR",
     help="Escape character, or `none`. Default: ~. Typing `~.` ends the run.",
@@ -110,6 +110,7 @@ def once(
         raise InvalidInput(f"put {words[0]} before the job; everything after that belongs to the command")
     if timeout_s is not None and timeout_s < 1:
         raise InvalidInput("-timeout must be at least 1s")
+    char = escape_character(escape)
     has_terminal = _wants_terminal(session, tty, interactive=interactive, detach=wishes["detach"])
     chosen = targets.find(session, target)
     namespace = chosen.job.namespace
@@ -127,9 +128,7 @@ def once(
     )
     with _withdrawn_if_interrupted(session, run, namespace):
         for name in run.withheld_volumes:
-            session.console.note(
-                clean(f'The run does not get "{name}", which has exactly one writer; -volumes mounts it.')
-            )
+            session.console.note(_withheld_note(name))
         alloc = _placement(session, run, namespace)
         if alloc is None:
             _withdraw(session, run, namespace)
@@ -137,8 +136,12 @@ def once(
         if wishes["detach"]:
             _show_detached(session, run, namespace)
             return 0
-        char = b"" if escape == "none" else escape.encode()[:1]
         return _attach(session, run, alloc, has_terminal=has_terminal, interactive=interactive, escape=char)
+
+
+def _withheld_note(name: str) -> str:
+    what = "the anonymous volumes of its image" if name.endswith(ANONYMOUS_SUFFIX) else f'"{name}"'
+    return clean(f"The run does not get {what}, which exactly one instance writes; -volumes mounts that too.")
 
 
 def _option_names() -> set[str]:

@@ -16,6 +16,7 @@ from daemon.model.enums import Trigger
 from daemon.model.env_overrides import (
     OVERRIDES_MAX,
     WaitingEnv,
+    changed_groups,
     check_name,
     edited,
     hides_file,
@@ -55,7 +56,7 @@ class EnvEndpoints:
 
     @handles(api.ENV_CHANGE)
     async def change(self, request: api.EnvChangeRequest, call: Call) -> api.EnvChangeResponse:
-        """Make a new version of the job, or store the values for its first one. Raises: InvalidInput, Conflict."""
+        """Make a new version of the job, or store the values for its first one. Raises: EncampError."""
         context = self._context
         context.admit("the change")
         context.check_open("the change")
@@ -69,6 +70,8 @@ class EnvEndpoints:
                 _require_changeable(context.state, job, request)
                 # a value can change what a program does, so it takes all rights that the job itself takes
                 self._admission.admit(Purpose.REGISTER, api.JobRegisterRequest(job=job), call)
+            elif not (before or request.is_new_job):
+                raise NotFound(f'no job is named "{request.job_id}"', is_unknown_job=True)
             _require_set(job, before, request)
             overrides, sealed = self._edit(key, before, request)
             if overrides == before:
@@ -127,6 +130,7 @@ class EnvEndpoints:
             # otherwise the last stable version may have other code, which may not be able to read the data
             is_undone_on_failure=job.stable or job.is_undone_on_failure,
         )
+        warnings = (*_superseding(context.state, job), *_warnings(changed, request))
         evaluation = None if job.stop else context.evaluation(changed, Trigger.JOB_REGISTER)
         changes = await context.propose(
             JobRegister(
@@ -146,8 +150,8 @@ class EnvEndpoints:
             eval_create_index=changes.index if registered.eval_id else 0,
             job_modify_index=registered.job_modify_index,
             version=registered.version,
-            groups=_changed_groups(job, changed),
-            warnings=tuple(_warnings(changed, request)),
+            groups=changed_groups(job, changed),
+            warnings=warnings,
         )
 
     @handles(api.ENV_LIST)
@@ -237,12 +241,11 @@ def _require_set(job: Job | None, overrides: tuple[EnvOverride, ...], request: a
         raise NotFound(f"`env set` has not set {name} there; {advice}")
 
 
-def _changed_groups(before: Job, after: Job) -> tuple[str, ...]:
-    return tuple(
-        group.name
-        for old, group in zip(before.task_groups, after.task_groups, strict=True)
-        if [task.encrypted_ids for task in old.tasks] != [task.encrypted_ids for task in group.tasks]
-    )
+def _superseding(state: State, job: Job) -> Iterator[str]:
+    """It is not refused, because a release may be failing for lack of that value."""
+    deployment = state.latest_deployment(*job.key)
+    if deployment is not None and deployment.active and deployment.job_version == job.version:
+        yield f"version {job.version} was still being deployed; this rollout takes its place, and includes its changes"
 
 
 def _warnings(job: Job, request: api.EnvChangeRequest) -> Iterator[str]:

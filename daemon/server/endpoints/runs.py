@@ -44,7 +44,7 @@ class RunEndpoints:
         if request.env:
             await self._tokens.need_key()
         now_ns = context.clock.now_ns()
-        run, withheld = one_off_run(
+        run = one_off_run(
             context.state,
             job,
             request,
@@ -63,13 +63,14 @@ class RunEndpoints:
             values=self._values.sealed(run, enclosure_of(request, task.name)),
         )
         changes = await context.propose(command)
+        assert run.run is not None
         launched = changes.result_as(Launched)
         return api.RunOnceResponse(
             index=changes.index,
             job_id=launched.job_id,
             eval_id=launched.eval_id,
             task=task.name,
-            withheld_volumes=withheld,
+            withheld_volumes=run.run.withheld,
         )
 
     @handles(api.RUN_WITHDRAW)

@@ -7,7 +7,8 @@ from typing import Any
 
 from daemon.api import catalog as api
 from daemon.api.operation import Operation
-from daemon.model.errors import rebuild
+from daemon.model.env_overrides import changed_groups
+from daemon.model.errors import NotFound, rebuild
 from daemon.model.job import VersionTag
 from daemon.model.write import Written
 from daemon.server.queries import namespace_of, written_stub
@@ -21,6 +22,7 @@ _SHOWN: dict[str, Callable[[State, Any, int], dict[str, Any]]] = {
     },
     api.AUTOPILOT_SET_CONFIG.name: lambda state, request, version: {"config": state.autopilot},
     api.JOB_EVALUATE.name: lambda state, request, version: {"job_modify_index": _job_index(state, request)},
+    api.ENV_CHANGE.name: lambda state, request, version: _env_change(state, request, version),
     api.JOB_TAG.name: lambda state, request, version: {"tag": _tag(state, request, version)},
 }
 
@@ -48,11 +50,30 @@ def first_answer(operation: Operation[Any, Any], request: Any, first: Written, s
         said["eval_ids"] = tuple(sorted(each.id for each in state.evals() if each.create_index == index))
     if operation.response is api.VariableWriteResponse:
         said["variable"] = written_stub(state, request, index)
+    if operation is api.RUN_ONCE:
+        said |= _run(state, request, told["job_id"])
     if operation.name in _SHOWN:
         said |= _SHOWN[operation.name](state, request, told.get("version", 0))
     return operation.response(
         **{name: said[name] for name in operation.response.__struct_fields__ if name in said}
     )
+
+
+def _run(state: State, request: Any, run_id: str) -> dict[str, Any]:
+    """Raises: NotFound."""
+    job = state.job(namespace_of(request.namespace), run_id)
+    if job is None or job.run is None:
+        raise NotFound(f'the run "{run_id}" has been removed')
+    return {"task": job.run.task, "withheld_volumes": job.run.withheld}
+
+
+def _env_change(state: State, request: Any, version: int) -> dict[str, Any]:
+    namespace = namespace_of(request.namespace)
+    before = state.job_version(namespace, request.job_id, version - 1)
+    after = state.job_version(namespace, request.job_id, version)
+    groups = changed_groups(before, after) if before is not None and after is not None else ()
+    # a change of a job makes a version after the first
+    return {"is_changed": True, "job_exists": version > 0, "groups": groups}
 
 
 def _job_index(state: State, request: Any) -> int:

@@ -30,20 +30,20 @@ def test_a_secret_is_set_changed_and_undone(make_site):
     picky = {"env_file": ".env", "command": ["sh", "-c", 'test "$$KEY" != bad && exec sleep 9999']}
     site.write("", {"web": SERVICE | picky, "db": SERVICE})
     (site.project / ".env").write_text("KEY=file\nOTHER=file\n")
-    piped(site, "line one\n$line two\n", "env", "set", "shop", "PEM")
+    piped(site, "line one\n$line two\n", "env", "set", "-new", "shop", "PEM")
     piped(site, "KEY='fir$t'\n", "env", "set", "-file", "-", "shop")
     assert "overrides the file's KEY" in site.run("deploy")
     assert shell(site, "web", 'echo "$KEY|$OTHER|$PEM"') == "fir$t|file|line one\n$line two\n\n"
     assert shell(site, "db", 'echo "$KEY"') == "\n"
 
     output = site.run("env", "set", "shop", "KEY=bad", code=1)
-    assert "previous values are back" in output
+    assert "is back, with its values" in output
     assert shell(site, "web", "echo $KEY") == "fir$t\n"
     assert "fir$t" not in site.run("env", "list", "shop") + site.run("job", "history", "-p", "shop")
     assert "fir$t" in site.run("env", "list", "-values", "shop/web")
     site.run("env", "unset", "shop", "KEY")
     assert shell(site, "web", "echo $KEY") == "file\n"
-    assert 'Did you mean "shop"' in site.run("env", "set", "shpo", "KEY=1")
+    assert 'Did you mean "shop"' in site.run("env", "set", "shpo", "KEY=1", code=1)
 
 
 def test_a_purge_deletes_only_the_volumes_that_the_project_has_made_for_itself(make_site):

@@ -121,7 +121,7 @@ def test_pipes_are_exact_a_terminal_works_and_nothing_stays(agent):
     data = random.Random(1).randbytes(3_000_000)
     script = 'echo "$GREETING ${EXTRA}" >&2; cat; exit 7'
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
-    with once(agent, "-env", "EXTRA=${a}", "shop/web", "sh", "-c", script, **pipes) as client:
+    with once(agent, "-e", "EXTRA=${a}", "shop/web", "sh", "-c", script, **pipes) as client:
         output, errors = client.communicate(data, LIMIT_S)
     assert (client.returncode, output == data) == (7, True), errors
     assert errors.endswith(b"hello ${a}\n")
@@ -135,6 +135,19 @@ def test_pipes_are_exact_a_terminal_works_and_nothing_stays(agent):
         type_(b"exit 5\n")
         assert client.wait(LIMIT_S) == 5
 
+    with in_terminal(agent, "shop", "sh", "-c", "trap '' INT; echo up; sleep 86399") as (
+        client,
+        type_,
+        expect,
+    ):
+        expect(b"up")
+        type_(b"\x03\x03\x03")
+        expect(b"press Enter and type `~.`")
+        type_(b"\r~.")
+        assert client.wait(LIMIT_S) == 1
+
+    refused = agent.run("exec", "-e", "DRY_RUN=1", "shop", "true", check=False)
+    assert refused.returncode == 1 and "env KEY=VALUE" in refused.stderr
     missing = agent.run("once", "shop", "no-such-program", check=False)
     assert missing.returncode == 1 and "no-such-program" in missing.stderr
     wait_for("the removal of all runs", lambda: not leftovers(agent), detail=agent.tail)

@@ -236,7 +236,7 @@ Node.Diagnose                       node:read                    operator reader
 Node.PreflightDrain                 node:write                   operator
 Env.Change                          register-job                 operator
 Env.List                            read-job                     operator reader
-Env.Reveal                          read-job                     operator reader
+Env.Reveal                          register-job                 operator
 HostVolume.PlanPurge                host-volume-delete           operator
 Node.Evaluate                       node:write                   operator
 LogArchive.List                     read-logs                    operator reader

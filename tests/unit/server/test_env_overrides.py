@@ -24,7 +24,7 @@ __all__ = ["cluster"]
 
 async def change(kit, group="", unset=(), job_id="web", namespace="", **values):
     request = api.EnvChangeRequest(
-        job_id=job_id, group=group, values=values, unset=unset, namespace=namespace
+        job_id=job_id, group=group, values=values, unset=unset, namespace=namespace, is_new_job=True
     )
     return await kit.call(api.ENV_CHANGE, request)
 
@@ -153,6 +153,19 @@ async def test_values_precede_the_job_and_last_until_its_purge(cluster, kit):
     assert cluster.stored_count() == 0
     await kit.run(make_job("web"))
     assert await revealed(kit) == {}
+
+
+async def test_a_change_during_a_deployment_says_that_it_takes_its_place(cluster, kit):
+    await cluster.release(project({}))
+    assert not (await change(kit, A="1")).warnings
+    await cluster.newest()
+    assert "version 1 was still being deployed" in (await change(kit, A="2")).warnings[0]
+
+
+async def test_a_mistyped_job_gets_no_value(cluster, kit):
+    with pytest.raises(NotFound, match="no job"):
+        await kit.call(api.ENV_CHANGE, api.EnvChangeRequest(job_id="wbe", values={"A": "1"}))
+    assert cluster.stored_count() == 0
 
 
 async def test_waiting_values_go_with_a_purge_or_their_namespace(cluster, kit):

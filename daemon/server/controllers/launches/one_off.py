@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
 from msgspec.structs import replace
 
 from daemon.api.runs import RunOnceRequest
@@ -11,7 +9,7 @@ from daemon.model.enclosure import Enclosure, TaskValues
 from daemon.model.encrypted_env import value_problems
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job, Task, TaskGroup, VolumeRequest
-from daemon.model.local_data import config_without_writing, written_host_paths
+from daemon.model.local_data import config_without_writing, leaves_anonymous_volume_unused, written_host_paths
 from daemon.model.one_off import DEFAULT_TIMEOUT_NS, RunSpec
 from daemon.model.policies import HOUR, SECOND
 from daemon.model.volume import anonymous_name
@@ -29,11 +27,6 @@ from daemon.state.state import State
 _COMMAND_BYTES_MAX = 128 * 1024
 _TIMEOUT_MAX_NS = 365 * 24 * HOUR
 _MEMORY_MB = range(10, 2**31)
-
-
-class OneOffRun(NamedTuple):
-    job: Job
-    withheld_volumes: tuple[str, ...]
 
 
 def chosen_task(job: Job, request: RunOnceRequest) -> tuple[TaskGroup, Task]:
@@ -86,7 +79,7 @@ def enclosure_of(request: RunOnceRequest, task: str) -> Enclosure:
 
 def one_off_run(
     state: State, job: Job, request: RunOnceRequest, *, id_: str, env_ids: dict[str, str], now_ns: int
-) -> OneOffRun:
+) -> Job:
     """`env_ids`: for each variable of the request, the id under which its value will be stored."""
     group, task = chosen_task(job, request)
     withheld: set[Storage] = set()
@@ -105,6 +98,7 @@ def one_off_run(
         is_attached=not request.detach,
         tty=request.tty,
         anonymous_volume=anonymous if anonymous in volumes else "",
+        withheld=tuple(sorted(storage.path for storage in withheld)),
     )
     # only the group's own instances may merge their seeds
     mounts = (replace(mount, seed=mount.seed if group.schedule else "") for mount in task.volume_mounts)
@@ -119,8 +113,7 @@ def one_off_run(
     )
     timeout_ns = request.timeout_ns or DEFAULT_TIMEOUT_NS
     group = replace(group, tasks=(task,), volumes=volumes, max_run_duration_ns=timeout_ns)
-    run = derive_run(state, job, group, spec, id_, now_ns)
-    return OneOffRun(run, tuple(sorted(storage.path for storage in withheld)))
+    return derive_run(state, job, group, spec, id_, now_ns)
 
 
 def _with_memory(task: Task, memory_mb: int) -> Task:
@@ -131,8 +124,10 @@ def _with_memory(task: Task, memory_mb: int) -> Task:
 
 
 def _has_anonymous_volume(state: State, job: Job, group: TaskGroup) -> bool:
+    if not group.keep_anonymous_volumes or leaves_anonymous_volume_unused(group):
+        return False
     name = anonymous_name(job.id, group.name)
-    return group.keep_anonymous_volumes and any(volume.name == name for volume in state.volumes.of_job(job))
+    return any(volume.name == name for volume in state.volumes.of_job(job))
 
 
 def _writable(state: State, job: Job, group: TaskGroup, task: Task) -> set[Storage]:

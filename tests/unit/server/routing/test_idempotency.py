@@ -35,6 +35,7 @@ from tests.support.clusterkit import Host, Network, until
 from tests.support.loginkit import put_method, put_rule
 from tests.support.quotakit import quota
 from tests.support.serverkit import Kit, make_job, make_node
+from tests.unit.server.test_env_steps import CURRENT
 
 
 @pytest.fixture
@@ -163,7 +164,7 @@ async def test_while_servers_of_two_versions_work_together_no_entry_bears_an_ide
 
 async def requests(kit: Kit) -> dict[str, api.Write]:
     """A request for each write that takes effect once, against a server with all that they need."""
-    node = await kit.node("n1", attributes={plugin_attribute(MKDIR): "1"})
+    node = await kit.node("n1", attributes={plugin_attribute(MKDIR): "1", **CURRENT})
     volume, _ = read_volume(b'name = "data"', "data.hcl", new_id=str(uuid.uuid4()), register=False)
     update = UpdateStrategy(canary=1, max_parallel=1)
     await kit.run_and_settle(make_job("web", update=update))
@@ -192,7 +193,13 @@ async def requests(kit: Kit) -> dict[str, api.Write]:
     (claim,) = kit.server.context.state.volumes.all_claims()
     rollout = kit.server.context.state.latest_deployment("default", "web")
     assert isinstance(rollout, Deployment)
+    await kit.run_and_settle(make_job("plain"))
+    once = api.RunOnceRequest(job_id="plain", group="g", detach=True)
+    run = await kit.call(api.RUN_ONCE, once)
     return {
+        "Job.RunOnce": once,
+        "Job.WithdrawRun": api.RUN_WITHDRAW.request(job_id=run.job_id),
+        "Env.Change": api.EnvChangeRequest(job_id="plain", values={"A": "1"}),
         "Node.Register": api.NodeRegisterRequest(node=replace(node, meta={"a": "b"})),
         "Node.UpdateAlloc": api.NodeUpdateAllocRequest(
             node_id=node.id,
