@@ -139,8 +139,9 @@ class _Logs:
         #: the job has had allocations, but none with output in the chosen time.
         self._has_ended_earlier = False
         self._has_had_launches = False
-        #: -f with -since or -all follows a periodic or parameterized job from launch to launch.
+        #: -f follows the runs of schedules and, with -since or -all, the launches of a periodic or parameterized job.
         self._follows_launches = False
+        self._follows_schedules = False
         self._ended_launches: set[str] = set()
         #: allocations that were created after this index are shown even if they have ended before they are noticed.
         self._start_index = 0
@@ -179,7 +180,8 @@ class _Logs:
         if answer is None:
             return
         self._start_index = max((alloc.create_index for alloc in self._allocs(self._job_id)), default=0)
-        self._follows_launches = self._wants_history and (is_parent(answer.job) or bool(answer.schedules))
+        self._follows_schedules = any(self._group in ("", row.group) for row in answer.schedules)
+        self._follows_launches = self._follows_schedules or (self._wants_history and is_parent(answer.job))
         if self._follows_launches:
             self._ended_launches = {id_ for id_, has_ended in self._launches().items() if has_ended}
 
@@ -247,9 +249,10 @@ class _Logs:
 
     def _launches(self) -> dict[str, bool]:
         """Whether each has ended, by its id. Without list-jobs, only the latest are known."""
-        with suppress(PermissionDenied):
-            pages = self._session.pages(JOB_LIST, parent=self._job_id, namespace=self._namespace)
-            return {launch.id: launch.status == JobStatus.DEAD for page in pages for launch in page.jobs}
+        if not self._follows_schedules:
+            with suppress(PermissionDenied):
+                pages = self._session.pages(JOB_LIST, parent=self._job_id, namespace=self._namespace)
+                return {launch.id: launch.status == JobStatus.DEAD for page in pages for launch in page.jobs}
         return {run.job_id: bool(run.ended_ns) for run in self._runs() if run.job_id}
 
     def _runs(self) -> Sequence[Run]:
@@ -270,6 +273,8 @@ class _Logs:
             )
         try:
             self._open(started)
+            # -n is for the past: of a task that starts from now on, every line is new
+            self._wishes["lines"] = None
             while True:
                 self._take_turns()
                 merge(self._sources, time.monotonic() + LOOK_AGAIN_S, self._interrupted)
@@ -305,8 +310,9 @@ class _Logs:
             if run.job_id and not (found and run.ended_ns):
                 found += self._current_targets(run.job_id)
             if found and only_newest:
-                self._job_id = run.job_id
-                self._start_index = max(source.create_index for source in found)
+                if not self._follows_launches:
+                    self._job_id = run.job_id
+                    self._start_index = max(source.create_index for source in found)
                 self._session.console.note(
                     f"Showing the launch {run.job_id}; -since or -all shows the others too"
                 )
@@ -379,6 +385,8 @@ class _Logs:
             )
 
     def _failed(self, output: Output, error: EncampError) -> None:
+        if isinstance(error, PermissionDenied):
+            raise error
         output.end()
         is_deleted = isinstance(error, NotFound) and bool(self._wishes["since_ns"] or self._everything)
         if output.request["id"] not in self._optional and not is_deleted:

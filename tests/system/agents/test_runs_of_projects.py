@@ -2,6 +2,8 @@
 
 import json
 import shutil
+import subprocess
+import sys
 
 import pytest
 
@@ -66,6 +68,25 @@ def test_runs_get_the_names_secrets_and_volumes_of_their_project(agent, private_
     assert agent.json("job", "status", "-json") == [] and not api(private_engine.endpoint).containers(
         all=True
     )
+
+
+def test_following_shows_the_next_runs_from_their_first_line(agent, private_engine, tmp_path):
+    ensure_busybox(api(private_engine.endpoint))
+    deploy(agent, {"report": nightly("echo first; echo last")})
+    agent.run("job", "periodic", "force", "-wait", "shop/report")
+    output = tmp_path / "output"
+    command = [sys.executable, "-m", "daemon.cli.main", "logs", "-address", f"ipc://{agent.socket}"]
+    with (
+        output.open("w") as file,
+        subprocess.Popen([*command, "-f", "-tail", "1", "shop/report"], stdout=file) as logs,
+    ):
+        try:
+            wait_for("the old run", lambda: "last" in output.read_text(), 60)
+            agent.run("job", "periodic", "force", "-wait", "shop/report")
+            wait_for("the new run", lambda: output.read_text().count("last") == 2, 60)
+        finally:
+            logs.kill()
+    assert output.read_text().split()[1::2] == ["last", "first", "last"]
 
 
 @pytest.mark.long
