@@ -30,6 +30,8 @@ class Features(Answer, frozen=True, kw_only=True):
     has_private_ports: bool = False
     #: the lowest feature level of the servers and of the nodes that are not down; 0: below 5.
     common_level: int = 0
+    #: that of the servers alone; 0: below 6.
+    feature_level: int = 0
 
 
 class HealthResponse(Answer, frozen=True, kw_only=True):

@@ -63,7 +63,7 @@ def deployed(session: Session, namespace: str, name: str) -> Deployed:
     known = features(session)
     return Deployed(
         job,
-        _level(session),
+        known.feature_level or _level_of_older_servers(session),
         is_hidden,
         frozenset(volumes),
         has_private_ports=known.has_private_ports,
@@ -179,7 +179,7 @@ def _outline(session: Session, namespace: str, name: str) -> Job | None:
     return Job(id=name, meta=meta) if found.job_modify_index else None
 
 
-def _level(session: Session) -> int:
+def _level_of_older_servers(session: Session) -> int:
     with suppress(PermissionDenied):
         return session.call(SERVER_MEMBERS).feature_level
     # a token without node:read. An older server would drop the keys that it does not know, such as segments

@@ -152,7 +152,12 @@ class JoinEndpoints:
         is_private = WILDCARD in self._config.inherited and state.feature_level >= Port.newer["all_addresses"]
         levels = {node.attributes.get(ATTRIBUTE, "1") for node in state.nodes() if not node.lost}
         lowest = min([state.feature_level, *(int(level) for level in levels if level.isdecimal())])
-        return api.Features(index=state.index, has_private_ports=is_private, common_level=lowest)
+        return api.Features(
+            index=state.index,
+            has_private_ports=is_private,
+            common_level=lowest,
+            feature_level=state.feature_level,
+        )
 
     @handles(api.JOIN_REDEEM)
     async def redeem(self, request: api.JoinRedeemRequest, call: Call) -> api.JoinRedeemResponse:
