@@ -29,8 +29,8 @@ class RunOnceResponse(Answer, frozen=True, kw_only=True):
     job_id: str
     eval_id: str
     task: str
-    #: the volumes that the run does not get, because they have exactly one writer.
-    withheld_volumes: tuple[str, ...] = ()
+    #: the volumes, folders and host paths that exactly one instance writes. Only `all_volumes` gives them to the run.
+    exclusive_data: tuple[str, ...] = ()
 
 
 class RunWithdrawRequest(Write, frozen=True, kw_only=True):

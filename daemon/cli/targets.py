@@ -39,15 +39,24 @@ class Target(NamedTuple):
 
 
 def find(session: Session, typed: str) -> Target:
-    """A job, also by a prefix, or one of its groups. Raises: NotFound, InvalidInput."""
+    """A job or one of its groups, for a command that acts in it. Raises: NotFound, InvalidInput.
+
+    No prefix counts: once `preview-login` is gone, its commands must not run in `preview-login-fix`.
+    """
+    session, typed = resolve.in_namespace(session, typed)
     stub, group_name = locate(session, typed)
-    return Target(_job(session, stub), group_name)
+    target = Target(_job(session, stub), group_name)
+    if typed != str(target):
+        raise NotFound(
+            f'nothing is named "{typed}", and this command takes no prefix; did you mean "{target}"?'
+        )
+    return target
 
 
 def locate(session: Session, typed: str, group_option: str = "") -> tuple[JobStub, str]:
-    """Like `find`, but a plain `JOB` needs no right to read the job. `group_option`: a group that is named apart.
+    """Like `find`, but a prefix counts, and a plain `JOB` needs no right to read the job.
 
-    Raises: NotFound, InvalidInput.
+    `group_option`: a group that is named apart. Raises: NotFound, InvalidInput.
     """
     session, typed = resolve.in_namespace(session, typed)
     if "/" not in typed.strip("/"):

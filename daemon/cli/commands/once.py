@@ -127,8 +127,8 @@ def once(
         **wishes,
     )
     with _withdrawn_if_interrupted(session, run, namespace):
-        for name in run.withheld_volumes:
-            session.console.note(_withheld_note(name))
+        if run.exclusive_data:
+            session.console.note(_exclusive_note(run.exclusive_data, is_mounted=wishes["all_volumes"]))
         alloc = _placement(session, run, namespace)
         if alloc is None:
             _withdraw(session, run, namespace)
@@ -139,9 +139,16 @@ def once(
         return _attach(session, run, alloc, has_terminal=has_terminal, interactive=interactive, escape=char)
 
 
-def _withheld_note(name: str) -> str:
-    what = "the anonymous volumes of its image" if name.endswith(ANONYMOUS_SUFFIX) else f'"{name}"'
-    return clean(f"The run does not get {what}, which exactly one instance writes; -volumes mounts that too.")
+def _exclusive_note(names: tuple[str, ...], *, is_mounted: bool) -> str:
+    what = ", ".join(
+        "its anonymous volumes" if name.endswith(ANONYMOUS_SUFFIX) else f'"{name}"' for name in names
+    )
+    danger = "a second database there would destroy the data"
+    if is_mounted:
+        return clean(f"The run shares {what} with the one instance that writes there; {danger}.")
+    return clean(
+        f"The run does not get {what}, where exactly one instance writes. -volumes overrides that; {danger}."
+    )
 
 
 def _option_names() -> set[str]:
@@ -189,6 +196,9 @@ def _withdrawn_if_interrupted(session: Session, run: RunOnceResponse, namespace:
     try:
         yield
     except (KeyboardInterrupt, SystemExit, OSError):
+        # a closed terminal causes an error and a signal, in any order
+        for number in handlers:
+            signal.signal(number, signal.SIG_IGN)
         _withdraw(session, run, namespace)
         raise
     finally:

@@ -70,7 +70,7 @@ class RunEndpoints:
             job_id=launched.job_id,
             eval_id=launched.eval_id,
             task=task.name,
-            withheld_volumes=run.run.withheld,
+            exclusive_data=run.run.exclusive_data,
         )
 
     @handles(api.RUN_WITHDRAW)

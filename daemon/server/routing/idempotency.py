@@ -64,7 +64,7 @@ def _run(state: State, request: Any, run_id: str) -> dict[str, Any]:
     job = state.job(namespace_of(request.namespace), run_id)
     if job is None or job.run is None:
         raise NotFound(f'the run "{run_id}" has been removed')
-    return {"task": job.run.task, "withheld_volumes": job.run.withheld}
+    return {"task": job.run.task, "exclusive_data": job.run.exclusive_data}
 
 
 def _env_change(state: State, request: Any, version: int) -> dict[str, Any]:

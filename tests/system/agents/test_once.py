@@ -146,6 +146,14 @@ def test_pipes_are_exact_a_terminal_works_and_nothing_stays(agent):
         type_(b"\r~.")
         assert client.wait(LIMIT_S) == 1
 
+    master, slave = os.openpty()
+    with once(agent, "shop", "sh", "-c", "exec yes 86399", stdin=slave, stdout=slave, stderr=slave):
+        os.close(slave)
+        while b"86399" not in os.read(master, 4096):
+            pass
+        os.close(master)
+    wait_for("the end of a run whose terminal is closed", lambda: not leftovers(agent), 40)
+
     refused = agent.run("exec", "-e", "DRY_RUN=1", "shop", "true", check=False)
     assert refused.returncode == 1 and "env KEY=VALUE" in refused.stderr
     missing = agent.run("once", "shop", "no-such-program", check=False)

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.cli import connect, targets
+from daemon.cli.compose.updates import deployed
 from daemon.cli.settings import Settings
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from tests.support.cli.records import make_job, make_stub, running
@@ -71,9 +72,7 @@ def meaning(typed, namespace=""):
         ("shop/web", ("default", "shop", "web")),
         ("shop/db", ("default", "shop/db", "")),
         ("shop/periodic", ("default", "shop", "periodic")),
-        ("shop/periodic-", ("default", "shop/periodic-1", "")),
         ("shop/periodic-1/web", ("default", "shop/periodic-1", "web")),
-        ("shopp/cart", ("default", "shopping", "cart")),
         ("shop@staging", ("staging", "shop", "")),
         ("shop/web@staging", ("staging", "shop", "web")),
         ("shop@staging/web", ("staging", "shop", "web")),
@@ -94,6 +93,8 @@ def test_a_word_has_one_meaning(cluster, typed, expected):
         ("db", "", InvalidInput, "write db/postgres for the job, or db120000 for the allocation"),
         ("caf", "", NotFound, "no allocation has the id or prefix"),
         ("shop/wbe", "", NotFound, "it has shop/web, shop/db"),
+        ("shop/periodic-", "", NotFound, 'did you mean "shop/periodic-1"'),
+        ("shopp/cart", "", NotFound, 'takes no prefix; did you mean "shopping/cart"'),
         ("sho", "", InvalidInput, "use a longer prefix"),
         ("shop/web", "*", InvalidInput, "write shop@default or shop@staging"),
     ],
@@ -109,6 +110,16 @@ def test_a_token_that_may_not_list_jobs_can_name_a_group(cluster):
 
     cluster.on(api.JOB_LIST, refuse)
     assert meaning("shop/web@staging") == ("staging", "shop", "web")
+
+
+def test_a_token_that_may_not_list_servers_learns_their_level(cluster):
+    def refuse(request):
+        raise PermissionDenied("it needs node:read")
+
+    cluster.on(api.SERVER_MEMBERS, refuse)
+    cluster.on(api.FEATURES, lambda request: api.Features(common_level=5, feature_level=6))
+    with connect.session(Settings()) as session:
+        assert deployed(session, "default", "shop").feature_level == 6
 
 
 def test_scale_and_restart_take_a_group(cluster, encamp):

@@ -128,7 +128,11 @@ async def test_a_volume_with_one_writer_is_withheld(cluster, kit, count, read_on
     await kit.run_and_settle(make_job(count=count, group=group, task={"volume_mounts": (mount,)}))
     answer = await once(kit, all_volumes=all_volumes)
     [task] = (await cluster.job(answer.job_id)).tasks
-    assert answer.withheld_volumes == withheld and len(task.volume_mounts) == 1 - len(withheld)
+    assert len(task.volume_mounts) == 1 - len(withheld)
+    assert answer.exclusive_data == (("data",) if all_volumes else withheld)
+    if all_volumes:
+        with pytest.raises(InvalidInput, match="name a command"):
+            await kit.call(api.RUN_ONCE, api.RunOnceRequest(job_id="web", group="g", all_volumes=True))
 
 
 async def test_the_volume_of_a_crashed_writer_is_withheld(cluster, kit):
@@ -140,7 +144,7 @@ async def test_the_volume_of_a_crashed_writer_is_withheld(cluster, kit):
     await kit.run_and_settle(make_job(group=group, task={"volume_mounts": (mount,)}))
     await kit.report(node, kit.live("web")[0], ClientStatus.FAILED, exit_code=1)
     assert not kit.live("web")
-    assert (await once(kit)).withheld_volumes == ("data",)
+    assert (await once(kit)).exclusive_data == ("data",)
 
 
 async def test_each_folder_of_a_shared_volume_has_its_own_writers(cluster, kit):
@@ -156,7 +160,7 @@ async def test_each_folder_of_a_shared_volume_has_its_own_writers(cluster, kit):
     await kit.run(replace(job, task_groups=(group, other)))
     answer = await once(kit)
     [task] = (await cluster.job(answer.job_id)).tasks
-    assert answer.withheld_volumes == ("data/pg",)
+    assert answer.exclusive_data == ("data/pg",)
     assert [mount.destination for mount in task.volume_mounts] == ["/up"]
 
 
@@ -174,7 +178,7 @@ async def test_each_folder_of_a_shared_volume_has_its_own_writers(cluster, kit):
 async def test_a_host_path_with_one_writer_is_withheld(cluster, kit, key, written, kept):
     await kit.run(make_job(task={"driver": "docker", "config": {"image": "postgres", key: [written, *kept]}}))
     plain, with_volumes = await once(kit), await once(kit, all_volumes=True)
-    assert plain.withheld_volumes == ("/srv/pg",)
+    assert plain.exclusive_data == ("/srv/pg",)
     assert list((await cluster.job(plain.job_id)).tasks[0].config[key]) == kept
     assert list((await cluster.job(with_volumes.job_id)).tasks[0].config[key]) == [written, *kept]
 

@@ -80,12 +80,19 @@ def enclosure_of(request: RunOnceRequest, task: str) -> Enclosure:
 def one_off_run(
     state: State, job: Job, request: RunOnceRequest, *, id_: str, env_ids: dict[str, str], now_ns: int
 ) -> Job:
-    """`env_ids`: for each variable of the request, the id under which its value will be stored."""
+    """`env_ids`: for each variable of the request, the id under which its value will be stored.
+
+    Raises: NotFound, InvalidInput.
+    """
     group, task = chosen_task(job, request)
-    withheld: set[Storage] = set()
-    if not request.all_volumes:
-        writable = _writable(state, job, group, task)
-        withheld = {storage for storage in writable if has_one_writer(state, job, group, storage)}
+    writable = _writable(state, job, group, task)
+    exclusive = {storage for storage in writable if has_one_writer(state, job, group, storage)}
+    if exclusive and request.all_volumes and not request.command:
+        raise InvalidInput(
+            f"nothing was run: without a command, a second {task.name} would start on the data of the first, and "
+            "could destroy it; name a command, such as `sh`"
+        )
+    withheld = set() if request.all_volumes else exclusive
     task = _without_storage(group, task, withheld)
     volumes = _requests(group, task)
     anonymous = anonymous_name(job.id, group.name)
@@ -98,7 +105,7 @@ def one_off_run(
         is_attached=not request.detach,
         tty=request.tty,
         anonymous_volume=anonymous if anonymous in volumes else "",
-        withheld=tuple(sorted(storage.path for storage in withheld)),
+        exclusive_data=tuple(sorted(storage.path for storage in exclusive)),
     )
     # only the group's own instances may merge their seeds
     mounts = (replace(mount, seed=mount.seed if group.schedule else "") for mount in task.volume_mounts)

@@ -193,7 +193,7 @@ async def requests(kit: Kit) -> dict[str, api.Write]:
     (claim,) = kit.server.context.state.volumes.all_claims()
     rollout = kit.server.context.state.latest_deployment("default", "web")
     assert isinstance(rollout, Deployment)
-    await kit.run_and_settle(make_job("plain"))
+    await kit.run_and_settle(make_job("plain", type="batch"))
     once = api.RunOnceRequest(job_id="plain", group="g", detach=True)
     run = await kit.call(api.RUN_ONCE, once)
     return {
