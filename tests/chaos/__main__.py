@@ -79,7 +79,7 @@ def main() -> int:
 
 def _fetch_for_recipes(rounds: list[str], cache: Path) -> None:
     """What needs the network, which the sandbox lacks. Raises: Failure."""
-    if {"all", "first-deploy", "ship", "ship-and-lose"} & {*rounds}:
+    if {"all", "first-deploy", "ship", "ship-and-lose", "week"} & {*rounds}:
         django_images.download_wheels(cache)
     if {"all", "ship"} & {*rounds}:
         shutil.rmtree(cache / shipping.INSTALLER_FOLDER, ignore_errors=True)

@@ -24,6 +24,8 @@ HOST_NAMES = (
     "notes.example.com",
     "media.example.com",
     "guestbook.example.com",
+    "staging.example.com",
+    "login.preview.example.com",
     UI_HOST_NAME,
 )
 ACME_DIRECTORY = f"https://{OUTSIDE}:14000/dir"

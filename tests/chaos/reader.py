@@ -29,7 +29,7 @@ _NOT_YET = "too few healthy instances"
 _PASTED = ("encamp-token-", "encamp-invite-")
 _ID_OR_TIME = re.compile(r"\b[0-9a-f]{8}(-[0-9a-f-]{27})?\b|\d{4}-\d\d-\d\dT\S+")
 _BLOCK = re.compile(r"(?ms)(.*?)^ *```(\w+)\n(.*?)^ *```$")
-_FILE_NAME = re.compile(r"`([\w./-]+\.(?:hcl|yaml)|\.env)`")
+_FILE_NAME = re.compile(r"`([\w./-]+\.(?:hcl|yaml|env)|\.env)`")
 _PROMPT = re.compile(rf"(?:(m\d)#|{USER}\$) (.*)")
 #: where the commands without a prompt are typed.
 _SERVER = "m1"

@@ -69,7 +69,7 @@ RECIPES = {
     **_actions(_EVERYTHING, recipes.patch_all, recipes.off_and_on, recipes.change_address),
     **_actions(_EVERYTHING, recipes.replace_machine, recipes.remove_machine),
     **_actions(_EVERYTHING, recipes.remove_user, recipes.rehearse, teams.invitation, teams.teams),
-    **_actions(_EVERYTHING, shipping.first_deploy, shipping.ship, shipping.ship_and_lose),
+    **_actions(_EVERYTHING, shipping.first_deploy, shipping.ship, shipping.ship_and_lose, shipping.week),
 }
 ACTIONS = OPERATIONS | FAULTS | SIGNALS | ENDURANCE | RECIPES | _actions("", operations.quiet)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 import threading
 from collections.abc import Iterator
@@ -13,7 +14,7 @@ from tests.chaos.cluster import Cluster
 from tests.chaos.laptop import URL, USER, Laptop, invite
 from tests.chaos.machine import Machine
 from tests.chaos.programs import Failure, Refusal, expect, retry
-from tests.chaos.reader import Reader, blocks_in, read_page, section
+from tests.chaos.reader import Command, Reader, blocks_in, read_page, section
 from tests.chaos.registry import REGISTRY, registry_for
 from tests.chaos.timeline import JOBS
 from tests.support import images
@@ -75,6 +76,38 @@ class _Alice:
             if not page.startswith(f"{greeting},"):
                 raise Failure(f"{machine.name} serves {page!r}, and not {greeting!r}")
 
+    def live_a_week(self) -> None:
+        """In place of the terminal on which the page answers questions, the commands get options."""
+        self._differences |= {
+            "manage.py createsuperuser": "manage.py createsuperuser --noinput --username alice --email a@example.com",
+            "-purge -volumes guestbook": "-purge -volumes -yes guestbook",
+            " POSTGRES_PASSWORD\n": " POSTGRES_PASSWORD <../password\n",
+            "-policy ci\n": f"-policy ci -url {URL}\n",
+            "-namespace previews\n": f"-namespace previews -url {URL}\n",
+        }
+        for heading in ("7. Run a command, and read the logs", "8. Reach the database", "9. Change a secret"):
+            self.follow(heading)
+        self.shell("grep -q guestbook_visit ../dump.sql")
+        nightly = "10. Run a command every night"
+        service = re.search(r"(?s)```yaml\n(.*?)```", section(read_page("deploy.md", {}), nightly))[1]
+        file = self.shell("cat compose.yaml")
+        self.laptop.write(f"{_JOB}/compose.yaml", file.replace("services:\n", f"services:\n{service}"))
+        self.follow(nightly)
+
+    def run_pipelines(self) -> None:
+        self.shell("sed -n s/^POSTGRES_PASSWORD=//p .env >../password")
+        page = read_page("pipelines.md", self._differences)
+        secrets, invitation, pipeline = blocks_in(section(page, "Deploy from CI"))
+        # the page leaves it to the reader which machine has a file
+        env_file = {"ci.env": invitation[0].files.pop("ci.env")}
+        lines = [command.line.replace("$ENCAMP_INVITATION", "encamp-invite-...") for command in pipeline]
+        in_ci = [Command("laptop", line, files=env_file) for line in ("mv .env ..", *lines, "mv ../.env .")]
+        self._reader.follow(secrets, invitation, in_ci, [Command("laptop", "encamp context use encamp")])
+        self.require_greeting("Hello")
+        for heading in ("A staging copy", "Preview a branch"):
+            self._reader.follow(*blocks_in(section(page, heading)))
+        self.shell(f"encamp context use encamp && encamp job stop -purge -volumes -yes {_JOB}-staging")
+
     def add_replica(self) -> None:
         self.shell("sed -i 's/^    x-encamp:/    deploy: {replicas: 2}\\n&/' compose.yaml && encamp deploy")
         self._differences["web      1 of 1"] = "web      2 of 2"
@@ -125,13 +158,14 @@ def _import(laptop: Laptop, name: str, archive: bytes, changes: list[str]) -> No
 
 
 def _clean_up(cluster: Cluster) -> None:
-    if any(job["ID"] == _JOB for job in cluster.read("job status")):
-        cluster.insist(f"job stop -yes -purge {_JOB}")
+    for job in cluster.read("job status"):
+        if job["ID"] in (_JOB, f"{_JOB}-staging"):
+            cluster.insist(f"job stop -yes -purge {job['ID']}")
     for volume in cluster.read("volume list"):
         if volume["Name"].startswith(_JOB):
             cluster.insist(f"volume delete {volume['ID']}")
     for token in cluster.read("acl token list"):
-        if token["Name"] == USER:
+        if token["Name"] in (USER, "ci", "reviewer"):
             cluster.encamp(f"acl token delete {token['AccessorID']}")
     cluster.encamp("ingress ui -disable")
 
@@ -181,6 +215,49 @@ def ship(cluster: Cluster) -> None:
             alice.add_replica()
             alice.ship_changes()
             alice.follow("6. Update the database's image")
+
+
+def week(cluster: Cluster) -> None:
+    explains = (*alerts.of_failed_work(_JOB), alerts.Explained("*", alerts.JOB_LAG_S, f"{_JOB}*"))
+    with cluster.operation("week", explains=explains), _alice(cluster, installs=False) as alice:
+        alice.deploy_first()
+        alice.live_a_week()
+        alice.run_pipelines()
+        _forward_through_changes(cluster, alice)
+        alice.follow("11. Delete everything")
+        if left := [volume["Name"] for volume in cluster.read("volume list") if _JOB in volume["Name"]]:
+            raise Failure(f"these volumes are left: {left}")
+
+
+def _forward_through_changes(cluster: Cluster, alice: _Alice) -> None:
+    def query() -> None:
+        if (
+            alice.shell(
+                "psql -h 127.0.0.1 -p 15432 -U postgres -Atc 'select username from auth_user'"
+            ).strip()
+            != USER
+        ):
+            raise Failure("psql has got another result")
+
+    alice.shell(f"setsid -f encamp forward {_JOB}/db 15432:5432 >../forward.log 2>&1 </dev/null")
+    retry(query, 30)
+    for number in range(_CHANGES):
+        alice.shell(f"encamp env set {_JOB}/db ROUND={number}")
+        query()
+    for machine in cluster.machines:
+        if machine.processes("guestbook.wsgi"):
+            continue
+        explains = cluster.alerts_of_losing(machine)
+        with (
+            cluster.out_of_dns(machine),
+            cluster.fault("power-loss", machine, interrupts=JOBS, explains=explains),
+        ):
+            machine.lose_power()
+            try:
+                retry(query, 60)
+            finally:
+                machine.boot()
+        expect("all jobs to serve", cluster.is_whole)
 
 
 def ship_and_lose(cluster: Cluster) -> None:

@@ -1,6 +1,6 @@
 x-app: &app
   build: .
-  env_file: .env
+  env_file: ${ENV_FILE:-.env}
 
 services:
   db:

@@ -7,7 +7,7 @@ ALLOWED_HOSTS = [os.environ["DOMAIN"]]
 # the ingress ends TLS, and says so in this header
 SECURE_PROXY_SSL_HEADER = ("HTTP_X_FORWARDED_PROTO", "https")
 TIME_ZONE = "UTC"
-INSTALLED_APPS = ["guestbook"]
+INSTALLED_APPS = ["django.contrib.auth", "django.contrib.contenttypes", "guestbook"]
 ROOT_URLCONF = "guestbook.urls"
 DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 DATABASES = {
