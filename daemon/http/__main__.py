@@ -21,7 +21,7 @@ from daemon.agent.http_setup import ORDER_BYTES_MAX, HttpSetup, Order
 from daemon.config.http import server_context
 from daemon.config.settings import TlsSettings
 from daemon.http.app import Api
-from daemon.http.connections import CONNECTIONS_MAX, STALL_S, Connection, Limits
+from daemon.http.connections import CONNECTIONS_MAX, STALL_S, Connection, Limits, abort_vanished
 from daemon.rpc.address import Address
 from daemon.rpc.client import Client
 from plugins import openfiles
@@ -31,6 +31,7 @@ log = logging.getLogger("encamp.http")
 
 #: the largest message on a WebSocket.
 MESSAGE_BYTES_MAX = 8 * 2**20
+_VANISHED_CHECK_S = 5.0
 _BACKLOG = 4096
 
 
@@ -99,6 +100,12 @@ class Listeners:
             elif order.task in self._of_tasks:
                 self._of_tasks.pop(order.task).close()
 
+    async def watch_for_vanished(self) -> None:
+        """The pings of a WebSocket give the kernel something to retransmit."""
+        while True:
+            await asyncio.sleep(_VANISHED_CHECK_S)
+            abort_vanished(self._state.connections)
+
     async def sweep(self) -> None:
         """End the connections of clients that do not read, and free the closed ones."""
         while True:
@@ -151,7 +158,11 @@ async def serve(setup: HttpSetup) -> None:
         await listeners.listen(setup.tls)
         for number in setup.plain:
             await listeners.serve_plain(number)
-        chores = (listeners.obey(socket.socket(fileno=setup.channel)), listeners.sweep())
+        chores = (
+            listeners.obey(socket.socket(fileno=setup.channel)),
+            listeners.sweep(),
+            listeners.watch_for_vanished(),
+        )
         done, _ = await asyncio.wait(
             [serving, *map(asyncio.ensure_future, chores)], return_when=asyncio.FIRST_COMPLETED
         )

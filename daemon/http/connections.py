@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import Iterable
 from typing import Any
 
@@ -15,6 +16,8 @@ OF_ADDRESS_MAX = 12_000
 OF_TASK_MAX = 256
 #: a client that reads nothing of a waiting answer for one to two of these intervals loses its connection.
 STALL_S = 30.0
+#: a client is gone after so many retransmissions in a row, which take at least 12 s. The kernel would wait 15 minutes.
+RETRANSMITS_MAX = 6
 
 
 class Limits:
@@ -54,6 +57,25 @@ class Limits:
             (client, {each for each in mine if not each.is_closing()}) for client, mine in self._open.items()
         )
         self._open = {client: mine for client, mine in still if mine}
+
+
+def abort_vanished(connections: Iterable[Any]) -> None:
+    """End the connections of clients that have lost their network, so that their runs and forwards end.
+
+    TCP_USER_TIMEOUT would also end those that only pause their reading, as a pager does.
+    """
+    for connection in list(connections):
+        if _unanswered(connection.transport) >= RETRANSMITS_MAX:
+            connection.transport.abort()
+
+
+def _unanswered(transport: asyncio.Transport) -> int:
+    try:
+        info = transport.get_extra_info("socket").getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 4)
+    except (AttributeError, OSError):
+        return 0  # it is closing, or not TCP
+    _state, _congestion_state, retransmits, window_probes = info
+    return int(max(retransmits, window_probes))
 
 
 def _unsent(transport: asyncio.Transport) -> int:

@@ -183,6 +183,15 @@ async def test_a_host_path_with_one_writer_is_withheld(cluster, kit, key, writte
     assert list((await cluster.job(with_volumes.job_id)).tasks[0].config[key]) == [written, *kept]
 
 
+async def test_a_run_names_the_node_that_is_down(cluster, kit):
+    await kit.node("n2", attributes=CURRENT, host_volumes={"data": HostVolume(name="data", path="/data")})
+    group = {"volumes": {"v": VolumeRequest(name="v", source="data")}, "sticky_node": True}
+    await kit.run_and_settle(make_job(group=group, colocate=True))
+    await wait_with_heartbeats(cluster, 120)
+    with pytest.raises(Conflict, match=r"n2, .* is down"):
+        await once(kit)
+
+
 async def test_a_run_of_a_colocated_job_is_on_its_node(cluster, kit):
     await kit.node("n2", attributes=CURRENT)
     await kit.run_and_settle(make_job(colocate=True))

@@ -7,13 +7,13 @@ from msgspec.structs import replace
 from daemon.api.runs import RunOnceRequest
 from daemon.model.enclosure import Enclosure, TaskValues
 from daemon.model.encrypted_env import value_problems
-from daemon.model.errors import InvalidInput, NotFound
+from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job, Task, TaskGroup, VolumeRequest
 from daemon.model.local_data import config_without_writing, leaves_anonymous_volume_unused, written_host_paths
 from daemon.model.one_off import DEFAULT_TIMEOUT_NS, RunSpec
 from daemon.model.policies import HOUR, SECOND
 from daemon.model.volume import anonymous_name
-from daemon.server.controllers.launches.runs import derive_run, without_keys
+from daemon.server.controllers.launches.runs import derive_run, home_node, without_keys
 from daemon.server.controllers.launches.sole_writers import (
     Storage,
     anonymous_storage,
@@ -82,9 +82,12 @@ def one_off_run(
 ) -> Job:
     """`env_ids`: for each variable of the request, the id under which its value will be stored.
 
-    Raises: NotFound, InvalidInput.
+    Raises: NotFound, InvalidInput, Conflict.
     """
     group, task = chosen_task(job, request)
+    home = state.node(home_node(state, job))
+    if home is not None and home.lost:
+        raise Conflict(f'nothing was run, because {home.name}, the node of job "{job.id}", is down')
     writable = _writable(state, job, group, task)
     exclusive = {storage for storage in writable if has_one_writer(state, job, group, storage)}
     if exclusive and request.all_volumes and not request.command:
