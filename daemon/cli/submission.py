@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import shlex
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
@@ -117,7 +119,7 @@ def submit(
         if not json_output:
             session.console.progress(["Job registration successful", *_next(session, job, answer)])
     else:
-        try:
+        with noting_interruption(session, job.id):
             follower = follower_for(session, job.namespace, verbose=verbose, is_brief=is_brief)
             verdict = follow_submission(follower, job, answer, wait, until == "healthy", timeout_s)
             has_failed = is_brief and verdict.outcome is Outcome.FAILED
@@ -125,12 +127,6 @@ def submit(
                 session, job, answer.version, verbose=verbose, timeout_s=timeout_s
             ):
                 session.console.progress([_REVERTED])
-        except (KeyboardInterrupt, NotLeader, Unavailable, DeadlineExceeded):
-            session.console.note(
-                f'\nJob "{job.id}" stays submitted, and the servers go on with it; '
-                f"`encamp job status {shlex.quote(job.id)}` shows it"
-            )
-            raise
     urls = _urls(session, job, waits=not detach) if job.claims and not verdict.exit_code else []
     if json_output:
         session.console.json(_result(session, job, answer, verdict) | ({"URLs": urls} if urls else {}))
@@ -142,6 +138,18 @@ def submit(
             session.console.progress(port_lines(session, job, answer.index))
         session.console.progress([f"URL: {each}" for each in urls])
     return verdict.exit_code
+
+
+@contextmanager
+def noting_interruption(session: Session, job_id: str) -> Iterator[None]:
+    try:
+        yield
+    except (KeyboardInterrupt, NotLeader, Unavailable, DeadlineExceeded):
+        session.console.note(
+            f'\nJob "{job_id}" stays submitted, and the servers go on with it; '
+            f"`encamp job status {shlex.quote(job_id)}` shows it"
+        )
+        raise
 
 
 def _urls(session: Session, job: Job, *, waits: bool) -> list[str]:

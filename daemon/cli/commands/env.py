@@ -112,7 +112,14 @@ def _exists(session: Session, job_id: str) -> bool:
 def _change(
     session: Session, typed: str, what: str, change: dict[str, Any], *, detach: bool, verbose: bool
 ) -> int:
-    from daemon.cli.submission import FOLLOW_S, REGISTER_S, follow_revert, follow_submission, follower_for
+    from daemon.cli.submission import (
+        FOLLOW_S,
+        REGISTER_S,
+        follow_revert,
+        follow_submission,
+        follower_for,
+        noting_interruption,
+    )
 
     session, job_id, group = _place(session, typed)
     console = session.console
@@ -143,7 +150,10 @@ def _change(
     follower = follower_for(session, session.namespace, verbose=verbose, is_brief=True)
     job = follower.fetch(JOB_GET, id=job_id).job
     is_watched = job.type in (JobType.SERVICE, JobType.SYSTEM)
-    verdict = follow_submission(follower, job, answer, wait=False, until_healthy=False, timeout_s=FOLLOW_S)
+    with noting_interruption(session, job_id):
+        verdict = follow_submission(
+            follower, job, answer, wait=False, until_healthy=False, timeout_s=FOLLOW_S
+        )
     if not verdict.exit_code:
         return 0
     if is_watched and follow_revert(session, job, answer.version, verbose=verbose, timeout_s=FOLLOW_S):
@@ -178,8 +188,11 @@ def _read_values(assignments: Sequence[str], file: str) -> dict[str, str]:
     for name, _, _ in pairs:
         check_name(name)
     readers = sum(not equals for _, equals, _ in pairs) + (file == "-")
-    if readers > 1 and not sys.stdin.isatty():
-        raise InvalidInput("standard input can give only one value or file; write KEY=VALUE for the others")
+    # on a terminal too: `KEY VALUE` would make a name of the password
+    if readers > 1:
+        raise InvalidInput(
+            "only one value or file can be asked for or read; write KEY=VALUE, with =, for the others"
+        )
     values = _read_file(file) if file else {}
     for name, equals, value in pairs:
         values[name] = value if equals else _read_value(name)

@@ -31,7 +31,7 @@ from daemon.cli.logs.options import (
 )
 from daemon.cli.session import Session
 from daemon.cli.tail import only_colours
-from daemon.cli.text import paint
+from daemon.cli.text import clean, paint
 from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
 from daemon.model.enums import JobStatus
@@ -94,6 +94,8 @@ def logs(session: Session, /, job: str, tail: bool, **wishes: Any) -> None:
 def show(session: Session, typed: str, group: str, **wishes: Any) -> None:
     """Print the logs of JOB or JOB/GROUP. `wishes`: the other options of the command."""
     job_id, namespace, group = archived.locate(session, typed, group)
+    if not typed.startswith(job_id):
+        session.console.note(clean(f'Showing the job "{job_id}"'))
     _Logs(session, job_id, namespace, group=group, **wishes).run()
 
 
@@ -152,6 +154,8 @@ class _Logs:
         #: the nodes of the allocations that have not ended, and those that were reported as unreachable.
         self._alive: dict[str, str] = {}
         self._unreachable: set[str] = set()
+        #: outputs that were lost with their allocation, which may return, and the time up to which they were read.
+        self._lost: dict[tuple[str, str, str], int] = {}
 
     def run(self) -> None:
         """Print all output that matches the options."""
@@ -336,6 +340,7 @@ class _Logs:
                 if has_ended:
                     self._ended_launches.add(launch_id)
         self._alive = _node_names([alloc for alloc in allocs if not alloc.client_terminal])
+        self._seen -= {key for key in self._lost if key[0] in self._alive}
         if self._everything:
             return self._outputs(allocs)
         return self._outputs(
@@ -360,12 +365,14 @@ class _Logs:
             at: dict[str, Any] = source.request | {"namespace": self._namespace}
             # one wait is enough for all nodes, however many are down; followed logs are tried again anyway
             at |= {"wait": not (self._has_waited or self._follow), "paused": self._follow}
+            at |= self._wishes
+            if source.key in self._lost:
+                at["since_ns"] = self._lost.pop(source.key)
+                self._missing -= 1
             label = f"{source.alloc_id[:8]}/{source.task}"
             color = self._colors.setdefault(label, _COLORS[len(self._colors) % len(_COLORS)])
             shown = paint(label, color, self._session.console.color)
-            self._sources.append(
-                Output(self._session, self._write, label=shown, pattern=self._pattern, **at, **self._wishes)
-            )
+            self._sources.append(Output(self._session, self._write, label=shown, pattern=self._pattern, **at))
             self._paused += self._sources[-1:] if self._follow else []
 
     def _interrupted(self, output: Output, error: EncampError) -> None:
@@ -374,6 +381,8 @@ class _Logs:
             raise error
         id_ = output.request["id"]
         if id_ not in self._alive or isinstance(error, NotFound):
+            if not isinstance(error, NotFound) and id_ not in self._optional:
+                self._lost[id_, output.request["task"], output.request["type"]] = output.unread_since_ns
             self._failed(output, error)
             return
         output.pause()

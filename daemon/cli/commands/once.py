@@ -37,7 +37,7 @@ _GRACE_S = CLIENT_GRACE_NS / NS_PER_S
 
 @command(
     "once",
-    example="encamp once shop/web ./manage.py shell\nencamp once shop/db psql -h db -U postgres <fix.sql\n"
+    example="encamp once shop/web ./manage.py shell\nencamp once -e DRY_RUN=1 shop/web ./cleanup\n"
     "encamp once -detach -timeout 6h shop/web ./backfill",
     context_settings={"allow_interspersed_args": False},
 )

@@ -99,6 +99,11 @@ class Output:
         """Whether a pause would lose nothing."""
         return self._place is not None
 
+    @property
+    def unread_since_ns(self) -> int:
+        """The time from which another reader would go on."""
+        return self._time_ns + 1 if self._time_ns else self._began_ns
+
     def read(self) -> bool:
         """Take what has arrived, up to a limit. Returns whether anything has. Raises: EncampError."""
         for count in range(BURST):

@@ -84,6 +84,30 @@ def test_the_log_of_a_lost_allocation_is_given_up(agent, encamp):
     assert result.code == 1 and "1 of 1 could not be read" in result.err
 
 
+def test_the_log_of_a_lost_allocation_goes_on_when_that_returns(agent, encamp):
+    streams = []
+
+    async def logs(request, stream):
+        streams.append(request.since_ns)
+        is_first = len(streams) == 1
+        data, time_ns = (b"before\n", NOW_NS) if is_first else (b"after\n", NOW_NS + 10**9)
+        await stream.send(b"")
+        await stream.send(encode(FileFrame(data=data, file="t.stdout.0", offset=7, times=((0, time_ns),))))
+        if is_first:
+            await unreachable()
+
+    def allocs(request):
+        status = ClientStatus.RUNNING if streams else ClientStatus.LOST
+        return api.AllocListResponse(allocations=(running(client_status=status),))
+
+    serve_job(agent, replace(make_job(), status=JobStatus.DEAD))
+    agent.on(api.ALLOC_LIST, allocs)
+    agent.on_stream(api.FS_LOGS, logs)
+    result = encamp("job", "logs", "-f", "-stdout", "web")
+    assert (result.code, result.out.split()[1::2]) == (0, ["before", "after"])
+    assert streams == [0, NOW_NS + 1]
+
+
 def test_a_replacement_that_has_not_started_does_not_hide_the_failed_allocation(agent, encamp):
     serve(agent, lambda: asyncio.sleep(0))
     serve_job(agent, make_job(), (running(client_status=ClientStatus.FAILED), make_alloc(id=ALLOC_3)))
