@@ -35,6 +35,9 @@ def receive(chunks: Iterable[bytes], destination: bytes, name: bytes, side: Side
             name = _checked(name) if name else b"."
         elif isinstance(top, File) and destination.endswith(b"/"):
             raise CopyError(f"cannot write to {shown(destination)}: there is no such folder")
+        elif os.path.islink(destination):
+            # /dev/stdout is one
+            raise CopyError(f"cannot write to {shown(destination)}: it is a link; name a file or a folder")
         else:
             parent_path, name = os.path.split(destination.rstrip(b"/"))
         parent = side.open_folder(os.path.realpath(parent_path or b".", strict=True))

@@ -31,6 +31,9 @@ class _WithProgram(Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         end = args.index("--") if "--" in args else len(args)
         ctx.meta[_PROGRAM] = args[end + 1 :]
+        if "-h" in args[:end][:-1]:
+            # it is psql's host; the help would end up in a dump, with the exit code 0
+            raise click.UsageError("Put -- before the program, as in `5432 -- psql -h localhost`.", ctx)
         return super().parse_args(ctx, args[:end])
 
 

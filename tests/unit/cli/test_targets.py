@@ -146,3 +146,9 @@ def test_a_suggestion_repeats_the_options_that_no_variable_has(cluster, encamp, 
     monkeypatch.setenv("ENCAMP_NAMESPACE", "staging")
     assert suggestion("shop") == "encamp rollback shop"
     assert suggestion("shop@default") == "encamp rollback -namespace default shop"
+
+
+def test_a_program_without_the_separator_is_no_request_for_help(encamp):
+    result = encamp("forward", "shop/db", "5432", "pg_dump", "-h", "localhost")
+    assert (result.code, result.out) == (1, "") and "Put -- before" in result.err
+    assert encamp("forward", "-h").code == 0

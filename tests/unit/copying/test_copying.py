@@ -68,10 +68,12 @@ def test_destinations_mean_what_they_mean_for_cp(source, destination, expected):
         ("dst", "src/sub/file", "a folder cannot replace a file"),
         ("pipe", "dst", "not a file, a folder or a link"),
         ("src/sub/file", "pipe", "not a regular file"),
+        ("src/sub/file", "stdout", "it is a link"),
     ],
 )
 def test_what_cannot_be_copied_changes_nothing(source, destination, reason):
     os.mkfifo("pipe")
+    os.symlink("pipe", "stdout")
     before = listing(".")
     with pytest.raises(CopyError, match=reason):
         copy(source, destination)
