@@ -158,7 +158,7 @@ async def test_a_schedule_pauses_a_job_once_for_all_its_volumes(user):
 
 @thorough
 @story(DB)
-async def test_a_restore_passes_over_a_backup_that_lacks_a_volume(user):
+async def test_a_restore_passes_over_a_backup_that_lacks_a_volume_only_on_request(user):
     data = user.world.volume_data
     await user.back_up(DB, 0)
     await asyncio.sleep(20)
@@ -167,7 +167,10 @@ async def test_a_restore_passes_over_a_backup_that_lacks_a_volume(user):
     request = api.VolumeRestoreRequest(id=DATA, with_companions=True, snapshot=data.listed[DATA][-1].id)
     with pytest.raises(Refused, match="same backup"):
         await user.operate(api.VOLUME_RESTORE, request)
-    await user.restore(DB, 0)
+    with pytest.raises(Refused, match="there are newer snapshots"):
+        await user.restore(DB, 0)
+    older = api.VolumeRestoreRequest(id=DATA, with_companions=True, snapshot=data.listed[DATA][0].id)
+    await user.operate(api.VOLUME_RESTORE, older)
     await user.until(lambda: user.tasks)
     assert len({data.directories[path] for path in user.tasks[0].volumes.values()}) == 1
 

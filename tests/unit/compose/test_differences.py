@@ -61,6 +61,7 @@ RARE_KEYS = [
     one("build: {args: [a=b], labels: [a=b], additional_contexts: [a=b], extra_hosts: [a=b]}"),
     one("build: {secrets: [s]}"),
     one("x-encamp: {once: true, timeout: 10m}"),
+    one("x-encamp: {cron: '@daily', time_zone: Asia/Tokyo}"),
     one("", "x-encamp: {backup: {target: a, cron: '0 3 * * *', time_zone: Europe/Paris, keep: {last: 1}}}"),
     one(f"build: {dict.fromkeys(IGNORED_IN_BUILD.split(), 1)}"),
     "include: [{path: a.yaml, env_file: e, project_directory: d}]\n"
