@@ -109,6 +109,8 @@ class RunStub(Wire, frozen=True, kw_only=True):
     submit_time_ns: int = 0
     #: a value of JobStatus.
     status: str = ""
+    #: once it has ended: complete, failed or stopped.
+    outcome: str = ""
 
 
 class JobResponse(Answer, frozen=True, kw_only=True):

@@ -167,8 +167,7 @@ def _group(out: Writer, service: Service, services: list[Service], needs: Needs,
     count, once, scheduled = service.replicas, _ends(service, services), is_scheduled(service)
     _write_lifetime(out, service, services)
     for each in members:
-        if not scheduled:
-            _dependencies(out, each, {other.name: other.group for other in services})
+        _dependencies(out, each, {other.name: other.group for other in services})
         deploy.placement(out, each)
         if each.get("x-encamp.route") and (once or network.mode != "bridge"):
             each.error(

@@ -187,6 +187,17 @@ class Allocations:
         others = (each for each in self.runners.values() if each not in runners and not each.done.is_set())
         return [each for each in others if each.placed.job.key in keys]
 
+    def scheduled_runs_of(self, runners: Sequence[AllocRunner]) -> list[AllocRunner]:
+        """The scheduled runs of their jobs that have not ended."""
+        keys = {runner.placed.job.key for runner in runners}
+        runs = []
+        for runner in self.runners.values():
+            job = runner.placed.job
+            is_scheduled = job.run is not None and job.run.is_scheduled
+            if is_scheduled and (job.namespace, job.parent_id) in keys and not runner.done.is_set():
+                runs.append(runner)
+        return runs
+
     def paused_with(self, runners: Sequence[AllocRunner]) -> list[AllocRunner]:
         return ordering.paused_with(runners, self.colocated_with(runners))
 

@@ -83,10 +83,7 @@ def warn_of_overrides(submission: Submission) -> Iterator[str]:
         names = sorted({override.name for override in job.env_overrides})
         yield f"the job gets {some_names(names)} from an earlier `encamp env set`"
     if hidden := hidden_names(job):
-        yield (
-            f"`encamp env set` overrides the file's {some_names(hidden)}; `encamp env unset {quoted} {hidden[0]}` "
-            "gives the file's value back"
-        )
+        yield f"a value of `env set` overrides the file's {some_names(hidden)}; see `encamp env list {quoted}`"
     if missing := sorted(
         {override.group for override in job.env_overrides} - {"", *(group.name for group in job.task_groups)}
     ):

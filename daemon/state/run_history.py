@@ -22,13 +22,14 @@ def with_end(tables: Tables, child: Job, day_ns: int, index: int) -> Launches | 
     place = next((at for at, run in enumerate(row.runs) if run.job_id == child.id), None)
     if place is None:
         return None
-    run = replace(row.runs[place], outcome=_outcome(tables, child), ended_ns=day_ns)
+    run = replace(row.runs[place], outcome=outcome_of(tables, child), ended_ns=day_ns)
     if run.outcome == "complete" and tables.feature_level >= Launches.newer["last_success_ns"]:
         row = replace(row, last_success_ns=day_ns)
     return replace(row, runs=(*row.runs[:place], run, *row.runs[place + 1 :]), modify_index=index)
 
 
-def _outcome(tables: Tables, child: Job) -> str:
+def outcome_of(tables: Tables, child: Job) -> str:
+    """Of a launch that has ended: complete, failed or stopped."""
     summary = tables.summaries.get(child.key)
     counts = summary.summary if summary is not None else {}
     trouble = any(group.failed or group.lost for group in counts.values())

@@ -32,7 +32,7 @@ from daemon.model.service import SUSPECTS_SINCE
 from daemon.model.summary import JobSummary
 from daemon.model.variable import RootKey, SealedVariable, index_of
 from daemon.state import commands as c
-from daemon.state import job_logs
+from daemon.state import job_logs, run_history
 from daemon.state.acl import AclTables
 from daemon.state.allocs.holdings import failed_since, holdings
 from daemon.state.allocs.newest import Found, Wanted, newest
@@ -313,6 +313,9 @@ class State:
     def runs_of(self, namespace: str, job_id: str) -> list[Job]:
         """The one-off and scheduled runs of a job, the oldest first. They are not among its `children`."""
         return self._tables.runs_of((namespace, job_id))
+
+    def outcome_of(self, run: Job) -> str:
+        return run_history.outcome_of(self._tables, run)
 
     def launches(self, namespace: str, job_id: str) -> Launches | None:
         """When a job was and will be launched, and how its launches ended."""

@@ -32,7 +32,7 @@ def of_job(answer: JobResponse, now_ns: int, *, all_: bool = False, zone: tzinfo
             run.job_id,
             run.group,
             iso(run.submit_time_ns, zone),
-            status(run.status),
+            status(run.outcome or run.status),
             _command(run.command)[:_COMMAND_CHARS],
         ]
         for run in answer.runs

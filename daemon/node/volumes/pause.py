@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Protocol
 
 from daemon.model.base import NS_PER_S
@@ -19,6 +20,8 @@ from daemon.node.volumes.site import Site, User
 #: for poststop tasks, and for batch jobs.
 POSTSTOP_S = 300.0
 BATCH_S = 3600.0
+#: for a scheduled run that only needs the users. A backup matters more than a run that hangs.
+_SCHEDULED_RUN_S = 1800.0
 _POLL_S = 0.05
 
 
@@ -34,6 +37,8 @@ async def await_ends(
         users = (user for user in site.users_of(volumes) if with_one_offs or not user.placed.job.is_one_off)
         return [user for user in users if user.placed.is_batch or not only_batch]
 
+    if only_batch:
+        await _await_scheduled_runs(site, volumes)
     limit_s = BATCH_S if only_batch else _stop_limit_s(awaited())
     try:
         async with asyncio.timeout(limit_s):
@@ -41,6 +46,14 @@ async def await_ends(
                 await users[0].done.wait()
     except TimeoutError:
         raise _too_slow(users[0], limit_s) from None
+
+
+async def _await_scheduled_runs(site: Site, volumes: Sequence[DynamicVolume]) -> None:
+    """A nightly command needs its job's database, although it does not mount that volume."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(_SCHEDULED_RUN_S):
+            for run in site.order.scheduled_runs_of(site.users_of(volumes)):
+                await run.done.wait()
 
 
 async def check_replaceable(site: Site, volumes: Sequence[DynamicVolume]) -> None:

@@ -221,6 +221,7 @@ class JobListEndpoints:
                 command=run.run.command,
                 submit_time_ns=state.calendar.day_ns(run.submit_time_ns),
                 status=run.status.value,
+                outcome=state.outcome_of(run) if run.status is JobStatus.DEAD else "",
             )
             for run in reversed(runs)
             if run.run is not None and (run.status is not JobStatus.DEAD or run.id in recent_ids)

@@ -43,6 +43,10 @@ class ScalingEndpoints(AdmittingEndpoints):
         evaluation = None
         deployment = current_deployment(self._context.state, job)
         if request.count is not None:
+            if name in job.schedules:
+                raise InvalidInput(
+                    f'"{name}" runs by its schedule, and has no count; to pause it, deploy the job without it'
+                )
             self._context.admit("the change of count")
             self._context.check_open("the change of count")
             self._admission.admit(

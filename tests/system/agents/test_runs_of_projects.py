@@ -214,10 +214,35 @@ def test_a_backup_does_not_wait_for_a_run_but_a_restore_or_move_ends_it(make_sit
     site.run("volume", "restore", "-job", "shop")
     assert_ended(run_id)
     run_id = start_run()
+    without_volume = site.agent.run("once", "-detach", "shop/db", "sleep", "9999").stdout.strip()
+    wait_for("the run", lambda: site.agent.running(without_volume))
     site.run("volume", "move", "shop-data")
     assert_ended(run_id)
+    wait_for("the end of the stranded run", lambda: not site.agent.running(without_volume))
     wait_for("the project", lambda: site.agent.running("shop"))
     assert "row" in site.run("once", "-volumes", "shop/db", "ls", "/data")
+
+
+@pytest.mark.long
+def test_a_backup_does_not_stop_the_database_under_a_scheduled_run(make_site, tmp_path):
+    site = make_site()
+    (tmp_path / "backups").mkdir()
+    site.agent.run(
+        "backup-target", "apply", site.agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"')
+    )
+    db = SLEEPER | {
+        "command": ["sh", "-c", "touch /data/row; exec httpd -f -p 8099 -h /data"],
+        "volumes": ["data:/data"],
+    }
+    script = "for n in $$(seq 150); do wget -qO- 127.0.0.1:8099/row || exit 1; sleep 0.1; done"
+    report = SLEEPER | {"command": ["sh", "-c", script], "x-encamp": {"cron": "@yearly"}}
+    backup = {"x-encamp": {"backup": {"target": "nas"}}}
+    site.write("", {"db": db, "report": report}, volumes={"data": {}}, **backup)
+    site.run("deploy")
+    site.run("job", "periodic", "force", "shop/report")
+    site.run("volume", "backup", "-job", "shop")
+    [run] = site.agent.json("job", "status", "-json", "shop")["Schedules"][0]["Runs"]
+    assert run["Outcome"] == "complete", site.run("logs", "-timestamps", "shop/report")
 
 
 @pytest.mark.long

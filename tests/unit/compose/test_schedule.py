@@ -12,7 +12,8 @@ def test_a_service_with_cron_is_a_group_without_instances(tmp_path):
     keys = "restart: always\ndepends_on: [db]\nx-encamp: {cron: '@daily', time_zone: Asia/Tokyo, timeout: 1m}"
     group = read(tmp_path, one(keys, "  db: {image: db}\n")).job.group("app")
     assert (group.count, group.schedule) == (0, Schedule(cron="@daily", time_zone="Asia/Tokyo"))
-    assert group.max_run_duration_ns == 60 * 10**9 and not group.depends_on
+    assert group.max_run_duration_ns == 60 * 10**9
+    assert [dependency.group for dependency in group.depends_on] == ["db"]
 
 
 @pytest.mark.parametrize(

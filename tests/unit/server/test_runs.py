@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.base import encode
+from daemon.model.dependency import Dependency
 from daemon.model.enums import ClientStatus, JobStatus, JobType
 from daemon.model.errors import Conflict, InvalidInput, PermissionDenied
 from daemon.model.job import VolumeMount, VolumeRequest
@@ -55,6 +56,25 @@ async def force(kit):
     return kit.server.context.state.job("default", answer.job_id)
 
 
+async def test_a_scheduled_run_waits_for_its_dependency(cluster, kit):
+    job = scheduled(cron="@yearly")
+    service, nightly = job.task_groups
+    nightly = replace(nightly, depends_on=(Dependency(group="g", condition="healthy"),))
+    await kit.run_and_settle(replace(job, task_groups=(service, nightly)))
+    run = await force(kit)
+    assert not kit.allocs(run.id)
+    await kit.report(cluster.node, kit.live("web")[0], ClientStatus.RUNNING, healthy=True)
+    await wait_with_heartbeats(cluster, 30)
+    assert kit.allocs(run.id)
+
+
+@pytest.mark.parametrize("count", [0, 1])
+async def test_a_schedule_cannot_be_scaled(cluster, kit, count):
+    await kit.run(scheduled())
+    with pytest.raises(InvalidInput, match="by its schedule"):
+        await kit.call(api.JOB_SCALE, api.JobScaleRequest(job_id="web", group="nightly", count=count))
+
+
 async def test_a_run_shares_a_node_with_a_static_port_and_is_no_instance(cluster, kit):
     network = Network(reserved_ports=(Port(label="http", value=8080),))
     await cluster.release(make_job(group={"networks": (network,), "services": (Service(name="web"),)}))
@@ -68,7 +88,7 @@ async def test_a_run_shares_a_node_with_a_static_port_and_is_no_instance(cluster
     await wait_with_heartbeats(cluster, 120)
     parent = await kit.call(api.JOB_GET, api.IdQuery(id="web"))
     assert len(kit.allocs(run_id)) == 1 and (parent.health, parent.failures) == ("healthy", ())
-    assert [(run.job_id, run.status) for run in parent.runs] == [(run_id, "dead")]
+    assert [(run.job_id, run.outcome) for run in parent.runs] == [(run_id, "failed")]
 
 
 @pytest.mark.parametrize("end", ["stop", "drain", "loss"])

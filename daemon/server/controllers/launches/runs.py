@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from daemon.model.base import NS_PER_S
 from daemon.model.connect import Connect, SidecarProxy, SidecarService
 from daemon.model.defaults import canonicalize
+from daemon.model.dependency import Dependency
 from daemon.model.enums import DeploymentStatus, JobType
 from daemon.model.job import Job, Task, TaskGroup, VolumeRequest
 from daemon.model.one_off import RunSpec
@@ -26,6 +27,7 @@ from daemon.model.template import Template
 from daemon.server.controllers.launches.periodic import fresh
 from daemon.state.state import State
 
+_DEPENDENCY_WAIT_NS = 1800 * NS_PER_S
 _NO_RESTART = RestartPolicy(attempts=0, mode="fail")
 _NO_RESCHEDULE = ReschedulePolicy(attempts=0, unlimited=False)
 #: keys of a container's `config` with which it would take the service's place in a network of its engine.
@@ -39,7 +41,21 @@ def scheduled_run(state: State, job: Job, group_name: str, launch_ns: int, now_n
     assert group is not None
     main = next(task for task in group.tasks if task.lifecycle is None)
     id_ = f"{job.id}/periodic-{group_name}-{launch_ns // NS_PER_S}"
-    return derive_run(state, release, group, RunSpec(task=main.name, is_scheduled=True), id_, now_ns)
+    run = derive_run(state, release, group, RunSpec(task=main.name, is_scheduled=True), id_, now_ns)
+    waiting_group = replace(run.task_groups[0], depends_on=tuple(_dependencies(release, group)))
+    return replace(run, task_groups=(waiting_group,))
+
+
+def _dependencies(release: Job, group: TaskGroup) -> Iterable[Dependency]:
+    """A run that is made up after an outage must not start before its database.
+
+    The release's own groups that end, such as its migration, have done so before it became current.
+    """
+    for dependency in group.depends_on:
+        sibling = None if dependency.job else release.group(dependency.group)
+        if sibling is None or not (release.ends(sibling) or dependency.condition == "complete"):
+            timeout_ns = dependency.timeout_ns or _DEPENDENCY_WAIT_NS
+            yield replace(dependency, job=dependency.job or release.id, timeout_ns=timeout_ns, restart=False)
 
 
 def _current_release(state: State, job: Job, group_name: str) -> Job:
