@@ -503,12 +503,13 @@ async def test_leaves_when_it_is_not_needed(tmp_path):
 
 
 async def test_a_supervisor_runs_only_while_it_has_tasks(tmp_path, monkeypatch, caplog):
-    monkeypatch.setattr(keeper, "IDLE_S", 0.0)
     monkeypatch.setattr(keeper, "_SWEEP_S", 0.01)
     client = await SupervisorClient.ensure(tmp_path / "sup", may_idle=True)
     try:
         first = client.pid
-        await eventually(lambda: not psutil.pid_exists(first), "the idle supervisor ends")
+        monkeypatch.setattr(keeper, "IDLE_S", 0.0)
+        # the keeper's thread forgets the pid only after it has seen the process end
+        await eventually(lambda: not (psutil.pid_exists(first) or client.pid), "the idle supervisor ends")
         await client.destroy("none")
         assert (await client.list(), client.pid, client.problem) == ([], 0, "")
         monkeypatch.setattr(keeper, "IDLE_S", 3600.0)
@@ -520,7 +521,7 @@ async def test_a_supervisor_runs_only_while_it_has_tasks(tmp_path, monkeypatch, 
         await eventually(lambda: client._keeper._used_s > used_s + 0.05, "it is checked several times")
         assert client.pid == second, "it has the exit code of a task"
         await client.destroy("w")
-        await eventually(lambda: not psutil.pid_exists(second), "it ends again")
+        await eventually(lambda: not (psutil.pid_exists(second) or client.pid), "it ends again")
     finally:
         await client.shutdown(force=True)
     assert client.pid == 0, "none is started only to be ended"
