@@ -136,7 +136,11 @@ def force(session: Session, job: str, detach: bool, wait: bool, verbose: bool, a
         # with max_running, it may have to wait for its turn
         verdict = follower.evaluation(answer.eval_id, limit_s=FOLLOW_S)
         if verdict.outcome is not Outcome.PLACED:
-            return follower.end(verdict).exit_code
+            exit_code = follower.end(verdict).exit_code
+            if verdict.outcome is Outcome.BLOCKED:
+                stop = f"`encamp job stop {shlex.quote(answer.job_id)}`"
+                session.console.note(f"The launch stays queued, and runs when it can; {stop} withdraws it.")
+            return exit_code
     if not wait:
         return 0
     launch = follower.fetch(JOB_GET, id=answer.job_id).job

@@ -579,6 +579,14 @@ def test_a_periodic_job_is_launched_by_force(agent: ScriptedAgent, encamp: Encam
     assert done.code == 0 and "nightly/periodic-1" in done.out
 
 
+def test_a_forced_launch_without_room_says_that_it_stays_queued(agent, encamp):
+    serve_run(agent, evaluation=make_eval(failed_tg_allocs={"front": METRIC}, blocked_eval=ALLOC_2))
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(id="nightly"),)))
+    agent.on(api.PERIODIC_FORCE, api.PeriodicForceResponse(job_id="nightly/periodic-1", eval_id=EVAL))
+    done = encamp("job", "periodic", "force", "-wait", "nightly")
+    assert done.code == 2 and "`encamp job stop nightly/periodic-1` withdraws it" in done.err
+
+
 def test_status_of_a_periodic_job_shows_its_launches(agent: ScriptedAgent, encamp: Encamp) -> None:
     job = make_job(id="nightly", type="batch", periodic=PeriodicConfig(specs=("@daily",)))
     runs = (

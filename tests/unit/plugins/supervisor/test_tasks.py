@@ -508,7 +508,7 @@ async def test_a_supervisor_runs_only_while_it_has_tasks(tmp_path, monkeypatch, 
     try:
         first = client.pid
         monkeypatch.setattr(keeper, "IDLE_S", 0.0)
-        # the keeper's thread forgets the pid only after it has seen the process end
+        # the process may be gone before the keeper's thread has forgotten its pid
         await eventually(lambda: not (psutil.pid_exists(first) or client.pid), "the idle supervisor ends")
         await client.destroy("none")
         assert (await client.list(), client.pid, client.problem) == ([], 0, "")
