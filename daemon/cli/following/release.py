@@ -74,6 +74,8 @@ class ReleaseFollower(Follower):
         self._job: Job | None = None
         self._since_index = 0
         self._finished: set[str] = set()
+        #: finished, but not proved healthy: one that crashes holds the deployment up.
+        self._unchanged: set[str] = set()
         self._progress = ""
         self._ask_at_s = 0.0
         self._said_reasons: list[str] = []
@@ -142,7 +144,7 @@ class ReleaseFollower(Follower):
             self._explain_wait(job)
 
     def _explain_wait(self, job: Job) -> None:
-        reasons = [self._progress, *self._budget_waits, *self._reasons(job, self._finished)]
+        reasons = [self._progress, *self._budget_waits, *self._reasons(job, self._finished - self._unchanged)]
         self._meter.clear()
         self._session.console.progress(
             [f"    {text}" for text in reasons if text and text not in self._said_reasons]
@@ -151,6 +153,8 @@ class ReleaseFollower(Follower):
 
     def _finish(self, job: Job, name: str, text: str) -> None:
         self._finished.add(name)
+        if text == UNCHANGED:
+            self._unchanged.add(name)
         self._show(job, name, text)
 
     def _show(self, job: Job, name: str, text: str) -> None:

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tests.support.harness import environment
+from tests.support.harness import environment, wait_for
 from tests.support.images import BUSYBOX
 from tests.support.shipping import IDLE, make_site
 
@@ -44,6 +44,32 @@ def test_a_secret_is_set_changed_and_undone(make_site):
     site.run("env", "unset", "shop", "KEY")
     assert shell(site, "web", "echo $KEY") == "file\n"
     assert 'Did you mean "shop"' in site.run("env", "set", "shpo", "KEY=1", code=1)
+
+
+@pytest.mark.long
+def test_a_change_names_the_unchanged_service_that_holds_it_up(make_site):
+    site = make_site()
+    fragile = {"command": ["sh", "-c", "until test -e /data/broken; do sleep 0.2; done; exit 3"]}
+    site.write(
+        "", {"web": SERVICE, "worker": SERVICE | fragile | {"volumes": ["data:/data"]}}, volumes={"data": {}}
+    )
+    site.run("deploy")
+    site.run("exec", "shop/worker", "touch", "/data/broken", code=None)
+    command = [
+        sys.executable,
+        "-m",
+        "daemon.cli.main",
+        "env",
+        "set",
+        "-address",
+        f"ipc://{site.agent.socket}",
+    ]
+    output = site.project / "output"
+    with output.open("w") as file, subprocess.Popen([*command, "shop/web", "A=1"], stdout=file) as change:
+        try:
+            wait_for("the reason", lambda: "keeps restarting" in output.read_text(), 120, output.read_text)
+        finally:
+            change.kill()
 
 
 def test_a_purge_deletes_only_the_volumes_that_the_project_has_made_for_itself(make_site):
