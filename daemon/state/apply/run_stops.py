@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from daemon.model.enums import DesiredStatus, EvalStatus, JobStatus
+from daemon.model.enums import EvalStatus, JobStatus
 from daemon.model.job import Job
-from daemon.model.stops import STOP_DESCRIPTIONS, StopReason
+from daemon.model.stops import StopReason
 from daemon.state.apply.draft import Draft
-from daemon.state.apply.stops import stop_record
-from daemon.state.quotas import counts_stops
+from daemon.state.apply.stops import stop_alloc
 
 
 def stop_run(draft: Draft, run: Job) -> None:
@@ -21,16 +20,5 @@ def stop_run(draft: Draft, run: Job) -> None:
         if not evaluation.terminal:
             draft.end_eval(evaluation, EvalStatus.CANCELED, "the run was stopped")
     for alloc in list(draft.tables.allocs.by_job(run.key)):
-        if alloc.terminal:
-            continue
-        stopped = replace(
-            alloc,
-            desired_status=DesiredStatus.STOP,
-            desired_description=STOP_DESCRIPTIONS[StopReason.JOB_STOPPED],
-            stop=stop_record(draft, alloc, StopReason.JOB_STOPPED),
-            holds_quota=draft.quotas is not None and counts_stops(draft.tables),
-            modify_index=draft.index,
-            modify_time_ns=draft.time_ns,
-            alloc_modify_index=draft.index,
-        )
-        draft.put_alloc(alloc, stopped)
+        if not alloc.terminal:
+            stop_alloc(draft, alloc, StopReason.JOB_STOPPED)

@@ -6,13 +6,30 @@ from msgspec.structs import replace
 
 from daemon.model import absence
 from daemon.model.alloc import Allocation
+from daemon.model.enums import DesiredStatus
 from daemon.model.job import TaskGroup
 from daemon.model.older.conditions import rough_condition
-from daemon.model.stops import RECORDS_SINCE, StopReason, StopRecord
+from daemon.model.stops import RECORDS_SINCE, STOP_DESCRIPTIONS, StopReason, StopRecord
 from daemon.state.apply.draft import Draft
+from daemon.state.quotas import counts_stops
 
 #: shared, because a job that is stopped may have a million allocations.
 _WITHOUT_DEADLINE = {reason: StopRecord(reason=reason) for reason in StopReason}
+
+
+def stop_alloc(draft: Draft, alloc: Allocation, reason: StopReason) -> None:
+    """Stop an allocation without a plan."""
+    stopped = replace(
+        alloc,
+        desired_status=DesiredStatus.STOP,
+        desired_description=STOP_DESCRIPTIONS[reason],
+        stop=stop_record(draft, alloc, reason),
+        holds_quota=draft.quotas is not None and counts_stops(draft.tables),
+        modify_index=draft.index,
+        modify_time_ns=draft.time_ns,
+        alloc_modify_index=draft.index,
+    )
+    draft.put_alloc(alloc, stopped)
 
 
 def stop_record(draft: Draft, alloc: Allocation, reason: StopReason | None) -> StopRecord | None:

@@ -14,9 +14,9 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
-from daemon.model.enums import DesiredStatus, JobType
+from daemon.model.enums import JobType
 from daemon.model.errors import Conflict
-from daemon.model.stops import STOP_DESCRIPTIONS, StopReason
+from daemon.model.stops import StopReason
 from daemon.model.volume import (
     BACKUP,
     DELETING,
@@ -31,7 +31,7 @@ from daemon.model.volume import (
     ends_before_move,
 )
 from daemon.state.apply.draft import Draft, applies
-from daemon.state.apply.stops import stop_record
+from daemon.state.apply.stops import stop_alloc
 from daemon.state.apply.uploads import keep_for_snapshots
 from daemon.state.commands import (
     BackupRepositoryCreate,
@@ -42,7 +42,6 @@ from daemon.state.commands import (
     VolumeStepEnd,
     VolumeSwitch,
 )
-from daemon.state.quotas import counts_stops
 from daemon.state.volumes import Volumes
 
 
@@ -226,17 +225,7 @@ def _end(draft: Draft, user: Allocation) -> None:
     """Stop an allocation for a volume operation, unless it is stopped already."""
     before = draft.tables.allocs.bare(user.id)
     if before is not None and not before.server_terminal:
-        after = replace(
-            before,
-            desired_status=DesiredStatus.STOP,
-            desired_description=STOP_DESCRIPTIONS[StopReason.VOLUME],
-            stop=stop_record(draft, before, StopReason.VOLUME),
-            holds_quota=draft.quotas is not None and counts_stops(draft.tables),
-            modify_index=draft.index,
-            modify_time_ns=draft.time_ns,
-            alloc_modify_index=draft.index,
-        )
-        draft.put_alloc(before, after)
+        stop_alloc(draft, before, StopReason.VOLUME)
 
 
 def _switch(draft: Draft, records: list[DynamicVolume]) -> None:
