@@ -108,10 +108,12 @@ class Lines(Struct):
     def _states(self, lines: list[bytes], *, is_open: bool) -> Iterator[bytes]:
         """The lines, with those of a progress bar split into its states. `is_open`: the last one has not ended."""
         for number, line in enumerate(lines, 1):
-            goes_on = is_open and number == len(lines)
-            if self._is_redrawn or b"\r" in (line if goes_on else line[:-1]):
+            is_unfinished = is_open and number == len(lines)
+            # a return just before the line feed is only a Windows line end
+            text = line if is_unfinished else line[:-1]
+            if self._is_redrawn or b"\r" in text:
                 yield from filter(None, line.split(b"\r"))
-                self._is_redrawn = goes_on
+                self._is_redrawn = is_unfinished
             else:
                 yield line
 

@@ -106,7 +106,8 @@ def _published(task: Task) -> dict[str, int]:
     labels = task.config.get("ports")
     published = dict.fromkeys(labels, 0) if isinstance(labels, list | tuple) else {}
     mapped = task.config.get("port_map", ())
-    for block in mapped if isinstance(mapped, list | tuple) else [mapped]:
+    blocks = mapped if isinstance(mapped, list | tuple) else [mapped]
+    for block in blocks:
         published |= {label: int(inside) for label, inside in block.items() if str(inside).isdecimal()}
     return published
 

@@ -47,7 +47,8 @@ def _refusal(draft: Draft, command: WaitingEnvPut) -> EncampError | None:
 def _replace_row(draft: Draft, row: WaitingEnv) -> None:
     before = draft.tables.waiting_env.get(row.key)
     kept_ids = {override.value_id for override in row.overrides}
-    for override in before.overrides if before is not None else ():
+    stored_overrides = before.overrides if before is not None else ()
+    for override in stored_overrides:
         if override.value_id not in kept_ids:
             draft.remove(draft.tables.encrypted_values, value_key(*row.key, override.value_id))
     if row.overrides:

@@ -111,7 +111,9 @@ def home_node(state: State, job: Job) -> str:
 
 def _aliases(parent: Job) -> dict[str, tuple[str, ...]]:
     aliases: dict[str, tuple[str, ...]] = {}
-    for group in () if parent.colocate else parent.task_groups:
+    if parent.colocate:
+        return aliases
+    for group in parent.task_groups:
         services = tuple(service.name for service in group.all_services[:1])
         for alias in sorted({alias for network in group.networks for alias in network.aliases}):
             aliases[alias] = aliases.get(alias, ()) + services
