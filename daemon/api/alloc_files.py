@@ -106,7 +106,8 @@ class ExecOutput(Wire, frozen=True, kw_only=True):
 # fmt: off
 ALLOC_EXEC = Operation(
     "Allocations.Exec", ExecRequest, Empty, Kind.AT_MOST_ONCE, served_by="node", is_stream=True,
-    needs=InNamespace("alloc-exec", of=Target("allocation")), http="GET /v1/client/allocation/{id}/exec")
+    needs=InNamespace("alloc-exec", of=Target("allocation")), http="GET /v1/client/allocation/{id}/exec",
+    needs_heartbeats=True)
 FS_LIST = Operation(
     "FileSystem.List", FsRequest, FsListResponse, Kind.READ, served_by="node",
     needs=InNamespace("list-fs", of=Target("allocation")), http="GET /v1/client/fs/ls/{id}")

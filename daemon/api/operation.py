@@ -41,6 +41,8 @@ class Operation(msgspec.Struct, Generic[Q, A], frozen=True):
     #: a server, the agent that is asked, or the node that the target of `needs` names or runs on.
     served_by: Literal["server", "agent", "node"] = "server"
     is_stream: bool = False
+    #: a stream that holds a program or a connection in a task, and so must end soon after its client has vanished.
+    needs_heartbeats: bool = False
     #: it does not queue behind a burst of other requests: it costs little, and a late one does harm.
     is_urgent: bool = False
     #: it writes what all regions share, so the authoritative region handles it.

@@ -60,4 +60,4 @@ RUN_WITHDRAW = Operation(
 #: it also needs dispatch-job.
 ALLOC_ATTACH = Operation(
     "Allocations.Attach", AttachRequest, Empty, Kind.AT_MOST_ONCE, served_by="node", is_stream=True,
-    needs=InNamespace("alloc-exec", of=Target("allocation")), http=None)
+    needs=InNamespace("alloc-exec", of=Target("allocation")), http=None, needs_heartbeats=True)

@@ -67,7 +67,7 @@ ALLOC_INSTANCES = Operation(
     "Alloc.Instances", InstancesRequest, InstancesResponse, Kind.READ, needs=InNamespace("alloc-forward"), http=None)
 ALLOC_FORWARD = Operation(
     "Allocations.Forward", ForwardRequest, Empty, Kind.AT_MOST_ONCE, served_by="node", is_stream=True,
-    needs=InNamespace("alloc-forward", of=Target("allocation")), http=None)
+    needs=InNamespace("alloc-forward", of=Target("allocation")), http=None, needs_heartbeats=True)
 ALLOC_COPY = Operation(
     "Allocations.Copy", CopyRequest, Empty, Kind.AT_MOST_ONCE, served_by="node", is_stream=True,
     needs=InNamespace("alloc-exec", of=Target("allocation")), http=None)

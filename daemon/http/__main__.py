@@ -21,7 +21,15 @@ from daemon.agent.http_setup import ORDER_BYTES_MAX, HttpSetup, Order
 from daemon.config.http import server_context
 from daemon.config.settings import TlsSettings
 from daemon.http.app import Api
-from daemon.http.connections import CONNECTIONS_MAX, STALL_S, Connection, Limits, abort_vanished
+from daemon.http.connections import (
+    CONNECTIONS_MAX,
+    STALL_S,
+    VANISHED_CHECK_S,
+    Connection,
+    Limits,
+    WebSocketConnection,
+    abort_vanished,
+)
 from daemon.rpc.address import Address
 from daemon.rpc.client import Client
 from plugins import openfiles
@@ -31,7 +39,6 @@ log = logging.getLogger("encamp.http")
 
 #: the largest message on a WebSocket.
 MESSAGE_BYTES_MAX = 8 * 2**20
-_VANISHED_CHECK_S = 5.0
 _BACKLOG = 4096
 
 
@@ -103,7 +110,7 @@ class Listeners:
     async def watch_for_vanished(self) -> None:
         """The pings of a WebSocket give the kernel something to retransmit."""
         while True:
-            await asyncio.sleep(_VANISHED_CHECK_S)
+            await asyncio.sleep(VANISHED_CHECK_S)
             abort_vanished(self._state.connections)
 
     async def sweep(self) -> None:
@@ -132,10 +139,10 @@ async def serve(setup: HttpSetup) -> None:
     config = uvicorn.Config(
         Api(setup, client),
         proxy_headers=False,
-        ws="websockets-sansio",
+        ws=WebSocketConnection,
         ws_max_size=MESSAGE_BYTES_MAX,
         ws_per_message_deflate=False,
-        # a command that waits for its user answers no ping; TCP still notices a client that is gone
+        # a command that waits for its user answers no ping; `abort_vanished` notices a client that is gone
         ws_ping_timeout=None,
         lifespan="off",
         # warnings are about bad requests, with which any client could fill the agent's log

@@ -9,6 +9,7 @@ from typing import Any
 
 import h11
 from uvicorn.protocols.http.h11_impl import H11Protocol
+from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol
 
 #: connections of all clients, of one address, and of one task's socket. Further ones are refused with 429.
 CONNECTIONS_MAX = 16_000
@@ -18,6 +19,9 @@ OF_TASK_MAX = 256
 STALL_S = 30.0
 #: a client is gone after so many retransmissions in a row, which take at least 12 s. The kernel would wait 15 minutes.
 RETRANSMITS_MAX = 6
+#: a client that has promised heartbeats is gone after so many intervals of VANISHED_CHECK_S without a byte.
+SILENT_CHECKS_MAX = 6
+VANISHED_CHECK_S = 5.0
 
 
 class Limits:
@@ -62,10 +66,12 @@ class Limits:
 def abort_vanished(connections: Iterable[Any]) -> None:
     """End the connections of clients that have lost their network, so that their runs and forwards end.
 
-    TCP_USER_TIMEOUT would also end those that only pause their reading, as a pager does.
+    Heartbeats also pass a proxy. For clients that send none, only TCP can tell; TCP_USER_TIMEOUT would also end those
+    that only pause their reading, as a pager does.
     """
     for connection in list(connections):
-        if _unanswered(connection.transport) >= RETRANSMITS_MAX:
+        is_silent = isinstance(connection, WebSocketConnection) and connection.check_silence()
+        if is_silent or _unanswered(connection.transport) >= RETRANSMITS_MAX:
             connection.transport.abort()
 
 
@@ -137,3 +143,29 @@ class Connection(H11Protocol):
     def _close_if_idle(self) -> None:
         if self.cycle is None or self.cycle.response_complete:
             self.transport.close()
+
+
+class WebSocketConnection(WebSocketsSansIOProtocol):
+    """Notices the silence of a client, once its route has called `expect_heartbeats` in the state of the ASGI scope.
+
+    Any byte counts, since one message may take long on a slow link. Checks are counted instead of seconds, so that a
+    stall of this process is not blamed on its clients.
+    """
+
+    def __init__(self, config: Any, server_state: Any, app_state: dict[str, Any]) -> None:
+        super().__init__(config, server_state, app_state | {"expect_heartbeats": self._expect_heartbeats})
+        self._expects_heartbeats = False
+        self._silent_checks = 0
+
+    def _expect_heartbeats(self) -> None:
+        self._expects_heartbeats = True
+
+    def data_received(self, data: bytes) -> None:
+        """End the silence."""
+        self._silent_checks = 0
+        super().data_received(data)
+
+    def check_silence(self) -> bool:
+        """Count one check. Returns whether the promised heartbeats have been missing for too long."""
+        self._silent_checks += 1
+        return self._expects_heartbeats and self._silent_checks > SILENT_CHECKS_MAX

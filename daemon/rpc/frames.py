@@ -45,7 +45,7 @@ class Kind(IntEnum):
     CREDIT = 5
     END = 6
     CANCEL = 7
-    #: keeps idle streams alive; has no other meaning.
+    #: keeps idle streams alive. From a client on a WebSocket it is a heartbeat, and promises further ones.
     PING = 8
 
 

@@ -1,12 +1,20 @@
-"""The connection of a command to an agent's HTTP port or to the Task API: frames of the RPC on a WebSocket."""
+"""The connection of a command to an agent's HTTP port or to the Task API: frames of the RPC on a WebSocket.
+
+Theory: a proxy hides from the agent that a client has vanished. So from the first stream that `needs_heartbeats`, a
+thread sends them, also while the command is blocked in a pager or a prompt. A lock keeps that thread and the command
+from using the socket at the same time, which TLS does not allow. Older agents ignore heartbeats.
+"""
 
 from __future__ import annotations
 
 import errno
 import os
+import select
+import signal
 import socket
 import ssl
 import sys
+import threading
 import time
 from collections import deque
 from collections.abc import Mapping, Sequence
@@ -21,22 +29,26 @@ from websockets.http11 import Response
 from websockets.protocol import State
 from websockets.uri import WebSocketURI
 
+from daemon.api.operation import Operation
 from daemon.model.addresses import host_port
 from daemon.model.errors import EncampError, InvalidInput, PermissionDenied, Unavailable
 from daemon.rpc.address import SOCKET_BYTES_MAX, Address
-from daemon.rpc.frames import MESSAGE_BYTES_MAX, RPC_ROUTE, Header, join_frame, split_frame
-from daemon.rpc.sync_client import Calls
+from daemon.rpc.frames import MESSAGE_BYTES_MAX, RPC_ROUTE, Header, Kind, join_frame, split_frame
+from daemon.rpc.sync_client import Calls, Stream
 from daemon.rpc.transport.ipc_dealer import readable
 from plugins.tls import client_context
 
 #: time for connecting, which includes the start of the agent's HTTP process, and for sending one frame.
 CONNECT_S = 20.0
+#: far below the silence that daemon/http/connections.py allows.
+HEARTBEAT_S = 5.0
 #: as in daemon/http/__main__.py.
 _REQUEST_BYTES_MAX = 8 * 2**20
 _TLS_RECORD_BYTES = 16 * 1024
 #: OpenSSL's codes for "not yet valid" and "expired".
 _NOT_VALID_NOW = (9, 10)
 _NO_ROUTE = (errno.EHOSTUNREACH, errno.ENETUNREACH)
+_HEARTBEAT = Header(Kind.PING, True, 0)
 
 
 class HttpConnection(Calls):
@@ -61,6 +73,10 @@ class HttpConnection(Calls):
         self._server_name = tls.get("tls-server-name") or self._uri.host
         self._tls = tls_context(tls) if scheme == "https" else None
         self._is_lost = False
+        # reentrant, because a signal handler may send
+        self._lock = threading.RLock()
+        #: ends the heartbeats of the present socket; None: it has none.
+        self._heartbeats_end: threading.Event | None = None
         self._connect()
 
     def _connect(self) -> None:
@@ -133,20 +149,21 @@ class HttpConnection(Calls):
 
     def _read(self) -> None:
         """Take all that has arrived; TLS may have data that `select` does not report."""
-        self._socket.setblocking(False)
-        try:
-            while not self._is_lost:
-                try:
-                    data = self._some_bytes()
-                except (BlockingIOError, ssl.SSLWantReadError):
-                    self._flush()
-                    return
-                self._protocol.receive_data(data)
-                for event in self._protocol.events_received():
-                    self._take(event)
-                self._is_lost = not data or self._protocol.state is not State.OPEN
-        except OSError:
-            self._is_lost = True
+        with self._lock:
+            self._socket.setblocking(False)
+            try:
+                while not self._is_lost:
+                    try:
+                        data = self._some_bytes()
+                    except (BlockingIOError, ssl.SSLWantReadError):
+                        self._flush()
+                        return
+                    self._protocol.receive_data(data)
+                    for event in self._protocol.events_received():
+                        self._take(event)
+                    self._is_lost = not data or self._protocol.state is not State.OPEN
+            except OSError:
+                self._is_lost = True
 
     def _some_bytes(self) -> bytes:
         """As `recv`. TLS returns at most 16 KiB at a time, and the protocol's parser is slow for each piece."""
@@ -171,7 +188,7 @@ class HttpConnection(Calls):
             )
         if self.was_closed():
             self._end_streams()
-            self._socket.close()
+            self.close()
             self._connect()
         return super()._request(method, body, timeout_s)
 
@@ -179,10 +196,37 @@ class HttpConnection(Calls):
         """A failure is reported by the next `_receive`."""
         try:
             if not self._is_lost:
-                self._protocol.send_binary(join_frame(header, body))
-                self._flush()
+                self._write(header, body)
         except (OSError, WebSocketException):
             self._is_lost = True
+
+    def _write(self, header: Header, body: bytes = b"") -> None:
+        """Raises: OSError, WebSocketException."""
+        with self._lock:
+            self._protocol.send_binary(join_frame(header, body))
+            self._flush()
+
+    def stream(self, method: Operation[Any, Any], request: Any) -> Stream:
+        """Open a stream. Use it as a context manager."""
+        stream = super().stream(method, request)
+        if method.needs_heartbeats and self._heartbeats_end is None:
+            self._send(_HEARTBEAT)
+            self._heartbeats_end = threading.Event()
+            threading.Thread(
+                target=self._send_heartbeats, args=(self._heartbeats_end,), name="heartbeats", daemon=True
+            ).start()
+        return stream
+
+    def _send_heartbeats(self, end: threading.Event) -> None:
+        # a signal that this thread took would not interrupt the command's wait
+        signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+        # the command finds a loss by itself, after it has read what arrived before
+        with suppress(OSError, WebSocketException):
+            while not end.wait(HEARTBEAT_S):
+                with self._lock:
+                    # the bytes in a full socket are a sign of life too, and waiting would block the command
+                    if not end.is_set() and _is_writable(self._socket):
+                        self._write(_HEARTBEAT)
 
     def _receive(self, timeout_s: float) -> tuple[Header, bytes] | None:
         until = time.monotonic() + timeout_s
@@ -218,8 +262,18 @@ class HttpConnection(Calls):
         return self._is_lost
 
     def close(self) -> None:
-        self._is_lost = True
-        self._socket.close()
+        with self._lock:
+            if self._heartbeats_end is not None:
+                self._heartbeats_end.set()
+                self._heartbeats_end = None
+            self._is_lost = True
+            self._socket.close()
+
+
+def _is_writable(connection: socket.socket) -> bool:
+    poller = select.poll()
+    poller.register(connection, select.POLLOUT)
+    return bool(poller.poll(0))
 
 
 def _uri_of(url: str) -> WebSocketURI:

@@ -20,7 +20,7 @@ from daemon.http.route import route
 from daemon.model.base import decode, encode
 from daemon.model.errors import Unavailable, unknown_method
 from daemon.rpc.dispatch import Dispatcher
-from daemon.rpc.frames import MESSAGE_BYTES_MAX, RPC_ROUTE, Header, join_frame, split_frame
+from daemon.rpc.frames import MESSAGE_BYTES_MAX, RPC_ROUTE, Header, Kind, join_frame, split_frame
 from daemon.rpc.large import LARGE_BYTES, question
 from daemon.rpc.peer import Peer
 from daemon.rpc.stream import Stream, splice
@@ -88,7 +88,10 @@ async def rpc(exchange: Exchange) -> None:
 
     async def receive() -> None:
         while frame := (await socket.receive()).get("bytes"):
-            peer.handle(*split_frame(frame))
+            header, body = split_frame(frame)
+            if header.kind == Kind.PING:
+                socket.state.expect_heartbeats()
+            peer.handle(header, body)
         over.set()
 
     def end(error: BaseException) -> None:
