@@ -15,7 +15,7 @@ from daemon.compose.keys import FILE
 from daemon.compose.variables import Private, Variables, read_env_file
 from daemon.compose.yaml_text import Replacing, read_yaml
 from daemon.jobspec.body import Value, wrap
-from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, nearest
+from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, nearest, warning
 from daemon.jobspec.read import SIZE_MAX_BYTES, decode_text
 from daemon.jobspec.source import Range, Source
 
@@ -212,6 +212,30 @@ def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
     )
 
 
+def _misspelt_extensions(document: Value) -> Iterator[Diagnostic]:
+    """Warnings of keys that are nearly `x-encamp`. Like all unknown keys with `x-`, they have no effect."""
+    services = document.data.get("services")
+    mappings = [document]
+    if services is not None and isinstance(services.data, dict):
+        mappings += [service for service in services.data.values() if isinstance(service.data, dict)]
+    for mapping in mappings:
+        for key, value in mapping.data.items():
+            if key.startswith("x-") and key != "x-encamp" and _is_one_slip_from(key.lower(), "x-encamp"):
+                place = mapping.keys.get(key, value.range)
+                yield warning(f'the key "{key}" is ignored', place, suggestion='did you mean "x-encamp"?')
+
+
+def _is_one_slip_from(typed: str, word: str) -> bool:
+    """Whether at most one letter is missing, added, replaced or misplaced."""
+    if abs(len(typed) - len(word)) > 1:
+        return False
+
+    def shortened(text: str) -> set[str]:
+        return {text, *(text[:at] + text[at + 1 :] for at in range(len(text)))}
+
+    return not shortened(typed).isdisjoint(shortened(word))
+
+
 def _is_enabled(service: Value, profiles: Sequence[str]) -> bool:
     own = service.plain().get("profiles")
     return not own or "*" in profiles or not set(own).isdisjoint(profiles)
@@ -281,6 +305,7 @@ class _Loader:
                 "this is a Kubernetes manifest, which encamp does not read; it takes a Compose file or a job file, and "
                 "`encamp help deploy` shows one",
             )
+        self.found.extend(_misspelt_extensions(document))
         return forms.apply(FILE, Variables(self.environment, self.found).value(document), folder)
 
     def _extended(self, whole: Value, name: str, place: Range, depth: int) -> Value:
