@@ -84,6 +84,8 @@ class SeedResponse(Answer, frozen=True, kw_only=True):
     """The files that both the seed and a task have changed."""
 
     conflicts: tuple[str, ...] = ()
+    #: it is a volume for anonymous volumes that has no data, and to which no running container can write.
+    is_vacant: bool = False
 
 
 class ReleaseRequest(Write, frozen=True, kw_only=True):

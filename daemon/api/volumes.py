@@ -71,6 +71,8 @@ class VolumeSummary(Wire, frozen=True, kw_only=True):
     jobs: tuple[str, ...] = ()
     #: the same without those that only read it.
     writers: tuple[str, ...] = ()
+    #: the writers that no longer use it, for example after a service was renamed.
+    former_writers: tuple[str, ...] = ()
     snapshots: int = 0
     #: a time of day; 0: never.
     last_backup_ns: int = 0

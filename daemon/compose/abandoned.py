@@ -119,7 +119,7 @@ def _of_purged(job: Job, needs: Needs, edition: Edition) -> Iterator[str]:
     own = {anonymous_name(job.id, group.name) for group in job.task_groups}
     if not own <= edition.volumes:
         for name in sorted(edition.volumes - own):
-            if name.startswith(f"{job.id}.") and name.endswith(".anonymous"):
+            if name.startswith(f"{job.id}.") and name.endswith(".anonymous") and not edition.is_vacant(name):
                 yield f'the anonymous volumes of a former service would stay unused in the volume "{name}"'
 
 
@@ -151,9 +151,8 @@ def _of_anonymous(before: Job, after: Job, edition: Edition) -> Iterator[str]:
         for task in group.tasks:
             new = new_groups.get(task.name)
             is_renamed = new is None and bool(new_groups.keys() - known)
-            if is_renamed or (
-                new is not None and not (new.name == group.name and new.keep_anonymous_volumes)
-            ):
+            is_cut_off = new is not None and not (new.name == group.name and new.keep_anonymous_volumes)
+            if (is_renamed or is_cut_off) and not edition.is_vacant(volume):
                 yield f'the anonymous volumes of "{task.name}" would stay unused in the volume "{volume}"'
 
 

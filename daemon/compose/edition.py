@@ -53,6 +53,10 @@ def _no_job(name: str) -> Job | None:
     return None
 
 
+def _never_vacant(volume: str) -> bool:
+    return False
+
+
 class Deployed(NamedTuple):
     """What a cluster has of a project."""
 
@@ -69,6 +73,8 @@ class Deployed(NamedTuple):
     registered: Mapping[str, Registered] = MappingProxyType({})
     mounted_at: Mapping[str, tuple[str, ...]] = MappingProxyType({})
     find_node: FindNode = _no_node
+    #: takes the name of a volume for anonymous volumes. True only if its nodes confirm that it has no data.
+    is_vacant: Callable[[str], bool] = _never_vacant
 
 
 #: takes the namespace that the file names, or "", and the name of the project.
@@ -92,6 +98,7 @@ class Edition(NamedTuple):
     registered: Mapping[str, Registered] = MappingProxyType({})
     mounted_at: Mapping[str, tuple[str, ...]] = MappingProxyType({})
     find_node: FindNode = _no_node
+    is_vacant: Callable[[str], bool] = _never_vacant
     #: finds another job of the project's namespace.
     find_job: Callable[[str], Job | None] = _no_job
     #: the file takes the project out of an edition that the servers guard, or may do so if its job is hidden.
@@ -159,6 +166,7 @@ def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic], de
             registered=deployed.registered,
             mounted_at=deployed.mounted_at,
             find_node=deployed.find_node,
+            is_vacant=deployed.is_vacant,
             find_job=lambda name: look_up(plain.get("namespace", ""), name).job,
             is_lowered=number < RELEASES_EDITION
             and (is_hidden or running >= RELEASES_EDITION)

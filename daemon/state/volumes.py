@@ -56,6 +56,16 @@ class Volumes:
         rows = (row for row in self._tables.bindings.values() if row.namespace == volume.namespace)
         return sorted(row.job_id for row in rows if any(each.is_to(volume) for each in row.bindings))
 
+    def is_left_by(self, volume: DynamicVolume, job_id: str) -> bool:
+        """Whether the job exists, and neither its current version nor one of its allocations asks for the volume."""
+        job = self._tables.jobs.get((volume.namespace, job_id))
+        if job is None or any(alloc.job_id == job_id for alloc, _ in self.uses(volume)):
+            return False
+        requests = (request for group in job.task_groups for request in requests_of(job.id, group))
+        # the volumes of a request with `per_alloc` are named STEM[INDEX]
+        names = (volume.name, volume.name.rpartition("[")[0])
+        return not any((request.source or request.name) in names for request in requests)
+
     def to_drain(self, node_id: str) -> list[DynamicVolume]:
         """The volumes that a drain moves off the node.
 

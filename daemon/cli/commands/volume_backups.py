@@ -154,6 +154,7 @@ def restore(
             _await_node_statuses(session, session.namespace)
         own = _backed_up_volumes_of(session, job)
         volumes = _with_snapshot(session, _without(own, options["excluded"]), options["snapshot"])
+        volumes = _without_leftovers(session, volumes, _summaries(session, session.namespace))
         if not with_linked:
             _require_unlinked(session, job, own)
         _warn_of_lost_exclusions(session, options["excluded"])
@@ -226,6 +227,25 @@ def _without(volumes: list[DynamicVolume], excluded: Sequence[str]) -> list[Dyna
             f"-exclude takes some, but not all, of the job's volumes: {', '.join(sorted(names))}"
         )
     return [volume for volume in volumes if volume.name not in excluded]
+
+
+def _without_leftovers(
+    session: Session, volumes: list[DynamicVolume], summaries: Iterable[VolumeSummary]
+) -> list[DynamicVolume]:
+    """Leave out the volumes that their jobs no longer use and that have no snapshot, unless there are no others."""
+    leftover_ids = {
+        summary.volume.id
+        for summary in summaries
+        if summary.jobs and summary.jobs == summary.former_writers and not summary.snapshots
+    }
+    wanted = [volume for volume in volumes if volume.id not in leftover_ids]
+    if not wanted:
+        return volumes
+    if names := [volume.name for volume in volumes if volume.id in leftover_ids]:
+        session.console.warn(
+            f"these volumes are no longer used and have no known snapshot, and are left out: {', '.join(names)}"
+        )
+    return wanted
 
 
 def _warn_of_lost_exclusions(session: Session, excluded: Sequence[str]) -> None:
@@ -359,7 +379,8 @@ def _restore_lost(session: Session, begin: Callable[..., object], *, detach: boo
             f"these volumes have no backup block, and were not restored: {', '.join(without)}. To start their jobs "
             "without that data, use `encamp volume delete -force`, and create them again"
         )
-    representatives = _one_of_each_set(session, (each for each in volumes if each.backup))
+    with_backups = [volume for volume in volumes if volume.backup]
+    representatives = _one_of_each_set(session, _without_leftovers(session, with_backups, lost))
 
     def begin_if_still_lost(*, id: str, namespace: str) -> None:
         # the restores before this one may have taken hours

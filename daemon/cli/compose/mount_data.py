@@ -7,7 +7,7 @@ import shlex
 import socket
 import tarfile
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -21,9 +21,10 @@ from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.compose.storage import Needs
 from daemon.model.enums import NodeStatus
-from daemon.model.errors import Conflict, NotFound, PermissionDenied, Unavailable
+from daemon.model.errors import Conflict, EncampError, NotFound, PermissionDenied, Unavailable
 from daemon.model.job import Job
 from daemon.model.seeds import DATA, sent_digests
+from daemon.model.volume import DynamicVolume
 from plugins.docker_driver.host_paths import IDENTITIES_ATTRIBUTE, identity_of
 
 #: in a larger cluster, only the nodes that are named after this machine are asked.
@@ -54,6 +55,18 @@ def node_with(session: Session, namespace: str, folder: str, settings: Mapping[s
                 if identities.intersection(attributes.get(IDENTITIES_ATTRIBUTE, "").split(",")):
                     return stub.id
     return ""
+
+
+def is_vacant(session: Session, volumes: Iterable[DynamicVolume], name: str) -> bool:
+    """Whether each node with a volume of this name confirms that it has no data. Older agents confirm nothing."""
+    named = [volume for volume in volumes if volume.name == name]
+    try:
+        return bool(named) and all(
+            session.call(VOLUME_CHECK_SEED, id=volume.id, namespace=volume.namespace).is_vacant
+            for volume in named
+        )
+    except EncampError:
+        return False
 
 
 def archive_of(path: str) -> Iterator[bytes]:

@@ -13,7 +13,7 @@ from daemon.api.allocs import ALLOC_LIST, ALLOC_PULL, PULL_SINCE, Pulled
 from daemon.api.autopilot import SERVER_MEMBERS
 from daemon.api.jobs import JOB_GET, JOB_PLAN, JOB_VALIDATE
 from daemon.api.volumes import VOLUME_LIST
-from daemon.cli.compose.mount_data import node_with
+from daemon.cli.compose.mount_data import is_vacant, node_with
 from daemon.cli.ports import features
 from daemon.cli.session import CALL_S, Session
 from daemon.cli.text import clean
@@ -75,6 +75,7 @@ def deployed(session: Session, namespace: str, name: str) -> Deployed:
         },
         mounted_at={each.name: each.mounted_at for each in records if not each.copy_of},
         find_node=partial(node_with, session, namespace),
+        is_vacant=partial(is_vacant, session, records),
     )
 
 

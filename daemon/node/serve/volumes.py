@@ -57,7 +57,9 @@ class VolumeEndpoints:
 
         path = await self._manager().path(request.storage_id)
         with _explained("the volume cannot be compared with the job's files"):
-            return api.SeedResponse(conflicts=tuple(await asyncio.to_thread(compare, path)))
+            conflicts = await asyncio.to_thread(compare, path)
+        is_vacant = await self._manager().is_vacant(request.storage_id)
+        return api.SeedResponse(conflicts=tuple(conflicts), is_vacant=is_vacant)
 
     @handles(api.READ_ARCHIVE)
     async def export(self, request: api.NodeVolumeRequest, call: Call) -> None:

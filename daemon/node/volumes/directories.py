@@ -40,6 +40,25 @@ def look_at(path: str) -> Directory:
         return Directory(identity, is_empty=False)
 
 
+def has_only_folders(path: str, depth: int) -> bool:
+    """Whether a directory has nothing but folders, at most `depth` levels of them. False if it cannot be read."""
+
+    def is_bare(folder: Folder, levels: int) -> bool:
+        for name in folder.names():
+            if not levels:
+                return False
+            with folder.folder(name) as inner:
+                if not is_bare(inner, levels - 1):
+                    return False
+        return True
+
+    try:
+        with Folder.at(path) as root:
+            return is_bare(root, depth)
+    except OSError:
+        return False  # also for a file or a link
+
+
 def flush(path: str) -> str:
     """Sync the directory's file system.
 

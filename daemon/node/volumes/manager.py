@@ -45,6 +45,7 @@ from daemon.model.errors import (
 from daemon.model.job import TaskGroup
 from daemon.model.node import HostVolume, Node
 from daemon.model.volume import (
+    ANONYMOUS_SUFFIX,
     DELETING,
     FOLDER_SUFFIX,
     MKDIR,
@@ -74,6 +75,8 @@ log = logging.getLogger("encamp.volumes")
 #: until what has failed is tried again, and until a report is repeated.
 RETRY_S = 30.0
 _REPORT_S = 2.0
+#: a driver keeps each anonymous volume in the folder INDEX/TASK/TARGET.
+_ANONYMOUS_DEPTH = 3
 
 
 @dataclass(slots=True)
@@ -363,6 +366,17 @@ class VolumeManager:
         except OSError:
             return True
         return await asyncio.to_thread(os.path.isdir, path)
+
+    async def is_vacant(self, storage_id: str) -> bool:
+        """Whether a volume for anonymous volumes has no data, and gets none. Raises: Unavailable, Conflict."""
+        from daemon.node.volumes.directories import has_only_folders
+
+        record = self.record(storage_id)
+        if not record.name.endswith(ANONYMOUS_SUFFIX) or record.is_unfilled or record.step:
+            return False
+        # a running container may write to its empty folder at any time, and some do so only when they are stopped
+        depth = 0 if self._site.users(record) else _ANONYMOUS_DEPTH
+        return await asyncio.to_thread(has_only_folders, await self.path(storage_id), depth)
 
     def add_anonymous(self, alloc: Allocation) -> None:
         """Register the `anonymous_path` in the background, if it exists. The task may end before a server answers."""

@@ -256,6 +256,7 @@ class VolumeEndpoints:
             else self._is_unheard(node),
             jobs=tuple(sorted(jobs)),
             writers=tuple(sorted(writers)),
+            former_writers=tuple(job for job in sorted(writers) if state.volumes.is_left_by(volume, job)),
         )
         if (row := stored_repository(state, volume)) is None:
             return summary

@@ -334,3 +334,33 @@ def test_backups_outlast_another_project_and_the_deletion_of_the_volumes(agent, 
     project.run()
     agent.run("volume", "restore", "-job", "shop", "-snapshot", snapshot, limit_s=300)
     project.check_and_write("restored")
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")
+def test_anonymous_volumes_without_data_hinder_no_rename_and_no_restore(agent, private_engine, tmp_path):
+    (tmp_path / "backups").mkdir()
+    agent.run("backup-target", "apply", agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"'))
+    project = Project(agent, private_engine, tmp_path / "shop", ["named:/named"])
+    project.settings = {"backup": {"target": "nas"}}
+    store = IDLE | {"volumes": ["/data"]}
+    project.others = {"web": IDLE, "store": store}
+    project.run()
+
+    def volumes_in_refusal():
+        return re.findall(r'"shop\.(\w+)\.anonymous"', project.run(check=False).stderr)
+
+    # a running service may yet write to an empty folder, for example when it is stopped
+    project.others = {"site": IDLE, "depot": store}
+    assert volumes_in_refusal() == ["store"]
+    project.others = {"site": IDLE, "store": store}
+    project.run()
+    project.shell("touch /data/row", "store")
+    project.check_and_write("saved")
+    agent.run("volume", "backup", "shop-named", limit_s=300)
+    assert "shop.web.anonymous" in agent.run("volume", "restore", "-job", "shop", limit_s=300).stderr
+    project.check_and_write("restored")
+
+    agent.run("job", "stop", "-purge", "shop", limit_s=60)
+    project.others = {"web2": IDLE, "depot": store}
+    assert volumes_in_refusal() == ["store"]

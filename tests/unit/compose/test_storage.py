@@ -131,6 +131,31 @@ def test_a_service_that_changes_its_group_is_told_where_its_data_stays(tmp_path,
     assert ("p.a.anonymous" in render(result.errors)) == bool(existing)
 
 
+@pytest.mark.parametrize("is_vacant", [True, False])
+@pytest.mark.parametrize(
+    ("services", "is_purged"),
+    [
+        ("b: {image: a}", False),
+        ("b: {image: a}", True),
+        ("a: {image: a, x-encamp: {stateless: true}}", False),
+        ("a: {image: a, network_mode: 'service:vpn'}", False),
+    ],
+)
+def test_only_anonymous_volumes_that_may_have_data_hold_back_a_change(
+    tmp_path, services, is_purged, is_vacant
+):
+    text = "name: p\nservices: {vpn: {image: v}, %s}\n"
+    deployed = Deployed(
+        None if is_purged else read(tmp_path, text % "a: {image: a}").job,
+        4,
+        volumes=frozenset({"p.a.anonymous"}),
+        is_vacant={"p.a.anonymous": is_vacant}.__getitem__,
+    )
+    result = read(tmp_path, text % services, lambda *_: deployed)
+    assert ("p.a.anonymous" in render(result.errors)) != is_vacant
+    assert (result.job is not None) == is_vacant
+
+
 def test_an_anonymous_volume_with_nocopy_stays_empty(tmp_path):
     job = read(tmp_path, project("[{type: volume, target: /a, volume: {nocopy: true}}]")).job
     assert "'no_copy': True" in str(job.task_groups[0].tasks[0].config["mount"])

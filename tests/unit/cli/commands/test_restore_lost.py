@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.model.errors import NotFound
 from daemon.model.volume import RESTORE, BackupPolicy, DynamicVolume, VolumeOperation
 
 VOLUME = DynamicVolume(id="a" * 36, name="pg", node_id="n", backup=BackupPolicy(target="offsite"))
@@ -53,3 +54,33 @@ def test_a_copy_that_is_newer_than_the_backup_holds_back_the_whole_set(
     assert bool(agent.called(api.VOLUME_RESTORE)) == restores, result.err
     assert ("the copy cccccccc on m2" in result.err) != restores
     assert ('volume "wal" was not restored' in result.err) != restores
+
+
+@pytest.mark.parametrize("words", [("-job", "db"), ("-lost", "-force")])
+@pytest.mark.parametrize(
+    ("facts", "is_left_out"),
+    [
+        ({"former_writers": ("db",)}, True),
+        ({}, False),
+        ({"former_writers": ("db",), "snapshots": 1}, False),
+        ({"former_writers": ("db",), "jobs": ("db", "other")}, False),
+    ],
+)
+def test_only_an_unused_volume_without_a_snapshot_is_left_out(agent, encamp, words, facts, is_left_out):
+    used = replace(LOST, jobs=("db",), writers=("db",))
+    old = replace(used, volume=replace(VOLUME, id="b" * 36, name="old"), **facts)
+    restored = replace(VOLUME, operation=VolumeOperation(id="1", kind=RESTORE))
+
+    def restore(request):
+        if request.id == old.volume.id:
+            raise NotFound('volume "old" has no backups')
+        return api.Empty()
+
+    agent.on(api.VOLUME_SUMMARIES, lambda request: api.VolumeSummariesResponse(summaries=(used, old)))
+    agent.on(api.REPOSITORY_LIST, lambda request: api.RepositoryListResponse())
+    agent.on(api.VOLUME_GET, lambda request: api.VolumeResponse(volume=restored))
+    agent.on(api.SERVER_MEMBERS, api.MembersResponse(feature_level=5))
+    agent.on(api.VOLUME_RESTORE, restore)
+    result = encamp("volume", "restore", "-detach", *words)
+    assert result.code == (0 if is_left_out else 1), result.err
+    assert ("are left out: old" in result.err) == is_left_out

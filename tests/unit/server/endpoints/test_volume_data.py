@@ -369,6 +369,23 @@ async def test_an_anonymous_volume_is_restored_where_its_project_goes(site):
     assert site.places() == [node, node]
 
 
+async def test_a_job_is_a_former_writer_once_neither_its_version_nor_an_allocation_uses_the_volume(site):
+    async def former_writers():
+        summaries = (await site.call(api.VOLUME_SUMMARIES)).summaries
+        return {summary.volume.name: summary.former_writers for summary in summaries}
+
+    for name in ("pg", "old"):
+        await site.volume(name)
+    await site.kit.run_and_settle(using("pg", "old"))
+    assert await former_writers() == {"pg": (), "old": ()}
+    await site.kit.run_and_settle(using("pg"))
+    await site.settle()
+    assert await former_writers() == {"pg": (), "old": ("db",)}
+    await site.kit.purge("db")
+    await site.settle()
+    assert await former_writers() == {"pg": (), "old": ()}
+
+
 async def test_only_the_destination_of_a_move_may_read_the_volume(site):
     await site.volume()
     await site.call(api.VOLUME_MOVE, id="pg", node_id="b")
