@@ -76,6 +76,7 @@ def eval_input(
         bindings=state.volumes.bindings(namespace, job_id),
         csi=state.volumes.csi.view(*users) if users else None,
         reserved=reserved,
+        home=state.home_of_run(job, now_ns) if job is not None else None,
         quota=quota,
         forbidden_pools=scopes.forbidden_pools(namespace),
         config=scopes.config_for(job.node_pool) if job is not None else state.scheduler_config,

@@ -552,6 +552,10 @@ class Job(Wire, frozen=True, kw_only=True):
         return self.run is not None and not self.run.is_scheduled
 
     @property
+    def is_colocated_run(self) -> bool:
+        return self.run is not None and self.run.is_colocated
+
+    @property
     def owner_id(self) -> str:
         """The job whose names and encrypted values it uses: for a run its parent, else itself."""
         return self.id if self.run is None else self.parent_id

@@ -35,6 +35,8 @@ class RunSpec(Wire, frozen=True, kw_only=True):
     parent_version: int = 0
     #: a schedule or `job periodic force` has started it. Any other run is a one-off run.
     is_scheduled: bool = False
+    #: its parent is colocated: it starts on that job's node and outside of its pauses, and ends when the job leaves.
+    is_colocated: bool = False
     #: replaces the task's command, without interpolation; (): the task's own.
     command: tuple[str, ...] = ()
     #: those of the task's encrypted variables that the user has given. Nothing is interpolated with them.
@@ -48,3 +50,11 @@ class RunSpec(Wire, frozen=True, kw_only=True):
     exclusive_data: tuple[str, ...] = ()
     #: for a parent that is not colocated: each of its aliases, with the services that it stands for.
     aliases: dict[str, tuple[str, ...]] = {}
+
+
+class Home(Wire, frozen=True, kw_only=True):
+    """Where a run of a colocated job may start."""
+
+    node_id: str = ""
+    #: nowhere for now, because the job is between two nodes, or a volume of it is offline.
+    is_moving: bool = False

@@ -16,6 +16,7 @@ from daemon.model.disruption import GroupAvailability
 from daemon.model.enums import ClientStatus, DesiredStatus, NodeStatus
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
+from daemon.model.one_off import Home
 from daemon.model.resources import AllocatedResources, Usage
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.stops import RECORDS_SINCE, StopReason
@@ -184,6 +185,8 @@ class EvalInput(Wire, frozen=True, kw_only=True):
     csi: CSIView | None = None
     #: the quota of the job's namespace, if it limits anything in this region.
     quota: QuotaView | None = None
+    #: for a run of a colocated job; None: any node will do.
+    home: Home | None = None
     #: the groups whose `depends_on` is not met.
     holds: dict[str, Hold] = {}
     #: by group, where instances may have to stop: their availability, by the rules of `update` and of `migrate`.

@@ -33,6 +33,8 @@ class StopReason(StrEnum):
     MIGRATION = "migration"
     REBALANCE = "rebalance"
     REQUEST = "request"
+    # by the servers, for a run of a colocated job
+    PARENT_LEFT = "parent-left"
     # by the servers or the node
     VOLUME = "volume"
     # by the node, which starts the tasks again
@@ -80,6 +82,7 @@ STOP_DESCRIPTIONS = {
     StopReason.MIGRATION: "it is being moved to another node",
     StopReason.REBALANCE: "a rebalance has moved it to another node",
     StopReason.REQUEST: "a stop was requested",
+    StopReason.PARENT_LEFT: "its job has left the node",
     StopReason.VOLUME: "alloc was stopped for a move, restore or backup of a volume",
 }
 

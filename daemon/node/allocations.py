@@ -18,6 +18,7 @@ from daemon.model.volume import DynamicVolume
 from daemon.node import ordering
 from daemon.node.collector import Collector
 from daemon.node.report import Reporter
+from daemon.node.run_holds import RunHolds
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
 from daemon.node.runner.alloc_runner import AllocRunner
@@ -58,6 +59,7 @@ class Allocations:
         self._stops: dict[str, Placed] = {}
         #: allocations that are stopping because the servers do not know them.
         self._forgotten: set[str] = set()
+        self._run_holds = RunHolds()
 
     def restore(self, known: Sequence[Stored]) -> None:
         """Take over the allocations of the local state. They do nothing until `resume`."""
@@ -92,6 +94,8 @@ class Allocations:
             others = ordering.siblings(runner, self.runners.values())
             starting = [each for each in others if each.core.record.healthy is None]
             await ordering.await_dependencies(runner, starting, 0)
+        elif runner.placed.job.is_colocated_run:
+            await self._run_holds.await_release(runner)
         await self._run(runner)
 
     def _add(self, placed: Placed, record: AllocRecord | None) -> AllocRunner:
@@ -175,8 +179,12 @@ class Allocations:
 
     def users_of(self, volume: DynamicVolume) -> list[AllocRunner]:
         """The allocations that have this volume and have not ended."""
-        living = (runner for runner in self.runners.values() if not runner.done.is_set())
-        return [each for each in living if asks_for(each.placed.alloc, each.placed.group, volume)]
+        return [each for each in self._active() if asks_for(each.placed.alloc, each.placed.group, volume)]
+
+    def _active(self) -> list[AllocRunner]:
+        """The allocations that have not ended, except for runs that wait for the end of a pause."""
+        held = self._run_holds.held
+        return [runner for runner in self.runners.values() if not runner.done.is_set() and runner not in held]
 
     def first_to_stop(self, runners: Sequence[AllocRunner]) -> list[AllocRunner]:
         return ordering.unneeded(runners)
@@ -188,15 +196,18 @@ class Allocations:
         return [each for each in others if each.placed.job.key in keys]
 
     def scheduled_runs_of(self, runners: Sequence[AllocRunner]) -> list[AllocRunner]:
-        """The scheduled runs of their jobs that have not ended."""
+        """The scheduled runs of their colocated jobs that are at work."""
         keys = {runner.placed.job.key for runner in runners}
         runs = []
-        for runner in self.runners.values():
+        for runner in self._active():
             job = runner.placed.job
-            is_scheduled = job.run is not None and job.run.is_scheduled
-            if is_scheduled and (job.namespace, job.parent_id) in keys and not runner.done.is_set():
+            if job.is_colocated_run and not job.is_one_off and (job.namespace, job.parent_id) in keys:
                 runs.append(runner)
         return runs
+
+    def hold_runs(self, runners: Sequence[AllocRunner], key: str) -> None:
+        """No run of their colocated jobs starts until they are back from this pause."""
+        self._run_holds.begin(key, runners)
 
     def paused_with(self, runners: Sequence[AllocRunner]) -> list[AllocRunner]:
         return ordering.paused_with(runners, self.colocated_with(runners))
@@ -209,6 +220,7 @@ class Allocations:
         for runner in runners:
             resuming = self._unpause(runner, ordering.siblings(runner, paused), key, self.deps.now_ns())
             self._scope.spawn(resuming, f"pause of {runner.alloc_id}")
+        self._scope.spawn(self._run_holds.end(key, runners, self.deps.now_ns()), f"runs of pause {key}")
 
     async def _unpause(self, runner: AllocRunner, others: list[AllocRunner], key: str, now_ns: int) -> None:
         await ordering.await_dependencies(runner, others, now_ns)

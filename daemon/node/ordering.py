@@ -68,13 +68,13 @@ async def await_dependencies(runner: AllocRunner, others: list[AllocRunner], boo
     def is_met(name: str, condition: str) -> bool:
         here = [each for each in others if each.placed.group.name == name and not job.ends(each.placed.group)]
         here = [each for each in here if not each.is_leaving]
-        return not here or any(_is_ready(each, condition, boot_ns) for each in here)
+        return not here or any(is_ready(each, condition, boot_ns) for each in here)
 
     wanted = needs(job, runner.placed.group).items()
     await until(lambda: runner.is_leaving or all(is_met(*each) for each in wanted), RESUME_MAX_S)
 
 
-def _is_ready(runner: AllocRunner, condition: str, boot_ns: int) -> bool:
+def is_ready(runner: AllocRunner, condition: str, boot_ns: int) -> bool:
     # the record says that the tasks run, until the runner finds out that they are gone
     since_ns = well_since_ns(runner.core.tasks.values())
     if since_ns is None or since_ns < boot_ns:

@@ -1,4 +1,4 @@
-"""Chooses the one node of a job with `colocate`. Pure.
+"""Chooses the one node of a job with `colocate`, which is also that of its runs. Pure.
 
 Theory: the job stays where its allocations are, even if that node is full or ineligible. It leaves only a node that is
 lost or drained. A new node must suit every group and have room for all of them, although their dependencies may hold
@@ -14,6 +14,7 @@ import numpy as np
 from daemon.fleet.columns import Ints, Mask
 from daemon.fleet.deltas import STATE_WORDS, amounts
 from daemon.model.job import Job, TaskGroup
+from daemon.model.one_off import Home
 from daemon.model.volume import source_of
 from daemon.scheduler.context import PlanContext
 from daemon.scheduler.fit.feasible import Check, present
@@ -29,7 +30,7 @@ def colocation(
     plan: PlanContext, first: TaskGroup, ranker_of: Callable[[TaskGroup, Mask | None], Ranker]
 ) -> Check:
     """The check that only that node passes. `first`: the group whose preferences choose among new nodes."""
-    fleet, chosen = plan.fleet, plan.working.colocated
+    chosen = plan.working.colocated
     row = _current(plan) if chosen is None else chosen
     if row < 0 and chosen is None:
         suitable = _missing(plan).max(axis=0) <= 0
@@ -39,6 +40,21 @@ def colocation(
     plan.working.colocated = row
     if row < 0:
         return _nowhere(plan)
+    return _only_on(plan, row)
+
+
+def beside_parent(plan: PlanContext, home: Home) -> Check:
+    """The check of a run of a colocated job."""
+    row = -1 if home.is_moving else plan.working.row(home.node_id)
+    if row >= 0:
+        return _only_on(plan, row)
+    nowhere = np.zeros(plan.fleet.length, dtype=np.bool_)
+    reason = "the colocated job is being moved or restored, or has lost its node"
+    return Check("colocate", reason, nowhere, "wait until the job runs again")
+
+
+def _only_on(plan: PlanContext, row: int) -> Check:
+    fleet = plan.fleet
     mask = np.zeros(fleet.length, dtype=np.bool_)
     mask[row] = True
     name = fleet.names[row]

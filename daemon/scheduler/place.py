@@ -19,7 +19,7 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.metrics import AllocMetric
 from daemon.model.plan import EvalInput
 from daemon.model.resources import AllocatedResources
-from daemon.scheduler.colocation import colocation
+from daemon.scheduler.colocation import beside_parent, colocation
 from daemon.scheduler.context import PlanContext
 from daemon.scheduler.explain.nearest import explained, for_group
 from daemon.scheduler.explain.report import GroupView, build_metric
@@ -171,6 +171,8 @@ class Placer:
         shared = []
         if self.plan.job.colocate:
             shared.append(colocation(self.plan, group, lambda each, only: self.view(each, only).ranker))
+        elif self.plan.input.home is not None:
+            shared.append(beside_parent(self.plan, self.plan.input.home))
         view = self.view(group, besides=shared)
         at = self.at(group, view.ranker, build_metric(view))
         if self.volumes.needs_checks_per_alloc(group):

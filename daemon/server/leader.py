@@ -46,6 +46,7 @@ from daemon.server.controllers.key_rotation import KeyRotation
 from daemon.server.controllers.launches.controller import LaunchController
 from daemon.server.controllers.launches.leftovers import LeftoverRuns
 from daemon.server.controllers.launches.schedules import ScheduleController
+from daemon.server.controllers.launches.waiting_runs import WaitingRuns
 from daemon.server.controllers.locks import Locks
 from daemon.server.controllers.mass_loss.controller import MassLossController
 from daemon.server.controllers.multiregion.controller import RolloutController
@@ -171,6 +172,7 @@ class Leader:
         add(QuotaRegion(context))
         add(Purges(context))
         add(LeftoverRuns(context))
+        add(WaitingRuns(context))
         add(UnusedUploads(context))
         add(Revocations(context, regions))
         add(RolloutController(context, regions))

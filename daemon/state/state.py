@@ -25,20 +25,22 @@ from daemon.model.job import EnvOverride, Job, JobSource
 from daemon.model.launch import Launches
 from daemon.model.log_archive import JobLogs
 from daemon.model.node import Node
+from daemon.model.one_off import Home
 from daemon.model.scaling import JobScaling
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.server import ServerRecord
 from daemon.model.service import SUSPECTS_SINCE
 from daemon.model.summary import JobSummary
 from daemon.model.variable import RootKey, SealedVariable, index_of
+from daemon.state import colocated_runs, job_logs, run_history
 from daemon.state import commands as c
-from daemon.state import job_logs, run_history
 from daemon.state.acl import AclTables
 from daemon.state.allocs.holdings import failed_since, holdings
 from daemon.state.allocs.newest import Found, Wanted, newest
 from daemon.state.apply.draft import Draft
 from daemon.state.apply.once import apply_once
 from daemon.state.apply.rules import APPLY
+from daemon.state.apply.run_stops import stop_stranded_runs
 from daemon.state.apply.suspects import withdraw_dismissed
 from daemon.state.calendar import Calendar
 from daemon.state.changes import Changes
@@ -93,6 +95,8 @@ class State:
             return self.reset_changes()
         if draft.tables.services.silent and draft.tables.feature_level >= SUSPECTS_SINCE:
             withdraw_dismissed(draft)
+        if draft.tables.job_index.run_ids:
+            stop_stranded_runs(draft)
         changes = draft.finish()
         return self.reset_changes() if draft.is_reset else changes
 
@@ -313,6 +317,12 @@ class State:
     def runs_of(self, namespace: str, job_id: str) -> list[Job]:
         """The one-off and scheduled runs of a job, the oldest first. They are not among its `children`."""
         return self._tables.runs_of((namespace, job_id))
+
+    def home_node(self, job: Job) -> str:
+        return colocated_runs.home_node(self._tables, job)
+
+    def home_of_run(self, run: Job, now_ns: int) -> Home | None:
+        return colocated_runs.home_of_run(self._tables, run, now_ns)
 
     def outcome_of(self, run: Job) -> str:
         return run_history.outcome_of(self._tables, run)

@@ -89,6 +89,7 @@ class Pause:
 
         `starts_over`: completed tasks run again afterwards, because their work is undone. Raises: Conflict.
         """
+        self._site.order.hold_runs(self._allocs_to_pause(is_move), self._key)
         await await_ends(self._site, self._volumes, only_batch=True, with_one_offs=starts_over or is_move)
         if not starts_over:
             await self._await_prestart_tasks()

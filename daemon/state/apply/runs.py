@@ -51,7 +51,7 @@ def apply_scheduled(draft: Draft, command: ScheduledLaunch) -> None:
         return
     previous = _unfinished_run(draft, job)
     if previous is not None and not is_on_nodes(draft, previous):
-        # it has waited in vain, and may ask for a release or a node that its job has left since
+        # it has waited in vain, and may ask for a release that its job has left since
         stop_run(draft, previous)
         previous = None
     if previous is None:

@@ -204,21 +204,7 @@ def _stop_users(
         must_end = is_leaving and (is_switch or group is None or ends_before_move(group))
         if must_end or not operation.pauses:
             _end(draft, user)
-    if is_leaving:
-        _end_stranded_runs(draft, users)
     return {user.job_id for user in users}
-
-
-def _end_stranded_runs(draft: Draft, users: list[Allocation]) -> None:
-    """The one-off runs of a colocated job could not reach its services on their new node."""
-    tables = draft.tables
-    for key in sorted({(user.namespace, user.job_id) for user in users}):
-        job = tables.jobs.get(key)
-        if job is not None and job.colocate:
-            runs = [run for run in tables.runs_of(key) if run.is_one_off]
-            for alloc in [alloc for run in runs for alloc in tables.allocs.by_job(run.key)]:
-                if not alloc.client_terminal:
-                    _end(draft, alloc)
 
 
 def _end(draft: Draft, user: Allocation) -> None:

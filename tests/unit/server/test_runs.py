@@ -340,3 +340,78 @@ async def test_a_scheduled_group_has_no_instances(cluster, kit):
         await kit.call(api.PERIODIC_FORCE, api.PeriodicForceRequest(job_id="web"))
     with pytest.raises(InvalidInput, match="service job"):
         await kit.run(scheduled(job_id="other", type=JobType.BATCH))
+
+
+async def colocated_with_a_spare_node(cluster):
+    await cluster.release(scheduled(cron="@yearly", colocate=True))
+    return await cluster.kit.node("n2", attributes=CURRENT)
+
+
+async def drain(cluster, deadline_s=3600):
+    spec = api.DrainSpec(deadline_ns=deadline_s * 10**9)
+    await cluster.kit.call(api.NODE_DRAIN, api.NodeDrainRequest(node_id=cluster.node.id, drain_spec=spec))
+
+
+async def let_nodes_work(cluster, seconds, nodes):
+    """They start and stop what the servers ask for."""
+    kit = cluster.kit
+    for _ in range(seconds // 5):
+        for node in nodes:
+            await kit.beat(node)
+            for alloc in kit.live("web"):
+                if alloc.node_id == node.id and alloc.client_status is ClientStatus.PENDING:
+                    await kit.report(node, alloc, ClientStatus.RUNNING, healthy=True)
+        await kit.end_stopped()
+        await asyncio.sleep(5)
+
+
+def node_names(kit, job_id):
+    return [alloc.node_name for alloc in kit.live(job_id)]
+
+
+async def test_a_one_off_run_ends_when_a_drain_moves_its_job(cluster, kit):
+    spare = await colocated_with_a_spare_node(cluster)
+    run_id = (await once(kit, detach=True)).job_id
+    await kit.report(cluster.node, kit.live(run_id)[0], ClientStatus.RUNNING)
+    await drain(cluster)
+    await let_nodes_work(cluster, 30, [cluster.node, spare])
+    [alloc] = kit.allocs(run_id)
+    assert node_names(kit, "web") == ["n2"] and alloc.desired_description == "its job has left the node"
+    assert cluster.state.node(cluster.node.id).drain_strategy is None
+
+
+async def test_a_one_off_run_outlasts_a_deployment_of_its_colocated_job(cluster, kit):
+    await colocated_with_a_spare_node(cluster)
+    run_id = (await once(kit, detach=True)).job_id
+    await cluster.release(scheduled("two", "@yearly", colocate=True))
+    assert node_names(kit, run_id) == ["n1"]
+
+
+@pytest.mark.parametrize("finishes", [True, False])
+async def test_a_drain_lets_a_scheduled_run_finish_until_its_deadline(cluster, kit, finishes):
+    nodes = [cluster.node, await colocated_with_a_spare_node(cluster)]
+    run = await force(kit)
+    [alloc] = kit.live(run.id)
+    await kit.report(cluster.node, alloc, ClientStatus.RUNNING)
+    await drain(cluster, 100)
+    await let_nodes_work(cluster, 60, nodes)
+    assert node_names(kit, "web") == node_names(kit, run.id) == ["n1"]
+    if finishes:
+        await kit.report(cluster.node, alloc, ClientStatus.COMPLETE)
+    await let_nodes_work(cluster, 15 if finishes else 60, nodes)
+    assert node_names(kit, "web") == ["n2"] and not kit.live(run.id)
+
+
+@pytest.mark.parametrize("departure", ["drain", "loss"])
+async def test_a_scheduled_run_that_has_not_started_follows_its_job(cluster, kit, departure):
+    spare = await colocated_with_a_spare_node(cluster)
+    request = api.NodeEligibilityRequest(node_id=cluster.node.id, eligibility="ineligible")
+    await kit.call(api.NODE_ELIGIBILITY, request)
+    run = await force(kit)
+    assert not kit.allocs(run.id)
+    if departure == "drain":
+        await drain(cluster)
+        await wait_with_heartbeats(cluster, 5)
+        assert "n2" in node_names(kit, "web") and not kit.allocs(run.id), "the service has not started yet"
+    await let_nodes_work(cluster, 120, [cluster.node, spare] if departure == "drain" else [spare])
+    assert node_names(kit, "web") == node_names(kit, run.id) == ["n2"]

@@ -6,6 +6,7 @@ marked allocation, with the stop and the placement in one plan.
 
 - A service group moves as many at a time as its migrate block and the disruption budget allow, counted over all nodes.
 - Batch work may finish until the deadline; then it is stopped for good. Before a shutdown, it follows `reschedule`.
+- A colocated job stays until its scheduled runs have finished. Its one-off runs end when it leaves.
 - The drain lasts while a replacement may still fetch a migrating disk: people turn the machine off after it.
 - With `move_volumes`, it also lasts until the volume controller has moved the node's volumes.
 - System work is marked when everything else has ended, and its routes have an instance on another node.
@@ -19,7 +20,7 @@ Not here: when to check (drain/controller.py); what follows for a group (daemon.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
 from daemon.health.availability import Purpose, governing_version, group_availability
@@ -196,13 +197,24 @@ def _drain_gradually(
     deadline = node.drain_strategy.force_deadline_ns
     if deadline:
         result.next_ns = min(result.next_ns or deadline, deadline)
+    staying = {
+        (run.namespace, run.parent_id) for _, run in _colocated_runs(state, live) if not run.is_one_off
+    }
     for alloc in live:
         key = (alloc.namespace, alloc.job_id)
         kind = _kind(state, alloc)
         if kind == JobType.SERVICE:
             result.concerned.add(key)
-            if not alloc.terminal:
+            if not alloc.terminal and key not in staying:
                 paced.setdefault((key, alloc.task_group), []).append(alloc)
+
+
+def _colocated_runs(state: State, allocs: list[Allocation]) -> Iterator[tuple[Allocation, Job]]:
+    """The allocations that are runs of colocated jobs, each with its run."""
+    for alloc in allocs:
+        job = state.job(alloc.namespace, alloc.job_id)
+        if job is not None and job.is_colocated_run:
+            yield alloc, job
 
 
 def _try_to_finish(state: State, node: Node, live: list[Allocation], result: Step, now_ns: int) -> bool:
@@ -253,6 +265,9 @@ def _immovable_at_shutdown(state: State, node: Node, live: list[Allocation]) -> 
     jobs = (state.job(alloc.namespace, alloc.job_id) for alloc in found.values())
     colocated = {job.key for job in jobs if job is not None and job.colocate}
     found |= {alloc.id: alloc for alloc in live if (alloc.namespace, alloc.job_id) in colocated}
+    for alloc, run in _colocated_runs(state, live):
+        if run.is_one_off and (run.namespace, run.parent_id) in colocated:
+            found[alloc.id] = alloc
     return list(found.values())
 
 

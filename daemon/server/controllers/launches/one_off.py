@@ -13,7 +13,7 @@ from daemon.model.local_data import config_without_writing, leaves_anonymous_vol
 from daemon.model.one_off import DEFAULT_TIMEOUT_NS, RunSpec
 from daemon.model.policies import HOUR, SECOND
 from daemon.model.volume import anonymous_name
-from daemon.server.controllers.launches.runs import derive_run, home_node, without_keys
+from daemon.server.controllers.launches.runs import derive_run, without_keys
 from daemon.server.controllers.launches.sole_writers import (
     Storage,
     anonymous_storage,
@@ -85,7 +85,7 @@ def one_off_run(
     Raises: NotFound, InvalidInput, Conflict.
     """
     group, task = chosen_task(job, request)
-    home = state.node(home_node(state, job))
+    home = state.node(state.home_node(job))
     if home is not None and home.lost:
         raise Conflict(f'nothing was run, because {home.name}, the node of job "{job.id}", is down')
     writable = _writable(state, job, group, task)
@@ -123,7 +123,7 @@ def one_off_run(
     )
     timeout_ns = request.timeout_ns or DEFAULT_TIMEOUT_NS
     group = replace(group, tasks=(task,), volumes=volumes, max_run_duration_ns=timeout_ns)
-    return derive_run(state, job, group, spec, id_, now_ns)
+    return derive_run(job, group, spec, id_, now_ns)
 
 
 def _with_memory(task: Task, memory_mb: int) -> Task:

@@ -18,7 +18,7 @@ from daemon.model.dependency import Dependency
 from daemon.model.enums import DeploymentStatus, JobType
 from daemon.model.job import Job, Task, TaskGroup, VolumeRequest
 from daemon.model.one_off import RunSpec
-from daemon.model.policies import Constraint, EphemeralDisk, ReschedulePolicy, RestartPolicy
+from daemon.model.policies import EphemeralDisk, ReschedulePolicy, RestartPolicy
 from daemon.model.registry_login import CONTAINER_DRIVERS
 from daemon.model.resources import Network, Port
 from daemon.model.route import PORT_PREFIX
@@ -41,7 +41,7 @@ def scheduled_run(state: State, job: Job, group_name: str, launch_ns: int, now_n
     assert group is not None
     main = next(task for task in group.tasks if task.lifecycle is None)
     id_ = f"{job.id}/periodic-{group_name}-{launch_ns // NS_PER_S}"
-    run = derive_run(state, release, group, RunSpec(task=main.name, is_scheduled=True), id_, now_ns)
+    run = derive_run(release, group, RunSpec(task=main.name, is_scheduled=True), id_, now_ns)
     waiting_group = replace(run.task_groups[0], depends_on=tuple(_dependencies(release, group)))
     return replace(run, task_groups=(waiting_group,))
 
@@ -71,17 +71,15 @@ def _current_release(state: State, job: Job, group_name: str) -> Job:
     return job
 
 
-def derive_run(state: State, parent: Job, group: TaskGroup, spec: RunSpec, id_: str, now_ns: int) -> Job:
+def derive_run(parent: Job, group: TaskGroup, spec: RunSpec, id_: str, now_ns: int) -> Job:
     """`group`: one of the parent's, with the tasks and volumes that the run gets."""
-    constraints = parent.constraints
-    if node_id := home_node(state, parent):
-        constraints += (Constraint(l_target="${node.unique.id}", r_target=node_id),)
     run = replace(
         fresh(parent, id_, now_ns),
         type=JobType.BATCH,
-        run=replace(spec, parent_version=parent.version, aliases=_aliases(parent)),
+        run=replace(
+            spec, parent_version=parent.version, is_colocated=parent.colocate, aliases=_aliases(parent)
+        ),
         task_groups=(_group(group),),
-        constraints=constraints,
         colocate=False,
         spreads=(),
         update=None,
@@ -95,18 +93,6 @@ def derive_run(state: State, parent: Job, group: TaskGroup, spec: RunSpec, id_: 
         is_undone_on_failure=False,
     )
     return canonicalize(run)
-
-
-def home_node(state: State, job: Job) -> str:
-    """The id of the node on which a colocated job is, or was last; "" if there is none."""
-    if not job.colocate:
-        return ""
-    allocs = list(state.allocs_by_job(*job.key, brief=True))
-    if live := [alloc for alloc in allocs if not alloc.terminal]:
-        return max(live, key=lambda alloc: alloc.create_index).node_id
-    if bindings := state.volumes.bindings(*job.key):
-        return bindings[0].node_id
-    return ""
 
 
 def _aliases(parent: Job) -> dict[str, tuple[str, ...]]:
