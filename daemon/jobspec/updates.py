@@ -52,6 +52,11 @@ def changes_checks(old_job: Job | None, new_job: Job, group_name: str) -> bool:
     return any(check not in before for check in _checks(new))
 
 
+def leaves_alone(old_job: Job | None, new_job: Job, group_name: str) -> bool:
+    """Whether the group's allocations of `old_job` go on under `new_job`, with no new check to pass."""
+    return not (is_destructive(old_job, new_job, group_name) or changes_checks(old_job, new_job, group_name))
+
+
 def _checks(group: TaskGroup) -> list[tuple[Any, ...]]:
     owners: list[TaskGroup | Task] = [group, *group.tasks]
     return [

@@ -530,12 +530,14 @@ class Job(Wire, frozen=True, kw_only=True):
     #: set by the servers: whether its namespace was restricted when this version was accepted; None: it was accepted
     #: before RESTRICTED_SINCE, and keeps the limits of that time. Not in `newer`: older nodes must still run the job.
     restricted: bool | None = None
-    #: set by the servers, like the next two. Not in `newer`: nodes need not understand them.
+    #: set by the servers, like the next three. Not in `newer`: nodes need not understand them.
     env_overrides: tuple[EnvOverride, ...] = ()
     #: the tasks whose Compose services have an `env_file`; None: no command has said so.
     env_file_tasks: tuple[str, ...] | None = None
     #: this version has changed only overrides, so it is reverted if it fails, even without `auto_revert`.
     is_undone_on_failure: bool = False
+    #: the groups that failed before this change of overrides, which leaves them alone. Its deployment leaves them out.
+    excused_groups: tuple[str, ...] = ()
     #: not in Nomad, and only in a request. Not in `newer`: older servers have no use for what they drop of it.
     enclosure: Enclosure | None = None
     create_index: int = 0

@@ -70,7 +70,9 @@ def inherit_overrides(submission: Submission) -> Job:
         env_file_tasks = current.env_file_tasks
     if state.feature_level < ENCRYPTED_ENV_SINCE:
         env_file_tasks = None
-    job = replace(submission.job, env_file_tasks=env_file_tasks, is_undone_on_failure=False)
+    job = replace(
+        submission.job, env_file_tasks=env_file_tasks, is_undone_on_failure=False, excused_groups=()
+    )
     return with_overrides(job, state.env_overrides(*job.key))
 
 

@@ -125,6 +125,7 @@ def repeated(version: Job, submit_time_ns: int, submitted_by: str = "") -> Job:
         stable=False,
         reverts_to=reverts_to,
         is_undone_on_failure=False,
+        excused_groups=(),
         submit_time_ns=submit_time_ns,
         submitted_by=submitted_by,
     )
@@ -162,6 +163,7 @@ def _bare(job: Job) -> Job:
         commit="",
         env_file_tasks=None,
         is_undone_on_failure=False,
+        excused_groups=(),
         restricted=None,
         create_index=0,
         modify_index=0,

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import shlex
 import sys
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from daemon.api import env as api
-from daemon.api.jobs import JOB_GET
+from daemon.api.jobs import JOB_GET, JOB_VERSIONS, JOB_WHY
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
@@ -23,6 +23,10 @@ from daemon.model.enums import JobType
 from daemon.model.env_overrides import check_name
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.model.wording import some_names
+
+if TYPE_CHECKING:
+    from daemon.cli.following.follow import Follower
+    from daemon.model.job import Job
 
 _target_argument = click.argument("target", metavar="JOB[/GROUP]", shell_complete=complete.jobs)
 _detach_option = option("-detach", is_flag=True, help="Do not follow the rollout.")
@@ -154,17 +158,42 @@ def _change(
         verdict = follow_submission(
             follower, job, answer, wait=False, until_healthy=False, timeout_s=FOLLOW_S
         )
-    if not verdict.exit_code:
-        return 0
-    if is_watched and follow_revert(session, job, answer.version, verbose=verbose, timeout_s=FOLLOW_S):
-        console.progress(
-            ["==> The rollout has failed, and the last stable version is back, with its values."]
-        )
-    else:
-        console.warn(
-            clean(f"`encamp env list {shlex.quote(job_id)}` shows whether the job keeps this change")
-        )
+    if verdict.exit_code:
+        if is_watched:
+            follow_revert(session, job, answer.version, verbose=verbose, timeout_s=FOLLOW_S)
+        names = {*change.get("values", ()), *change.get("unset", ())}
+        console.progress([f"==> {_fate(follower, job_id, answer.version, names)}"])
+    if job.excused_groups:
+        _warn_of_failing(session, follower, job)
     return verdict.exit_code
+
+
+def _fate(follower: Follower, job_id: str, version: int, names: Container[str]) -> str:
+    """Says whether the job has the change that made this version, after its rollout has not succeeded."""
+    from daemon.api.deployments import JOB_DEPLOYMENTS
+
+    # read first: a revert comes in the same entry as the end of the deployment
+    deployments = follower.fetch(JOB_DEPLOYMENTS, id=job_id).deployments
+    versions = follower.fetch(JOB_VERSIONS, id=job_id).versions
+    overrides = {
+        job.version: {override for override in job.env_overrides if override.name in names}
+        for job in versions
+    }
+    latest = max(versions, key=lambda job: job.version)
+    if overrides[latest.version] != overrides.get(version):
+        if latest.reverts_to >= 0:
+            return f"The change was undone: the job has returned to version {latest.reverts_to}, with its values."
+        return "The change was not kept: a later one has replaced it."
+    if any(deployment.active for deployment in deployments):
+        return "The change is kept for now: the rollout goes on, and may undo it if it fails."
+    return "The change is kept, although its rollout has not succeeded."
+
+
+def _warn_of_failing(session: Session, follower: Follower, job: Job) -> None:
+    for group in follower.fetch(JOB_WHY, id=job.id).groups:
+        if group.group in job.excused_groups and (group.unavailable or group.running < group.desired):
+            advice = f"`encamp job why {shlex.quote(job.id)}` says why"
+            session.console.warn(clean(f"{group.group} is still failing, as before this change; {advice}"))
 
 
 def _sentence(text: str) -> str:

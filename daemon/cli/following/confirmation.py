@@ -6,7 +6,7 @@ Theory: a judge counts the health that nodes have reported once. Checks may have
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 
 from daemon.api.jobs import GroupWhy
 from daemon.cli.following.judge import Outcome, Verdict, update_of
@@ -19,7 +19,8 @@ from daemon.model.job import Job
 class Confirmation:
     """Gives the instances of a job their `healthy_deadline` to become available again."""
 
-    def __init__(self, job: Job) -> None:
+    def __init__(self, job: Job, excused: Container[str] = ()) -> None:
+        self._excused = excused
         self._job = job
         #: group -> when it was first seen with an unavailable instance.
         self._since_s: dict[str, float] = {}
@@ -32,7 +33,7 @@ class Confirmation:
         is_confirmed = True
         for found in groups:
             group = self._job.group(found.group) if found.unavailable else None
-            if group is None:
+            if group is None or group.name in self._excused:
                 continue
             is_confirmed = False
             problem = f'"{clean(group.name)}" has {many(found.unavailable, "unavailable instance")}'

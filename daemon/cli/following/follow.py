@@ -26,6 +26,7 @@ from daemon.cli.following.judge import (
     HealthJudge,
     Outcome,
     Verdict,
+    excused_groups,
     judge_complete,
     judge_stopped,
     stop_limit_s,
@@ -247,7 +248,8 @@ class Follower:
         The wait also ends when canaries wait for promotion by a person, unless `until_healthy` is set. `since_index` is
         the index of the submission: results of earlier deployments of the same version do not count.
         """
-        judge = HealthJudge(job, version, time.monotonic(), self._evaluated_ns)
+        excused = excused_groups(job, since_index)
+        judge = HealthJudge(job, version, time.monotonic(), self._evaluated_ns, excused)
         migrations = frozenset(group.name for group in job.task_groups if group.once)
         deployment = DeploymentWatch(
             job.id,
@@ -258,7 +260,7 @@ class Follower:
             is_compose=COMPOSE_META in job.meta,
         )
         checks = CheckWatch(job, version)
-        confirmation = Confirmation(job)
+        confirmation = Confirmation(job, excused)
 
         def step() -> Verdict | None:
             # Read after the allocations, so that they include all health reports that the deployment counts. A job that

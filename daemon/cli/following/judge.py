@@ -26,6 +26,7 @@ from daemon.model.enums import ClientStatus, DesiredStatus, JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.migrations import has_healthy_deadline
 from daemon.model.policies import UpdateStrategy
+from daemon.model.wording import some_names
 
 #: extra seconds for a node to report the health of tasks that have been seen running for min_healthy_time.
 GRACE_S = 5.0
@@ -80,6 +81,8 @@ class HealthJudge(Struct):
     started_s: float
     #: start of the following, by the servers' clock.
     began_ns: int = 0
+    #: the groups that do not count.
+    excused: tuple[str, ...] = ()
     _groups: dict[str, _Progress] = field(default_factory=dict)
     #: allocation id -> (restarts so far, time since when its tasks have been seen running).
     _running: dict[str, tuple[int, float]] = field(default_factory=dict)
@@ -106,6 +109,7 @@ class HealthJudge(Struct):
             if each.job_version == self.version
             and each.desired_status == DesiredStatus.RUN
             and not each.next_allocation
+            and each.task_group not in self.excused
         ]
         lines: list[Line] = []
         for bad in filter(_unhealthy, current):
@@ -115,7 +119,7 @@ class HealthJudge(Struct):
                 return [], _unhealthy_verdict(self.job, bad)
             lines += self._news(bad, ruled[bad.task_group])
         complete = True
-        for group in self.job.task_groups:
+        for group in (group for group in self.job.task_groups if group.name not in self.excused):
             mine = [each for each in current if each.task_group == group.name]
             wanted = len(mine) if self.job.type == JobType.SYSTEM else group.count
             if group.name in waiting:
@@ -143,7 +147,12 @@ class HealthJudge(Struct):
                 limit_s = update_of(self.job, group).healthy_deadline_ns / NS_PER_S
                 if group.name not in ruled and now_s - progress.since_s > limit_s + GRACE_S:
                     return lines, self._late(group, healthy, wanted, mine, limit_s)
-        if complete and self.job.type == JobType.SYSTEM and not current and self.job.task_groups:
+        if (
+            complete
+            and self.job.type == JobType.SYSTEM
+            and not (current or self.excused)
+            and self.job.task_groups
+        ):
             return lines, Verdict(
                 Outcome.BLOCKED,
                 f'Job "{self.job.id}" is not running: no node is eligible; it is placed when one joins',
@@ -189,6 +198,11 @@ class HealthJudge(Struct):
 
     def _success(self, current: Sequence[Allocation]) -> Verdict:
         count = sum(not each.client_terminal for each in current)
+        if self.excused:
+            apart = clean(some_names(self.excused))
+            return Verdict(
+                Outcome.HEALTHY, f'Job "{self.job.id}" is updated: {count} healthy, not counting {apart}'
+            )
         what = "all its allocations are healthy" if count != 1 else "its allocation is healthy"
         if count:
             text = f"{count} running, {what}"
@@ -225,6 +239,11 @@ class HealthJudge(Struct):
             f"healthy within its healthy_deadline of {span(limit_s)}",
             (*(line for each in bad[:3] for line in last_words(each)), _logs(self.job.id)),
         )
+
+
+def excused_groups(job: Job, since_index: int) -> tuple[str, ...]:
+    """The groups that do not count for the submission at that index. One that made no version excuses none."""
+    return job.excused_groups if job.job_modify_index >= since_index else ()
 
 
 def update_of(job: Job, group: TaskGroup) -> UpdateStrategy:

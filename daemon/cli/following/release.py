@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from daemon.cli.following.follow import Follower
-from daemon.cli.following.judge import Verdict
+from daemon.cli.following.judge import Verdict, excused_groups
 from daemon.cli.following.watch import Line
 from daemon.cli.meter import Meter
 from daemon.cli.session import Session
@@ -34,6 +34,8 @@ def standing(job: Job, group: TaskGroup, allocs: Sequence[Allocation], since_ind
     """`allocs`: those of the group. `since_index`: that of the submission."""
     if group.schedule is not None:
         return Standing(f"scheduled: {group.schedule}", is_final=True)
+    if group.name in excused_groups(job, since_index):
+        return Standing("unchanged, and was failing before", is_final=True)
     current = [alloc for alloc in allocs if alloc.job_version == job.version]
     is_new = any(alloc.create_index >= since_index for alloc in current)
     if group.once or group.may_complete:

@@ -217,7 +217,7 @@ class Deployments:
         strategy = deployment.strategy
         if strategy is None or deployment.state is not None or self.current is not None or not total:
             return
-        if self.job is None:
+        if self.job is None or name in self.job.excused_groups:
             return
         known = ran or self.job.stable or self._had_one(self.job)
         if known and not changing and not self.retried_id:
@@ -276,7 +276,10 @@ class Deployments:
     def finish(self, settled: dict[str, bool], replaced: Iterable[Allocation] = ()) -> bool:
         """End the current deployment when every group is settled and healthy. Returns True if it ended."""
         current = self.current
-        if current is None or current.status != DeploymentStatus.RUNNING or not all(settled.values()):
+        if current is None or current.status != DeploymentStatus.RUNNING:
+            return False
+        excused = self.job.excused_groups if self.job is not None else ()
+        if not all(is_settled or name in excused for name, is_settled in settled.items()):
             return False
         # these are still counted, although a replacement that was started first is counted too
         leaving = Counter(

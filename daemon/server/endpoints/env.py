@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.rights import variable_name
+from daemon.health.excuses import failing_bystanders, needed_by_change
 from daemon.model.enclosure import ENCRYPTED_ENV_SINCE, Enclosure, TaskValues
 from daemon.model.encrypted_env import EncryptedValue, value_problems
 from daemon.model.enums import Trigger
@@ -26,6 +27,7 @@ from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import COMPOSE_META, EnvOverride, Job
 from daemon.model.job_kinds import is_parent
 from daemon.model.variable import JOBS
+from daemon.model.wording import some_names
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext
@@ -130,7 +132,14 @@ class EnvEndpoints:
             # otherwise the last stable version may have other code, which may not be able to read the data
             is_undone_on_failure=job.stable or job.is_undone_on_failure,
         )
+        failing = failing_bystanders(context.state, job, changed, changed.submit_time_ns)
+        needed = sorted(failing & needed_by_change(job, changed))
+        changed = replace(changed, excused_groups=tuple(sorted(failing.difference(needed))))
         warnings = (*_superseding(context.state, job), *_warnings(changed, request))
+        if needed:
+            warnings += (
+                f"a changed service depends on {some_names(needed)}, which must recover for this rollout to succeed",
+            )
         evaluation = None if job.stop else context.evaluation(changed, Trigger.JOB_REGISTER)
         changes = await context.propose(
             JobRegister(

@@ -13,6 +13,7 @@ from math import inf
 
 from msgspec.structs import replace
 
+from daemon.jobspec.updates import leaves_alone
 from daemon.model.alloc import Allocation, AllocHealth
 from daemon.model.deployment import Deployment, DeploymentChange, GroupDeployment, reverted_to, words_of
 from daemon.model.disruption import BUDGET_SINCE
@@ -297,7 +298,9 @@ def _revert(draft: Draft, row: Deployment, words: str, *, up_to: float = inf) ->
     if stable.claims != written.claims:
         # whoever submits that text again would undo the restrictions
         source = None
-    add_version(draft, job, repeated(Routes(draft.tables).without_conflicts(stable), draft.time_ns), source)
+    spec = repeated(Routes(draft.tables).without_conflicts(stable), draft.time_ns)
+    excused = tuple(name for name in job.excused_groups if leaves_alone(job, spec, name))
+    add_version(draft, job, replace(spec, excused_groups=excused), source)
     return words + reverted_to(stable.version), stable.version
 
 

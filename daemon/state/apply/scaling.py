@@ -57,7 +57,7 @@ def apply_scale(draft: Draft, command: JobScale) -> None:
             draft.put_job(job)
         else:
             scaled = replace(job, submit_time_ns=draft.time_ns, submitted_by=command.submitted_by)
-            job = add_version(draft, before, scaled, None, command.next_launch_ns)
+            job = add_version(draft, before, replace(scaled, excused_groups=()), None, command.next_launch_ns)
         carry_source(draft, before, job)
     if evaluation is not None:
         draft.put_eval(replace(evaluation, job_modify_index=job.job_modify_index))

@@ -37,7 +37,7 @@ def test_a_secret_is_set_changed_and_undone(make_site):
     assert shell(site, "db", 'echo "$KEY"') == "\n"
 
     output = site.run("env", "set", "shop", "KEY=bad", code=1)
-    assert "is back, with its values" in output
+    assert "The change was undone" in output
     assert shell(site, "web", "echo $KEY") == "fir$t\n"
     assert "fir$t" not in site.run("env", "list", "shop") + site.run("job", "history", "-p", "shop")
     assert "fir$t" in site.run("env", "list", "-values", "shop/web")
@@ -47,29 +47,33 @@ def test_a_secret_is_set_changed_and_undone(make_site):
 
 
 @pytest.mark.long
-def test_a_change_names_the_unchanged_service_that_holds_it_up(make_site):
+def test_a_change_is_judged_without_the_service_that_was_crashing(make_site):
     site = make_site()
     fragile = {"command": ["sh", "-c", "until test -e /data/broken; do sleep 0.2; done; exit 3"]}
+    web = SERVICE | {"command": ["sh", "-c", 'test "$$A" != bad && exec sleep 9999']}
+    report = SERVICE | {"command": ["sh", "-c", "echo A=$$A"], "x-encamp": {"cron": "@yearly"}}
+    worker = SERVICE | fragile | {"volumes": ["data:/data"]}
+    optional = {"env_file": [{"path": ".env", "required": False}]}
     site.write(
-        "", {"web": SERVICE, "worker": SERVICE | fragile | {"volumes": ["data:/data"]}}, volumes={"data": {}}
+        "", {"web": web | optional, "report": report | optional, "worker": worker}, volumes={"data": {}}
     )
     site.run("deploy")
     site.run("exec", "shop/worker", "touch", "/data/broken", code=None)
-    command = [
-        sys.executable,
-        "-m",
-        "daemon.cli.main",
-        "env",
-        "set",
-        "-address",
-        f"ipc://{site.agent.socket}",
-    ]
-    output = site.project / "output"
-    with output.open("w") as file, subprocess.Popen([*command, "shop/web", "A=1"], stdout=file) as change:
-        try:
-            wait_for("the reason", lambda: "keeps restarting" in output.read_text(), 120, output.read_text)
-        finally:
-            change.kill()
+    wait_for("the crashes", lambda: "keeps restarting" in site.run("job", "why", "shop", code=None), 120)
+    assert "worker is still failing" in site.run("env", "set", "shop", "A=good")
+    site.run("job", "periodic", "force", "-wait", "shop/report")
+    assert "A=good" in site.run("logs", "shop/report")
+    output = site.run("env", "set", "shop/web", "A=bad", code=1)
+    assert "The change was undone" in output and "worker is still failing" in output
+
+
+@pytest.mark.long
+def test_a_failed_change_is_kept_if_there_is_no_version_to_return_to(make_site):
+    site = make_site()
+    site.write("", {"web": SERVICE | {"command": ["false"]}})
+    site.run("deploy", code=1)
+    assert "The change is kept, although" in site.run("env", "set", "shop/web", "A=1", code=1)
+    assert "A" in site.run("env", "list", "shop").split()
 
 
 def test_a_purge_deletes_only_the_volumes_that_the_project_has_made_for_itself(make_site):

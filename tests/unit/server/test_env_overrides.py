@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.model.base import encode
+from daemon.model.dependency import Dependency
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import EnvOverride, VolumeRequest
@@ -218,3 +219,75 @@ async def test_a_key_that_may_only_read_sees_no_value(cluster, kit):
         await kit.dispatcher.call(
             api.ENV_REVEAL.name, encode(api.EnvRevealRequest(job_id="web")), Caller(Role.READER)
         )
+
+
+async def run_services(cluster, **dependencies):
+    """The services app and worker, and their allocations by name."""
+    kit = cluster.kit
+    job = services("worker", "app", env_file_tasks=("app",))
+    groups = (
+        replace(group, depends_on=tuple(Dependency(group=name) for name in dependencies.get(group.name, ())))
+        for group in job.task_groups
+    )
+    await kit.run(replace(job, task_groups=tuple(groups)))
+    await report_health(cluster, 20, worker=True, app=True)
+    assert (await cluster.job()).stable
+    return {alloc.task_group: alloc for alloc in kit.live("web")}
+
+
+async def report_health(cluster, seconds, **healthy):
+    kit = cluster.kit
+    for _ in range(seconds // 5):
+        await kit.beat(cluster.node)
+        await kit.end_stopped()
+        for alloc in kit.live("web"):
+            if alloc.task_group in healthy and not (alloc.is_healthy or alloc.is_unhealthy):
+                await kit.report(cluster.node, alloc, ClientStatus.RUNNING, healthy=healthy[alloc.task_group])
+        await asyncio.sleep(5)
+
+
+async def break_worker(cluster, alloc, how):
+    if how == "failed":
+        await cluster.kit.report(cluster.node, alloc, ClientStatus.FAILED, exit_code=1)
+    else:
+        await cluster.kit.report(cluster.node, alloc, ClientStatus.PENDING, healthy=False)
+
+
+@pytest.mark.parametrize("how", ["failed", "unhealthy"])
+@pytest.mark.parametrize("group", ["", "app"])
+async def test_a_service_that_was_failing_does_not_decide_about_a_change(cluster, kit, group, how):
+    await break_worker(cluster, (await run_services(cluster))["worker"], how)
+    version = (await change(kit, group, A="1")).version
+    await report_health(cluster, 60, app=True, worker=False)
+    job = await cluster.job()
+    assert (job.version, job.stable) == (version, True)
+
+
+async def test_a_failing_service_does_not_hold_up_the_revert_of_a_bad_change(cluster, kit):
+    await break_worker(cluster, (await run_services(cluster))["worker"], "unhealthy")
+    await change(kit, A="bad")
+    await report_health(cluster, 10, app=False)
+    deployment = cluster.state.latest_deployment("default", "web")
+    await kit.call(api.DEPLOYMENT_FAIL, api.DeploymentFailRequest(deployment_id=deployment.id))
+    await report_health(cluster, 60, app=True, worker=False)
+    assert (await cluster.job()).stable and await revealed(kit) == {}
+
+
+@pytest.mark.parametrize("case", ["breaks later", "is changed", "is needed", "is deployed", "is scaled"])
+async def test_any_other_failing_service_keeps_a_version_from_succeeding(cluster, kit, case):
+    allocs = await run_services(cluster, app=("worker",) if case == "is needed" else ())
+    if case != "breaks later":
+        await break_worker(cluster, allocs["worker"], "unhealthy")
+    answer = await change(kit, "worker" if case == "is changed" else "app", A="1")
+    assert any("depends on worker" in text for text in answer.warnings) == (case == "is needed")
+    if case == "is deployed":
+        job = await cluster.job()
+        await kit.run(replace(job, priority=60))
+    elif case == "is scaled":
+        await report_health(cluster, 30, app=True)
+        await kit.call(api.JOB_SCALE, api.JobScaleRequest(job_id="web", group="worker", count=2))
+        assert not (await cluster.job()).excused_groups
+        return
+    await report_health(cluster, 60, app=True, worker=False)
+    versions = cluster.state.job_versions("default", "web")
+    assert not any(version.stable and version.env_overrides for version in versions)

@@ -16,7 +16,7 @@ from functools import cached_property
 from daemon.health.conditions import condition_of
 from daemon.health.deadlines import Deadlines
 from daemon.health.doubts import why_in_doubt
-from daemon.jobspec.updates import changes_checks, is_destructive
+from daemon.jobspec.updates import leaves_alone
 from daemon.model.alloc import Allocation
 from daemon.model.condition import Phase
 from daemon.model.deployment import Deployment
@@ -64,7 +64,7 @@ class Release:
             return None
         for group in self.job.task_groups:
             rules = group.update
-            if rules is None or not rules.probation_ns or group.once:
+            if rules is None or not rules.probation_ns or group.once or group.name in self.job.excused_groups:
                 continue
             problem = self._fault(group) or (self._lack_of_room(group) if is_running else "")
             if problem:
@@ -171,9 +171,7 @@ class Release:
         return by_group
 
     def _has_changed(self, group: TaskGroup) -> bool:
-        return is_destructive(self.fallback, self.job, group.name) or changes_checks(
-            self.fallback, self.job, group.name
-        )
+        return not leaves_alone(self.fallback, self.job, group.name)
 
     def _is_in_doubt(self, alloc: Allocation, group: TaskGroup) -> bool:
         return bool(why_in_doubt(self._state, alloc, group, Deadlines(self._now_ns)))
