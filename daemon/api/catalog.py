@@ -40,6 +40,7 @@ from daemon.api.nodes import *
 from daemon.api.operation import OPERATIONS as OPERATIONS
 from daemon.api.operator import *
 from daemon.api.pins import *
+from daemon.api.private_network import *
 from daemon.api.quotas import *
 from daemon.api.rebalance import *
 from daemon.api.regions import *

@@ -210,6 +210,7 @@ class NodeAllocsResponse(Answer, frozen=True, kw_only=True):
     csi_calls: tuple[ControllerCall, ...] = ()
     #: some namespace has credentials for a registry, so a container asks for them before it starts.
     has_registry_logins: bool = False
+    has_private_network: bool = False
 
 
 class FetchAllocsRequest(Query, frozen=True, kw_only=True):

@@ -9,7 +9,7 @@ from typing import Any
 
 from daemon.config.consul import check_consul
 from daemon.config.http import check_http, http_warnings
-from daemon.config.keys import bound, check_keys, reachable
+from daemon.config.keys import bound, check_keys, reachable, split
 from daemon.config.merge import Layers
 from daemon.config.settings import (
     HEARTBEAT_MIN_S,
@@ -26,8 +26,9 @@ from daemon.config.tables import LOG
 from daemon.fetch.addresses import networks_of
 from daemon.jobspec.diagnostics import Diagnostic, error, nearest
 from daemon.jobspec.driverconfig import check_plugin_config, goes_by_record
-from daemon.model.addresses import parse_ip
+from daemon.model.addresses import host_port, parse_ip
 from daemon.model.login import is_web_url
+from daemon.model.private_network import is_endpoint
 from daemon.model.scopes import POOL_NAME
 
 #: problems of a plugin's settings as (path, message).
@@ -242,6 +243,10 @@ def _check_client(client: ClientSettings, need: Need) -> None:
             message,
             'e.g. "fd00:a110:c8::/80"',
         )
+    if endpoint := client.private_network_endpoint:
+        host, port = split(endpoint)
+        message = f'"{endpoint}" is not an IP address that other machines can reach, with or without a port'
+        need(is_endpoint(host_port(host, port or 1)), "client.private_network_endpoint", message)
     folders = [(key, getattr(client, key) or "/") for key in ("host_volumes_dir", "host_volume_plugin_dir")]
     for key, path in (*folders, *(("host_volume_roots", each) for each in client.host_volume_roots)):
         need(path.startswith("/"), f"client.{key}", f'"{path}" in {key} is not an absolute path')

@@ -222,6 +222,7 @@ class ClientSettings(Settings, frozen=True, kw_only=True):
     bridge_network_subnet: str = "172.26.64.0/20"
     bridge_network_subnet_ipv6: str = ""
     bridge_network_hairpin_mode: bool = True
+    private_network_endpoint: str = ""
     cni_config_dir: str = "/opt/cni/config"
     cni_path: str = "/opt/cni/bin"
     serve_dns: bool = True

@@ -113,7 +113,8 @@ def _check_all(job: Job, report: Report, check_config: ConfigCheck | None) -> No
         if seen[group.name] > 1:
             inner.error("", f'the job has two groups "{group.name}"', "give each group a unique name")
         inner.need(group.name.isprintable(), "", "a group's name cannot contain control characters")
-        if not job.colocate and not group.all_services and any(each.aliases for each in group.networks):
+        has_addresses = job.colocate or group.uses_private_network or group.all_services
+        if not has_addresses and any(each.aliases for each in group.networks):
             advice = "add a service, whose address the aliases get, or set colocate = true in the job"
             inner.error("network[0]", "other nodes could not resolve the aliases of this group", advice)
         content = _content(group)

@@ -32,7 +32,7 @@ from daemon.model.policies import (
     UpdateStrategy,
 )
 from daemon.model.registry_login import CONTAINER_DRIVERS
-from daemon.model.resources import Network, Resources
+from daemon.model.resources import PRIVATE_MODE, Network, Resources
 from daemon.model.route import PORT_PREFIX, REQUEST_DRAIN_NS, Claim
 from daemon.model.scaling import ScalingPolicy, ScalingTarget, TaskScaling
 from daemon.model.service import Service
@@ -341,6 +341,10 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
         """True when each allocation has a network for itself, which its tasks share."""
         return any(network.is_own for network in self.networks)
 
+    @property
+    def uses_private_network(self) -> bool:
+        return bool(self.networks) and self.networks[0].mode == PRIVATE_MODE
+
     def engine_network(self, task: Task) -> str:
         """The network mode that Docker or Podman gives the task, "bridge" by default; "": it has its allocation's."""
         if task.driver not in ("docker", "podman"):
@@ -556,6 +560,10 @@ class Job(Wire, frozen=True, kw_only=True):
     @property
     def is_colocated_run(self) -> bool:
         return self.run is not None and self.run.is_colocated
+
+    @property
+    def uses_private_network(self) -> bool:
+        return any(group.uses_private_network for group in self.task_groups)
 
     @property
     def owner_id(self) -> str:

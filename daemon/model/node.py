@@ -24,6 +24,15 @@ BRIDGE_BLOCKED = "unique.network.bridge-blocked"
 ENGINE_BLOCKED = "unique.network.engine-blocked"
 #: the ids of the allocations whose networks the agent cannot repair, with commas; and a clause about the first.
 CUT_OFF, CUT_OFF_CAUSE = "unique.network.cut-off", "unique.network.cut-off-cause"
+#: why the node takes no part in the private network.
+PRIVATE_NETWORK_PROBLEM = "unique.network.private.problem"
+#: why its allocations or routes do not get through that network; and the ids of the nodes concerned, with commas.
+PRIVATE_NETWORK_BLOCKED, UNREACHABLE_PEERS = (
+    "unique.network.private.blocked",
+    "unique.network.private.unreachable",
+)
+#: the attribute of a member of that network that accepts no connections.
+BEHIND_NAT = "network.private.behind-nat"
 #: the attribute of a node that maps ports only at their own addresses.
 PRIVATE_PORTS = "network.ports.private"
 #: followed by the directory of a volume: why that cannot be written.
@@ -321,7 +330,9 @@ class Node(Wire, frozen=True, kw_only=True):
     @property
     def network_problem(self) -> str:
         """What keeps packets from its tasks, and the agent cannot repair; "" if nothing."""
-        causes = map(self.attributes.get, (BRIDGE_BLOCKED, CUT_OFF_CAUSE, ENGINE_BLOCKED))
+        causes = map(
+            self.attributes.get, (BRIDGE_BLOCKED, CUT_OFF_CAUSE, ENGINE_BLOCKED, PRIVATE_NETWORK_BLOCKED)
+        )
         return next(filter(None, causes), "")
 
     @property

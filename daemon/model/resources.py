@@ -5,6 +5,9 @@ from typing import ClassVar
 from daemon.model.base import Wire
 from daemon.model.policies import Affinity, Constraint
 
+#: the network mode of the groups that are in the private network.
+PRIVATE_MODE = "private"
+
 
 class Port(Wire, frozen=True, kw_only=True):
     """A port. `value`: the static port (0: dynamic). `to`: the port inside (0: the same number, -1: the host's
@@ -28,7 +31,7 @@ class Port(Wire, frozen=True, kw_only=True):
 
 
 class Segment(Wire, frozen=True, kw_only=True):
-    """A part of a node's bridge that only its members reach. Its name belongs to the job's namespace."""
+    """A part of a bridge or of the private network that only its members reach. Its name belongs to the namespace."""
 
     name: str
     aliases: tuple[str, ...] = ()
@@ -74,7 +77,12 @@ class Network(Wire, frozen=True, kw_only=True):
     @property
     def is_own(self) -> bool:
         """True when each allocation has a network for itself, which its tasks share."""
-        return self.mode == "bridge" or self.mode.startswith("cni/")
+        return self.is_bridged or self.mode.startswith("cni/")
+
+    @property
+    def is_bridged(self) -> bool:
+        """True when its allocations are on the node's bridge. Those of the private network are, too."""
+        return self.mode in ("bridge", PRIVATE_MODE)
 
 
 class DeviceRequest(Wire, frozen=True, kw_only=True):

@@ -58,6 +58,7 @@ from daemon.server.events.buffer import ChangeBuffer
 from daemon.server.leader import Leader
 from daemon.server.nodes.connections import NodeConnections
 from daemon.server.nodes.handover import Handover
+from daemon.server.nodes.network_maps import NetworkMaps
 from daemon.server.nodes.watch import NodeWatch
 from daemon.server.ports import ServerPorts
 from daemon.server.routing.heartbeat_batch import HeartbeatBatcher
@@ -156,6 +157,7 @@ class Server:
         self.acl = Acl(self.context, requires_token=self.config.acl.require_token)
         self.tokens = TokenStore(self.context, self.encrypter, lambda: self.leader.key_rotation.ensure_key())
         handover = self._handover = Handover(log_.state, self.watch.touch)
+        self._network_maps = NetworkMaps(log_.state)
         views = Views(
             self.context, log_, self.config.name, self.directory.all, self.get_leader, self._in_pool
         )
@@ -167,6 +169,7 @@ class Server:
                 self._observe,
                 self.watch.observe,
                 handover.observe,
+                self._network_maps.observe,
                 self.change_buffer.observe,
                 self.keyring.observe,
                 views.observe,
@@ -203,7 +206,8 @@ class Server:
         self.blobs.start()
         parts = Parts(
             *(context, self.config, leader, self.acl, self.tokens, self.keyring, self.encrypter),
-            *(self.connections, self.to_node, self.watch, self._handover, self.change_buffer),
+            *(self.connections, self.to_node, self.watch, self._handover, self._network_maps),
+            self.change_buffer,
             lambda: self.regions,
             self.blobs,
         )

@@ -91,6 +91,8 @@ class JobIndex:
         #: the jobs that have routes, and those of each host name.
         self.claims: dict[JobKey, list[Claim]] = {}
         self.hosts: dict[str, set[JobKey]] = {}
+        #: the jobs with a group in the private network.
+        self.private: set[JobKey] = set()
 
     def changed(self, before: Job | None, after: Job | None) -> None:
         """A job was created (no `before`), replaced, or removed (no `after`). Its parent never changes."""
@@ -99,6 +101,9 @@ class JobIndex:
             before is None or after is None or before.task_groups is not after.task_groups
         ):
             self._set_claims(job.key, after.claims if after is not None else [])
+            self.private.discard(job.key)
+            if after is not None and after.uses_private_network:
+                self.private.add(job.key)
         if after is not None and after.type == JobType.SYSTEM:
             self.system[after.key] = None
         elif before is not None and before.type == JobType.SYSTEM:

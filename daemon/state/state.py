@@ -47,6 +47,7 @@ from daemon.state.changes import Changes
 from daemon.state.commands.base import SCHEMA
 from daemon.state.job_index import Children, JobKey
 from daemon.state.key_table import KeyTable
+from daemon.state.private_network import PrivateNetworkView
 from daemon.state.routes import Routes
 from daemon.state.scopes import Scopes
 from daemon.state.service_table import ServiceTable
@@ -216,6 +217,10 @@ class State:
     def table(self, name: str) -> Table[Any, Any]:
         """A table by its name in snapshots. Callers must not change it."""
         return self._tables.stored[name].rows
+
+    @property
+    def private_network(self) -> PrivateNetworkView:
+        return PrivateNetworkView(self._tables)
 
     @property
     def routes(self) -> Routes:

@@ -40,6 +40,7 @@ from daemon.model.launch import Launches
 from daemon.model.log_archive import JobLogs
 from daemon.model.login import BindingRule, SealedAuthMethod
 from daemon.model.node import Node, RemovedNode
+from daemon.model.private_network import EnabledNetwork, Member
 from daemon.model.quota import QuotaUsed, StoredQuota
 from daemon.model.rebalance import AutoRebalance, Rebalance
 from daemon.model.registry_login import SealedRegistryLogin
@@ -222,6 +223,8 @@ class Tables:
         self.failing_routes = table("failing_routes", FailingRoutes, _job_key, "jobs", _FEW)
         self.uptime = table("uptime", Uptime, lambda row: "", "uptime", _FEW)
         self.ingress = table("ingress", IngressSettings, lambda row: "", "ingress", _FEW)
+        self.network = table("network", EnabledNetwork, lambda row: "", "network", _FEW)
+        self.network_members = table("network_members", Member, lambda row: row.peer.node_id, "network", _FEW)
         self.certificates = table("certificates", HostCertificate, lambda row: row.id, "ingress")
         self.registry_logins = table(
             "registry_logins", SealedRegistryLogin, lambda row: row.key, "registry_logins", _FEW)

@@ -211,9 +211,11 @@ def _check_networks(group: TaskGroup, report: Report) -> None:
     variables: dict[str, str] = {}
     for at, network in enumerate(group.networks):
         inner = report.below(f"network[{at}]")
-        if network.mode not in ("host", "none", "bridge") and not network.mode.startswith("cni/"):
+        if network.mode not in ("host", "none") and not network.is_own:
             inner.error(
-                "mode", f'there is no network mode "{network.mode}"', 'modes: "host", "bridge", "none"'
+                "mode",
+                f'there is no network mode "{network.mode}"',
+                'modes: "host", "bridge", "private", "none"',
             )
         _check_names(network, group, inner)
         _check_cni(network, inner.below("cni"))
@@ -233,9 +235,9 @@ def _check_names(network: Network, group: TaskGroup, report: Report) -> None:
     has_own_namespace = network.is_own
     message = 'requires a network namespace: set mode = "bridge"'
     report.need(has_own_namespace or not network.hostname, "hostname", f"hostname {message}")
-    report.need(network.mode == "bridge" or not network.aliases, "aliases", 'aliases require mode = "bridge"')
+    report.need(network.is_bridged or not network.aliases, "aliases", 'aliases require mode = "bridge"')
     segment_names = [each.name for each in network.segments]
-    report.need(network.mode == "bridge" or not segment_names, "", 'a segment requires mode = "bridge"')
+    report.need(network.is_bridged or not segment_names, "", 'a segment requires mode = "bridge"')
     report.need(
         all(segment_names) and len(set(segment_names)) == len(segment_names),
         "",
@@ -316,6 +318,6 @@ def _check_port(port: Port, network: Network, numbers: dict[tuple[int, str], Por
         report.need(not port.loopback, "all_addresses", "all_addresses excludes loopback")
     if port.protocol:
         report.need(port.protocol in ("tcp", "udp"), "protocol", 'the protocol must be "tcp" or "udp"')
-        report.need(network.mode == "bridge", "protocol", 'protocol requires mode = "bridge"')
+        report.need(network.is_bridged, "protocol", 'protocol requires mode = "bridge"')
     elif port.ignore_collision and network.mode != "host":
         report.error("ignore_collision", 'ignore_collision needs the network mode "host", or a protocol')

@@ -20,6 +20,7 @@ from daemon.jobspec.schema.blocks import BlockDef, Child, Key, Refused
 from daemon.jobspec.schema.tables import JOB
 from daemon.model.connect import PROXY_SUFFIX
 from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.resources import PRIVATE_MODE
 from daemon.model.service import ALLOC_MODES, Service
 
 Test = Callable[[Any], bool]
@@ -144,7 +145,9 @@ def _check_group(group: TaskGroup, report: Report) -> None:
     modes = [network.mode for network in group.networks] or ["host"]
     for mode in modes:
         report.need(
-            mode in ("host", "bridge", "none"), "network", f'the mode "{mode}" is not allowed {_WHERE}'
+            mode in ("host", "bridge", PRIVATE_MODE, "none"),
+            "network",
+            f'the mode "{mode}" is not allowed {_WHERE}',
         )
     for port in (port for network in group.networks for port in network.reserved_ports):
         message = f'the static port "{port.label}" is not allowed {_WHERE}: it could be that of a service of the node'

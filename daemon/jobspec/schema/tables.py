@@ -277,9 +277,10 @@ CNI = job_block("cni", CNIConfig, DESTRUCTIVE, "Settings for a network of the mo
     Key("args", "Values that the CNI plugins get in `CNI_ARGS`.", ALLOWED),
 )
 NETWORK = job_block("network", Network, DESTRUCTIVE, "The network and the ports of a group.",
-    Key("mode", "`host` shares the node's network; `bridge`, `cni/NAME` and `none` give each allocation its own.",
+    Key("mode",
+        "`host` shares the node's network; `bridge`, `private`, `cni/NAME` and `none` give each allocation its own.",
         LIMITED),
-    Key("hostname", "The host name of the tasks, with the modes `bridge` and `cni/NAME`.", ALLOWED),
+    Key("hostname", "The host name of the tasks, with the modes `bridge`, `private` and `cni/NAME`.", ALLOWED),
     Key("aliases", "Host names by which its job and the members of its segments reach this group, in `bridge` mode.",
         ALLOWED, update=bool, own=True),
     Child("port", PORT, LIMITED, field="reserved_ports", update=frozenset, title="Static Port"),

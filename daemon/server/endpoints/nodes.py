@@ -231,6 +231,7 @@ class NodeEndpoints:
             csi_attachments=self._context.state.volumes.csi.attachments_on(request.node_id),
             csi_calls=self._context.state.volumes.csi.calls_of(request.node_id),
             has_registry_logins=len(self._context.state.table("registry_logins")) > 0,
+            has_private_network=self._context.state.private_network.settings is not None,
         )
 
     def _check_present(self, node_id: str) -> None:

@@ -46,6 +46,7 @@ from daemon.server.endpoints.node_pools import NodePoolEndpoints
 from daemon.server.endpoints.nodes import NodeEndpoints
 from daemon.server.endpoints.operator import OperatorEndpoints
 from daemon.server.endpoints.pins import PinEndpoints
+from daemon.server.endpoints.private_network import PrivateNetworkEndpoints
 from daemon.server.endpoints.quotas import QuotaEndpoints
 from daemon.server.endpoints.rebalance import RebalanceEndpoints
 from daemon.server.endpoints.registry_logins import RegistryLoginEndpoints
@@ -70,6 +71,7 @@ from daemon.server.events.buffer import ChangeBuffer
 from daemon.server.leader import Leader
 from daemon.server.nodes.connections import NodeConnections
 from daemon.server.nodes.handover import Handover
+from daemon.server.nodes.network_maps import NetworkMaps
 from daemon.server.nodes.watch import NodeWatch
 from daemon.server.routing.to_node import NodeRouter
 from daemon.server.routing.to_region import RegionRouter
@@ -95,6 +97,7 @@ class Parts:
     to_node: NodeRouter
     watch: NodeWatch
     handover: Handover
+    network_maps: NetworkMaps
     changes: ChangeBuffer
     regions: Callable[[], RegionRouter]
     blobs: Blobs
@@ -152,6 +155,7 @@ def endpoints(parts: Parts) -> list[object]:
         OperatorEndpoints(context, leader),
         PinEndpoints(context, leader, parts.to_node, parts.registry_logins),
         PolicyEndpoints(context),
+        PrivateNetworkEndpoints(context, parts.network_maps, parts.to_node),
         QuotaEndpoints(context),
         RebalanceEndpoints(context, leader),
         RegistryLoginEndpoints(context, parts.tokens, parts.registry_logins),

@@ -32,22 +32,22 @@ class NodeWatch:
     def __init__(self) -> None:
         self._index: dict[str, int] = {}
         self._signals: dict[str, Signal] = {}
-        #: the index of nodes without an entry: that of the last reset.
+        #: the index of nodes without an entry: that of the last change for all.
         self._floor = 1
         self._journals: dict[str, _Journal] = {}
 
     def observe(self, changes: Changes) -> None:
         """Note the nodes that a log entry concerns."""
         if changes.reset:
-            self._index.clear()
             self._journals.clear()
-            self._floor = max(1, changes.index)
-            for signal in self._signals.values():
-                signal.raise_to(changes.index)
+            self._touch_all(changes.index)
             return
         for block in changes.blocks:
             self._observe_block(block, changes.index)
         if changes.rows:
+            # the private network was turned on. A node that joins it changes both tables
+            if changes.keys_of("network") and not changes.keys_of("network_members"):
+                self._touch_all(changes.index)
             for table in ("volumes", "csi_attachments", "csi_calls"):
                 for _, _, node_id in changes.keys_of(table):
                     self.touch(node_id, changes.index)
@@ -60,6 +60,12 @@ class NodeWatch:
                 else:
                     # a journal cannot express this change, such as a removal: the node gets a complete list
                     self._journals.pop(node_id, None)
+
+    def _touch_all(self, index: int) -> None:
+        self._index.clear()
+        self._floor = max(1, index)
+        for signal in self._signals.values():
+            signal.raise_to(index)
 
     def _observe_block(self, block: AllocBlock, index: int) -> None:
         """Like `touch` for each of its nodes, which may be thousands."""

@@ -90,6 +90,7 @@ class Draft(PlainDraft):
     def remove_node(self, node: Node) -> None:
         _note(self._nodes, node.id, node, None)
         self.tables.pop_node(node.id)
+        self.remove(self.tables.network_members, node.id)
 
     def put_job(self, job: Job) -> None:
         """Insert or replace the latest version of a job."""

@@ -97,7 +97,9 @@ class PlainDraft:
             self.changes.rows = self._keys
 
     def put_key(self, key: EnrolledKey) -> None:
-        """Insert or replace a key."""
+        """Insert or replace a key. The node of a revoked one leaves the private network."""
+        if key.revoked:
+            self.remove(self.tables.network_members, key.node_id)
         self.tables.keys.put(replace(key, modify_index=self.index))
         self.note(self.tables.keys.rows, (key.id,))
 

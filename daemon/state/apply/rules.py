@@ -19,6 +19,7 @@ from daemon.state.apply import (  # noqa: F401
     launches,
     nodes,
     plan,
+    private_network,
     quotas,
     rebalance,
     registry_logins,

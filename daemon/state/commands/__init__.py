@@ -26,6 +26,7 @@ from daemon.state.commands.jobs import *
 from daemon.state.commands.keys import *
 from daemon.state.commands.nodes import *
 from daemon.state.commands.plans import *
+from daemon.state.commands.private_network import *
 from daemon.state.commands.quotas import *
 from daemon.state.commands.rebalance import *
 from daemon.state.commands.registry_logins import *

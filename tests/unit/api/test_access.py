@@ -85,6 +85,13 @@ Ingress.Root                        read-job                     operator reader
 Ingress.SetAcme                     cluster:manage               operator
 Ingress.SetUI                       cluster:manage               operator
 Ingress.Status                      operator:read                operator reader
+Network.Disable                     cluster:manage               operator
+Network.Enable                      cluster:manage               operator
+Network.Status                      node:read                    operator reader
+ClientNetwork.Check                 -
+ClientNetwork.Status                -
+Node.ReportNetwork                  -                            node
+Node.WatchNetwork                   -                            node
 Node.GetUpload                      -                            node
 Node.ReadBlob                       -                            node
 Server.BlobBacklog                  -

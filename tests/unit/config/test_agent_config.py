@@ -164,6 +164,7 @@ client {
   bridge_network_name         = "tasks"
   bridge_network_subnet       = "10.200.0.0/16"
   bridge_network_hairpin_mode = false
+  private_network_endpoint = "203.0.113.7:4651"
   cni_config_dir              = "/etc/cni"
   cni_path                    = "/usr/lib/cni"
   bridge_network_subnet_ipv6  = "fd00::/80"

@@ -36,7 +36,7 @@ LEAST = {
         ACL.DeleteAuthMethod ACL.DeleteBindingRule ACL.GetAuthMethod ACL.GetBindingRule ACL.ListBindingRules
         ACL.UpsertAuthMethod ACL.UpsertBindingRule Operator.ReadAudit Vault.Grant Vault.Revoke
         Notifier.Compare Notifier.Delete Notifier.Test Notifier.Upsert Ingress.Approve Ingress.SetAcme Ingress.SetUI
-        BackupTarget.Test BackupTarget.TakeOver
+        BackupTarget.Test BackupTarget.TakeOver Network.Enable Network.Disable
         BackupTarget.Upsert BackupTarget.Delete HTTPS.Rotate JoinToken.Create JoinToken.Revoke""",
     "no token": """Alloc.GetAllocs Allocations.ReadDisk Key.Enrol Key.Revoked Node.FetchDisk Node.GetClientAllocs
         Node.ReadCatalog Agent.Diagnose HTTPS.Sign HTTPS.Watch JoinToken.Check JoinToken.Redeem ClientStats.ReadUsage
@@ -45,7 +45,7 @@ LEAST = {
         Node.CSIVolume Node.ReportCSI ClientVolume.Export ClientVolume.Import ClientVolume.CheckSeed ClientVolume.Read
         Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
         Node.ReportUnlistedVolume
-        Agent.SuspendTasks
+        Agent.SuspendTasks ClientNetwork.Check ClientNetwork.Status Node.ReportNetwork Node.WatchNetwork
         Node.RegistryCredentials Node.ReadEncryptedEnv
         Node.GetUpload Node.ReadBlob Server.BlobBacklog Server.HoldBlobs Server.ReadBlob Server.WriteBlobs
         Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
@@ -110,7 +110,8 @@ LEAST = {
     "variables: read": "Variables.Read",
     "variables: write": "Variables.AcquireLock Variables.Apply Variables.ReleaseLock Variables.RenewLock",
     "variables: destroy": "Variables.Delete",
-    "node: read": "Node.Diagnose ClientStats.Stats Node.GetNode Node.List Node.Usage NodeMeta.Read Status.Members",
+    "node: read": """Node.Diagnose ClientStats.Stats Node.GetNode Node.List Node.Usage NodeMeta.Read Status.Members
+        Network.Status""",
     "node: write": """Allocations.GarbageCollectAll Node.Deregister Node.Evaluate Node.UpdateDrain
         Node.PreflightDrain
         Node.UpdateEligibility NodeMeta.Apply Alert.Dismiss""",
@@ -132,7 +133,7 @@ LEAST = {
 NEEDS = {name: least for least, names in LEAST.items() for name in names.split()}
 #: what only a node's own role calls: the agent of a node does not forward it.
 OF_NODES = """HTTPS.Sign HTTPS.Watch Node.IssueCertificate Node.ReadCatalog
-    Node.LogOwners
+    Node.LogOwners Node.ReportNetwork Node.WatchNetwork
     Node.GetUpload Node.ReadBlob
     Node.RegistryCredentials Node.ReadEncryptedEnv
     Alloc.GetAllocs Node.FetchDisk Node.GetClientAllocs Node.ReadSources Node.Register Node.ReportVolume

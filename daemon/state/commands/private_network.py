@@ -1,0 +1,36 @@
+"""Commands about the private network. Pure."""
+
+from __future__ import annotations
+
+from typing import ClassVar
+
+from daemon.model.private_network import PRIVATE_NETWORK_SINCE, Attachment, NetworkSettings, Peer, Sighting
+from daemon.state.commands.base import Command
+
+
+class NetworkEnable(Command, frozen=True, kw_only=True):
+    """Turn the private network on."""
+
+    since: ClassVar[int] = PRIVATE_NETWORK_SINCE
+
+    settings: NetworkSettings
+
+
+class NetworkDisable(Command, frozen=True, kw_only=True):
+    """Turn it off, unless jobs use it."""
+
+    since: ClassVar[int] = PRIVATE_NETWORK_SINCE
+
+
+class NetworkReport(Command, frozen=True, kw_only=True):
+    """What a node has in the network, and how it sees others. The slot of `peer` is only a wish."""
+
+    since: ClassVar[int] = PRIVATE_NETWORK_SINCE
+
+    peer: Peer
+    known_index: int = 0
+    #: the id of the key with which the node was enrolled when it reported; "": it had none.
+    key_id: str = ""
+    attachments: tuple[Attachment, ...] = ()
+    #: by the id of the node that was seen.
+    sightings: dict[str, Sighting] = {}
