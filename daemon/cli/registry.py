@@ -44,6 +44,10 @@ TABLE: tuple[Entry, ...] = (
     Entry("cluster invite", "cluster_access:invite", "Give a user access over HTTPS."),
     Entry("cluster ca", "cluster_access:ca", "Print the CA certificate of the cluster's HTTPS."),
     Entry("cluster status", "cluster_status:status", "Check the health of the cluster, and suggest fixes."),
+    Entry("cluster network", "", "Join the nodes by an encrypted private network."),
+    Entry("cluster network enable", "cluster_network:enable", "Turn the private network on."),
+    Entry("cluster network disable", "cluster_network:disable", "Turn the private network off."),
+    Entry("cluster network status", "cluster_network:status", "Show which nodes are connected."),
     Entry("config", "", "Check the configuration of agents."),
     Entry("config validate", "config_validate:validate", "Check an agent's configuration. Needs no agent."),
     Entry("deploy", "deploy:deploy", "Build, upload and release the project in a folder."),
@@ -413,7 +417,7 @@ LINUX_ONLY = (
 )
 
 #: group -> the command that runs if none is named.
-DEFAULTS = {"alerts": "list"}
+DEFAULTS = {"alerts": "list", "cluster network": "status"}
 
 #: Nomad's commands that encamp lacks -> what to do instead.
 MISSING = {

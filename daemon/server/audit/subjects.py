@@ -130,6 +130,8 @@ NAMED = {
     "Node.Evaluate": "node_id",
     "Machine.Remove": "id",
     "Node.Deregister": "node_id",
+    "Network.Enable": "| subnet port force",
+    "Network.Disable": "",
     "NodeMeta.Apply": "id",
     "Server.Join": "| addresses wan",
     "Server.ForceLeave": "id | wan",
