@@ -5,13 +5,14 @@ from __future__ import annotations
 from pathlib import Path
 from uuid import UUID
 
-from daemon.compose import deploy, differences, forms, traefik
+from daemon.compose import deploy, differences, forms, spreading, traefik
 from daemon.compose.build import builds_of, image_of, registry_of
 from daemon.compose.container import write_task
 from daemon.compose.edition import META, SINCE, Edition
 from daemon.compose.folders import Homes, folder_name, relative_mounts, seeded_name, volume_name
 from daemon.compose.in_place import choose_place
 from daemon.compose.keys import REFUSED
+from daemon.compose.layout import Layout, layout_of
 from daemon.compose.leaks import check_build
 from daemon.compose.lifetime import CONDITIONS, is_once, may_end, restart_policy, write_restart
 from daemon.compose.network import Network
@@ -39,13 +40,13 @@ def convert(
     """The job file, and what it needs. Raises: DiagnosticError."""
     services = [Service(project, name, found, edition) for name in project.section("services")]
     given, place = project.whole.plain().get("x-encamp", {}), project.whole.keys.get("x-encamp")
-    spread, node = given.get("spread", False), given.get("node", "")
+    layout, node = layout_of(project, edition.number), given.get("node", "")
     settings = {
         key: value for key, value in given.items() if key in ("namespace", "node_pool", "datacenters")
     }
     out = Writer(project.whole.range)
     needs = _needs(project, services, edition, options)
-    found += differences.of_project(project, edition.number, spread=spread)
+    found += differences.of_project(project, edition.number, spread=layout is Layout.NODE_PORTS)
     if edition.is_first and edition.number > 1:
         differences.on_arrival(
             services, [each for each in services if not restart_policy(each, once=_ends(each, services))]
@@ -58,18 +59,26 @@ def convert(
             check_build(service)
         if service.group != service.name:
             _check_guest(service, services)
+        if layout is Layout.PRIVATE:
+            spreading.warn_of_docker_provider(service, services)
+    if layout is Layout.NODE_PORTS:
+        spreading.warn_of_unlisted_ports(services)
     owners = [each for each in services if each.group == each.name]
     networks = [
-        Network(each, count=each.replicas, spread=spread, has_private_ports=edition.has_private_ports)
+        Network(each, count=each.replicas, layout=layout, has_private_ports=edition.has_private_ports)
         for each in owners
     ]
     Network.share_numbers(networks)
     out.line(f"# Converted from {Path(project.whole.range.source.name).name!a}.")
     with out.block("job", project.name):
         out.set(place, **settings)
-        if not spread:
+        if layout is Layout.COLOCATED:
             out.comment("On one node, the groups reach each other by their aliases, at any port.")
             out.set(colocate=True)
+        if layout is Layout.PRIVATE:
+            out.comment("Replicas prefer different nodes.")
+            with out.block("spread", place=place):
+                out.line('attribute = "${node.unique.id}"')
         if node:
             deploy.constraint(out, place, "node.unique.name", node)
         if edition.number > 1:
@@ -137,7 +146,7 @@ def _overlap_obstacle(members: list[Service], storages: list[Storage], network: 
     may_share_data = members[0].edition >= RELEASES_EDITION
     if any(each.volumes or each.has_writable_mounts for each in storages) and not may_share_data:
         return "two containers would share a volume or a writable host path"
-    if network.mode == "host" or (network.has_static_ports and not network.spread):
+    if network.mode == "host" or (network.has_static_ports and not network.uses_node_ports):
         return "two containers would need the same port of the node"
     if not (may_share_data or all(each.get("x-encamp.stateless") for each in members)):
         return "the image may keep data in a VOLUME; if it does not, set `x-encamp: {stateless: true}`"
@@ -178,14 +187,18 @@ def _group(out: Writer, service: Service, services: list[Service], needs: Needs,
     network.write(
         out,
         [alias for name, _, alias in links if name == service.name],
-        has_names=not (once and network.spread),
+        has_names=not (once and network.uses_node_ports),
     )
     storages = [Storage(each, needs) for each in members]
     for storage in storages:
         storage.read()
+    if network.layout is Layout.PRIVATE:
+        spreading.check_host_paths(members, storages)
     if service.edition > 1 and not all(each.get("x-encamp.stateless") for each in members):
         out.comment("Data in an image's VOLUME, a host path or a local image keeps the group on its node.")
         local_images = {image_of(member) for member in members if _has_local_image(member, needs)}
+        if network.layout is Layout.PRIVATE:
+            local_images.clear()  # this edition uploads or pushes all that it builds
         writes_host_paths = any(storage.writes_host_paths for storage in storages)
         if local_images and not writes_host_paths:
             needs.bound_by_image[service.name] = local_images

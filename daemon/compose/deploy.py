@@ -60,6 +60,12 @@ def placement(out: Writer, service: Service) -> None:
             service.warn(where, f"the constraint on {found[1]} has no effect", advice)
 
 
+def names_node(service: Service) -> bool:
+    """Whether a constraint of the service leaves only one node."""
+    matches = map(_CONSTRAINT.fullmatch, service.get("deploy.placement.constraints", []))
+    return any(match and match[1] in ("node.hostname", "node.id") and match[2] == "==" for match in matches)
+
+
 def update(out: Writer, members: list[Service], count: int, *, once: bool, obstacle: str) -> None:
     """Write the `update` block of a group, if it needs one. `obstacle`: why it cannot use start-first."""
     service, where = members[0], "deploy.update_config"

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from daemon.compose.edition import Edition
+from daemon.compose.layout import Layout, layout_of
 from daemon.compose.project import Project
 from daemon.compose.service import Service
 from daemon.jobspec.body import Value
@@ -183,7 +184,7 @@ class Homes:
             or not (os.path.exists(path) or has_copy)
         ):
             return None
-        if mount.service.replicas > 1 and self._project.whole.plain().get("x-encamp", {}).get("spread"):
+        if mount.service.replicas > 1 and layout_of(self._project, self._edition.number) is Layout.NODE_PORTS:
             advice = "add :ro, or set `x-encamp: {stateless: true}` if what the service writes may be lost"
             mount.service.error(mount.entry, f"replicas on several nodes cannot share {source}", advice)
         name = seeded_name(self._project, path)

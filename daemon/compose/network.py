@@ -7,21 +7,25 @@ from collections.abc import Iterable
 from typing import Any
 
 from daemon.compose import forms
+from daemon.compose.layout import Layout
 from daemon.compose.service import Service
 from daemon.compose.writer import Writer
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import DiagnosticError
 from daemon.jobspec.rules.group import ALIAS
 from daemon.jobspec.source import Range
+from daemon.model.resources import PRIVATE_MODE
 
 
 class Network:
     """The `network` block of one service."""
 
-    def __init__(self, service: Service, *, count: int, spread: bool, has_private_ports: bool) -> None:
+    def __init__(self, service: Service, *, count: int, layout: Layout, has_private_ports: bool) -> None:
         self._has_private_ports = has_private_ports
         self._service = service
-        self._count, self.spread = count, spread
+        self._count = count
+        self.layout = layout
+        self.uses_node_ports = layout is Layout.NODE_PORTS
         self.mode = service.get("network_mode", "bridge")
         #: label -> attributes and place.
         self._ports: dict[str, tuple[dict[str, Any], Range]] = {}
@@ -34,7 +38,9 @@ class Network:
                 "use bridge, host, none or service:NAME",
             )
         self._segments = (
-            _segments(service) if service.edition > 1 and self.mode == "bridge" and not spread else {}
+            _segments(service)
+            if service.edition > 1 and self.mode == "bridge" and not self.uses_node_ports
+            else {}
         )
         for entry in service.listed("ports") if self.mode == "bridge" else ():
             if self._segments and all(each["internal"] for each in self._segments.values()):
@@ -44,7 +50,7 @@ class Network:
                 )
             else:
                 self._guarded(entry, entry.plain())
-        if spread and self.mode == "bridge":
+        if self.uses_node_ports and self.mode == "bridge":
             # other nodes reach the service at the node's address, so each port must keep its number there
             for entry in (*service.listed("ports"), *service.listed("expose")):
                 given = entry.plain()
@@ -85,7 +91,7 @@ class Network:
         if len(published) > 1:
             self._service.warn(entry, "the port gets a dynamic number, which may be outside of this range")
         static = published[0] if len(published) == 1 else 0
-        if static and self._count > 1 and not self.spread:
+        if static and self._count > 1 and self.layout is Layout.COLOCATED:
             forms.refuse(
                 entry,
                 f"{self._count} replicas on one node cannot all have the port {static}",
@@ -173,7 +179,8 @@ class Network:
                     "add it to `networks:` at the top level",
                 )
         with out.block("network", place=service.at("network_mode")):
-            out.set(mode=self.mode)
+            is_private = self.mode == "bridge" and self.layout is Layout.PRIVATE
+            out.set(mode=PRIVATE_MODE if is_private else self.mode)
             if self.mode == "bridge":
                 out.set(aliases=_aliases(names) if has_names else None)
                 out.set(service.at("hostname"), hostname=hostname.replace("_", "-") or None)

@@ -98,6 +98,8 @@ class Storage:
     blocks: list[tuple[str, Value, dict[str, Any]]] = field(default_factory=list)
     #: for the driver's `volumes`.
     host_paths: list[str] = field(default_factory=list)
+    #: the host paths that not every node has.
+    data_paths: list[str] = field(default_factory=list)
     writes_host_paths: bool = False
     #: the same, including paths of the system, which hold no data.
     has_writable_mounts: bool = False
@@ -252,6 +254,7 @@ class Storage:
         self.needs.host_paths.add(source)
         self.needs.mounts[self.service.name, target] = source
         if not OF_THE_SYSTEM.fullmatch(source):
+            self.data_paths.append(source)
             self._warn_of_no_backup(entry, mount)
         before = self.needs.deployed.get(self.service.name)
         is_deployed = before is not None and any(

@@ -55,13 +55,13 @@ def routing(service: Service, network: Network) -> Routing:
     first = next(filter(str.isdecimal, ports.values()), None)
     if network.mode != "bridge":
         return Routing(first, tags=_tags(labels | inner), labels=labels | inner)
-    if network.spread and _IMAGE_PORT in ports.values():
+    if network.uses_node_ports and _IMAGE_PORT in ports.values():
         service.warn(
             "labels", "only a Traefik on the same node reaches this service", "list its port in `expose`"
         )
     outer = {
         key: network.label_of(
-            port, "udp" if key.startswith("traefik.udp.") else "tcp", publish=network.spread
+            port, "udp" if key.startswith("traefik.udp.") else "tcp", publish=network.uses_node_ports
         )
         for key, port in inner.items()
     }
