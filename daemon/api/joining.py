@@ -7,6 +7,7 @@ from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import NS_PER_S, Wire
 from daemon.model.join_token import JoinToken, MachineRole
+from daemon.model.private_network import NetworkSettings
 from daemon.model.server import ServerRecord
 
 
@@ -63,7 +64,7 @@ class ServerPortList(Wire, frozen=True, kw_only=True):
 class JoinOffer(Answer, frozen=True, kw_only=True):
     """What a machine must know to check and configure itself."""
 
-    newer: ClassVar[dict[str, int]] = {"source_address": 6}
+    newer: ClassVar[dict[str, int]] = {"source_address": 6, "private_network": 6}
 
     role: MachineRole
     node_pool: str
@@ -81,6 +82,8 @@ class JoinOffer(Answer, frozen=True, kw_only=True):
     not_copied: tuple[str, ...] = ()
     #: the IP address from which the request has reached a server; "": unknown.
     source_address: str = ""
+    #: None: it is off.
+    private_network: NetworkSettings | None = None
 
 
 class JoinRedeemRequest(Write, frozen=True, kw_only=True):

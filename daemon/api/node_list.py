@@ -17,6 +17,7 @@ class NodeStub(Wire, frozen=True, kw_only=True):
         "last_drain": 3,
         "disk_problem": 4,
         "network_problem": 6,
+        "is_network_problem_private": 6,
     }
 
     id: str
@@ -32,6 +33,7 @@ class NodeStub(Wire, frozen=True, kw_only=True):
     quarantine: str = ""
     disk_problem: str = ""
     network_problem: str = ""
+    is_network_problem_private: bool = False
     status: str = ""
     status_description: str = ""
     drivers: dict[str, DriverInfo] = {}
@@ -56,6 +58,7 @@ def node_stub(node: Node) -> NodeStub:
         quarantine=node.quarantine.reason if node.quarantine is not None and node.quarantined else "",
         disk_problem=node.disk_problem,
         network_problem=node.network_problem,
+        is_network_problem_private=node.is_network_problem_private,
         status=node.status.value,
         status_description=node.status_description,
         drivers=node.drivers,

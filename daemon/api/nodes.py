@@ -19,6 +19,8 @@ from daemon.model.write import WriteId
 class NodeResponse(Answer, frozen=True, kw_only=True):
     """One node, its secret blanked, with the resources that its allocations use."""
 
+    newer: ClassVar[dict[str, int]] = {"private_subnet": 6}
+
     node: Node
     allocated_cpu: int = 0
     allocated_memory_mb: int = 0
@@ -26,6 +28,8 @@ class NodeResponse(Answer, frozen=True, kw_only=True):
     allocations: int = 0
     #: names of its dynamic host volumes.
     volumes: tuple[str, ...] = ()
+    #: its part of the private network, if it is a member.
+    private_subnet: str = ""
 
 
 class NodeEligibilityRequest(Write, frozen=True, kw_only=True):

@@ -6,6 +6,9 @@ from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
 from daemon.model.private_network import Attachment, Directory, NetworkSettings, PairStatus, Roster
 
+#: how long a caller waits for an operation for which the leader asks every node, also those that hang.
+ASKING_NODES_S = 45.0
+
 
 class NetworkEnableRequest(Write, frozen=True, kw_only=True):
     """Turn the network on. Without a subnet or a port: that of the running network, or the default."""
@@ -13,6 +16,13 @@ class NetworkEnableRequest(Write, frozen=True, kw_only=True):
     subnet: str = ""
     port: int = 0
     #: also if some nodes cannot take part.
+    force: bool = False
+
+
+class NetworkDisableRequest(Write, frozen=True, kw_only=True):
+    """Turn the network off."""
+
+    #: also if routes or the mesh lead to nodes behind NAT.
     force: bool = False
 
 
@@ -25,11 +35,12 @@ class NodeObstacle(Wire, frozen=True, kw_only=True):
 
 
 class NetworkEnableResponse(Answer, frozen=True, kw_only=True):
-    """`left_out`: the nodes that are down, or were passed over by `force`. They join as soon as they can."""
+    """The settings of the private network, and the nodes that were left out."""
 
     subnet: str = ""
     port: int = 0
     was_enabled: bool = False
+    #: the nodes that are down, or were passed over by `force`. They join as soon as they can.
     left_out: tuple[NodeObstacle, ...] = ()
 
 
@@ -115,7 +126,8 @@ _MANAGE = InCluster("cluster:manage")
 # fmt: off
 NETWORK_ENABLE = Operation(
     "Network.Enable", NetworkEnableRequest, NetworkEnableResponse, Kind.WRITE, needs=_MANAGE, http="PUT /v1/network")
-NETWORK_DISABLE = Operation("Network.Disable", Write, Empty, Kind.WRITE, needs=_MANAGE, http="DELETE /v1/network")
+NETWORK_DISABLE = Operation(
+    "Network.Disable", NetworkDisableRequest, Empty, Kind.WRITE, needs=_MANAGE, http="DELETE /v1/network")
 NETWORK_STATUS = Operation(
     "Network.Status", Query, NetworkStatusResponse, Kind.LEADER_READ,
     needs=InCluster("node:read"), http="GET /v1/network")

@@ -7,11 +7,11 @@ import socket
 from pathlib import Path
 
 from daemon.template.sources import Interface
-from plugins.fingerprint.network import default_devices
+from plugins.fingerprint.network import OWN_LINK_PREFIX, default_devices
 
 
 def machine_interfaces() -> list[Interface]:
-    """One entry for each IP address, in the kernel's order."""
+    """One entry for each IP address, in the kernel's order. The link to the private network is left out."""
     import psutil
 
     default, stats = default_devices(Path("/proc/net"))[:1], psutil.net_if_stats()
@@ -25,5 +25,5 @@ def machine_interfaces() -> list[Interface]:
         )
         for name, found in psutil.net_if_addrs().items()
         for each in found
-        if each.family in (socket.AF_INET, socket.AF_INET6)
+        if each.family in (socket.AF_INET, socket.AF_INET6) and not name.startswith(OWN_LINK_PREFIX)
     ]

@@ -1,11 +1,17 @@
-"""Finds an instance that works, but cannot reach an upstream in the mesh, or cannot be reached from outside. Pure."""
+"""Finds an instance that works, but cannot reach an upstream or another instance, or cannot be reached. Pure."""
 
 from __future__ import annotations
 
 from daemon.health.deadlines import Deadlines
 from daemon.model.base import NS_PER_S
 from daemon.model.job import Job, TaskGroup
-from daemon.model.node import BRIDGE_BLOCKED, ENGINE_BLOCKED, MESH_FAILING, failing_upstream
+from daemon.model.node import (
+    BRIDGE_BLOCKED,
+    ENGINE_BLOCKED,
+    MESH_FAILING,
+    PRIVATE_NETWORK_BLOCKED,
+    failing_upstream,
+)
 from daemon.state.state import State
 
 _RECHECK_NS = 10 * NS_PER_S
@@ -30,8 +36,30 @@ def blocked_ports(state: State, job: Job) -> str:
 
 
 def _maps_ports(group: TaskGroup) -> bool:
-    bridged = (network for network in group.networks if network.mode == "bridge")
+    bridged = (network for network in group.networks if network.is_bridged)
     return any(not port.loopback for each in bridged for port in (*each.reserved_ports, *each.dynamic_ports))
+
+
+def broken_pair(state: State, job: Job) -> str:
+    """A clause about allocations that the private network does not connect, or ""."""
+    groups = {group.name for group in job.task_groups if group.uses_private_network}
+    if not groups:
+        return ""
+    allocs = (alloc for alloc in state.alloc_outlines(*job.key) if not alloc.terminal)
+    node_ids = sorted({alloc.node_id for alloc in allocs if alloc.task_group in groups})
+    # the instances on a lost node are missing, which says more
+    nodes = {node.id: node for node in map(state.node, node_ids) if node is not None and not node.lost}
+    for node in nodes.values():
+        cause = node.attributes.get(PRIVATE_NETWORK_BLOCKED)
+        if cause and not node.unreachable_peers:
+            return f"the private network fails on {node.name}: {cause}"
+        for peer_id in node.unreachable_peers:
+            if peer_id in nodes:
+                return (
+                    f"its allocations on {node.name} and {nodes[peer_id].name} do not reach each other "
+                    "(`encamp cluster network status` says why)"
+                )
+    return ""
 
 
 def upstream_problem(state: State, job: Job, deadlines: Deadlines) -> str:

@@ -14,6 +14,7 @@ from daemon.model.node import (
     LOST_ADDRESSES,
     MESH_FAILING,
     MESH_PROBLEM,
+    PRIVATE_NETWORK_BLOCKED,
     VOLUME_PROBLEM,
     Node,
 )
@@ -30,6 +31,7 @@ _PROBLEMS = (
     LOST_ADDRESSES,
     MESH_PROBLEM,
     MESH_FAILING,
+    PRIVATE_NETWORK_BLOCKED,
     VOLUME_PROBLEM,
 )
 _PAUSED = ".paused"

@@ -9,6 +9,7 @@ from typing import Literal
 from daemon.api.diagnosis import Diagnosis
 from daemon.api.ingress import RouteStatus
 from daemon.api.node_list import NodeStub
+from daemon.api.private_network import NetworkStatusResponse
 from daemon.api.rebalance import UnmetSpreadsResponse
 from daemon.model.alert import Alert
 from daemon.model.backup import BackupRepository, BackupTarget
@@ -61,6 +62,8 @@ class Facts:
     notifiers: dict[str, str] | None = None
     routes: Sequence[RouteStatus] = ()
     spreads: UnmetSpreadsResponse = field(default_factory=UnmetSpreadsResponse)
+    #: None: not known.
+    private_network: NetworkStatusResponse | None = None
     #: None: not known.
     alerts: Sequence[Alert] | None = None
     #: whose clock the `ahead_s` of the agents refers to, if they are to be compared with that and not with the first.

@@ -19,11 +19,15 @@ from daemon.health.facts import (
     Found,
     Level,
 )
+from daemon.health.private_network import pairs_of, troubled
 from daemon.model.base import NS_PER_S, Wire
+from daemon.model.private_network import PairState
 from daemon.model.rebalance import REPAIR_ADVICE
 from daemon.model.wording import iso, many, some_names, span
 
 _SKEW_S = 5.0
+_NODES_MAX = 5
+_SEE_PAIRS = "`encamp cluster network status` shows the pairs, and the remedies."
 
 
 class Finding(Wire, frozen=True, kw_only=True):
@@ -313,13 +317,47 @@ def _drivers(facts: Facts) -> Found:
 
 
 def _networks(facts: Facts) -> Found:
-    for node in facts.nodes:
-        if node.network_problem and node.status == "ready":
+    concerned = [node for node in facts.nodes if node.network_problem and node.status == "ready"]
+    private = [node for node in concerned if node.is_network_problem_private]
+    for node in private[:_NODES_MAX]:
+        yield (
+            "warning",
+            f"the private network fails on {node.name}: {node.network_problem}",
+            f"`encamp cluster network status {shlex.quote(node.name)}` shows its pairs, and the remedy.",
+        )
+    if others := [node.name for node in private[_NODES_MAX:]]:
+        yield "warning", f"the private network also fails on {some_names(others)}", _SEE_PAIRS
+    for node in concerned:
+        if not node.is_network_problem_private:
             yield (
                 "warning",
                 f"the network of the tasks on {node.name} does not work: {node.network_problem}",
                 f"See {AGENT_LOG}. `encamp node drain -enable {shlex.quote(node.name)}` moves its tasks away.",
             )
+
+
+def _private_network(facts: Facts) -> Found:
+    """Only notes: a pair that carries work is a warning of its nodes, and a node may be left out on purpose."""
+    status = facts.private_network
+    if status is None or not status.is_enabled:
+        return
+    pairs = pairs_of(status.nodes)
+    connected = sum(pair.state is PairState.CONNECTED for pair in pairs)
+    text = f"{connected} of {many(len(pairs), 'pair')} connected in the private network"
+    if connected == len(pairs):
+        yield "ok", text, ""
+    else:
+        yield "note", text, _SEE_PAIRS
+    names: dict[str, list[str]] = {}
+    for node in troubled(status.nodes):
+        if not node.subnet:
+            names.setdefault(node.problem or "it has not joined yet", []).append(node.name)
+    for problem in list(names)[:LISTED_MAX]:
+        yield (
+            "note",
+            f"not in the private network: {some_names(names[problem])}: {problem}",
+            "Such a node gets no groups of that network. It joins as soon as it can.",
+        )
 
 
 def _routes(facts: Facts) -> Found:
@@ -392,6 +430,7 @@ _RULES: dict[str, Callable[[Facts], Found]] = {
     "Uploads": storage_rules.uploads,
     "Drivers": _drivers,
     "Networks": _networks,
+    "Tunnels": _private_network,
     "Routes": _routes,
     "Spreads": _spreads,
     "Notifiers": _notifiers,

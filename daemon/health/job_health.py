@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from daemon.health import batch
 from daemon.health.census import Census, GroupCensus
 from daemon.health.conditions import condition_of
-from daemon.health.connectivity import blocked_ports, upstream_problem
+from daemon.health.connectivity import blocked_ports, broken_pair, upstream_problem
 from daemon.health.crash_loops import FAILURES, PERIOD_MINUTES, looping_instances
 from daemon.health.deadlines import Deadlines
 from daemon.health.migrations import running_migrations
@@ -140,7 +140,9 @@ def _of_service(state: State, job: Job, deadlines: Deadlines, trusts_counters: b
         problem = f"{looping[0]} has failed {FAILURES} times within {PERIOD_MINUTES} minutes"
         return found._replace(health=JobHealth.RESTARTING, problem=problem)
     if not trusts_counters and (
-        problem := upstream_problem(state, job, deadlines) or blocked_ports(state, job)
+        problem := upstream_problem(state, job, deadlines)
+        or blocked_ports(state, job)
+        or broken_pair(state, job)
     ):
         return found._replace(health=JobHealth.DEGRADED, problem=problem)
     if found.phase is JobPhase.DEPLOYMENT_FAILED:

@@ -336,6 +336,18 @@ class Node(Wire, frozen=True, kw_only=True):
         return next(filter(None, causes), "")
 
     @property
+    def is_network_problem_private(self) -> bool:
+        """Whether the private network is all that does not work."""
+        others = BRIDGE_BLOCKED, CUT_OFF_CAUSE, ENGINE_BLOCKED
+        return PRIVATE_NETWORK_BLOCKED in self.attributes and not any(map(self.attributes.get, others))
+
+    @property
+    def unreachable_peers(self) -> list[str]:
+        """The ids of the nodes with which it has a broken pair that carries work."""
+        listed = self.attributes.get(UNREACHABLE_PEERS)
+        return listed.split(",") if listed else []
+
+    @property
     def ready(self) -> bool:
         """True when new work may be placed on the node."""
         return self.serving and not self.quarantined and not self.disk_problem

@@ -24,6 +24,11 @@ class PrivateNetworkView:
     def member(self, node_id: str) -> Member | None:
         return self._tables.network_members.get(node_id)
 
+    def subnet_of(self, node_id: str) -> str:
+        """The addresses of the node's allocations; "" if it is no member."""
+        member, settings = self.member(node_id), self.settings
+        return str(settings.part(member.peer.slot)) if member and settings else ""
+
     def members(self) -> list[Member]:
         return sorted(self._tables.network_members.values(), key=lambda member: member.peer.slot)
 

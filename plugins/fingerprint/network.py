@@ -21,6 +21,8 @@ from plugins.private_ranges import PRIVATE_RANGES
 ASSUMED_SPEED_MBITS: Final = 1000
 #: values that drivers report when they do not know the speed.
 UNKNOWN_SPEEDS: Final = (-1, 0, 65535, 4294967295)
+#: begins the names of the agent's own links. Their addresses lead to allocations, and say nothing about the machine.
+OWN_LINK_PREFIX: Final = "vethx"
 _RTF_UP: Final = 0x1
 _RTF_REJECT: Final = 0x200
 Addresses = dict[str, list[str]]
@@ -38,7 +40,7 @@ def machine_addresses() -> Addresses:
             if entry.family in (socket.AF_INET, socket.AF_INET6)
         ]
         for name, entries in psutil.net_if_addrs().items()
-        if name.partition(":")[0] in up
+        if name.partition(":")[0] in up and not name.startswith(OWN_LINK_PREFIX)
     }
 
 

@@ -184,7 +184,8 @@ def address_warning(advertised_address: str, source_address: str, own_addresses:
     return (
         f"this machine advertises {advertised_address}, but its connections reach the servers from {source}, {cause}. "
         f"Its tasks run, but routes and the service mesh reach them only from machines that can connect to "
-        f"{advertised_address}. If the others cannot, put all machines into a VPN; see `encamp help clusters`"
+        f"{advertised_address}. If the others cannot, run `encamp cluster network enable` on a server; see "
+        "`encamp help private-network`"
     )
 
 

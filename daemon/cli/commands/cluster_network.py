@@ -22,8 +22,6 @@ from daemon.model.private_network import NetworkSettings, PairState
 #: longer than a silent pair takes to count as broken, after which its nodes name the remedy.
 CONNECT_S = 30.0
 POLL_S = 1.0
-#: the leader asks every node, and waits for those that hang.
-_CALL_S = 45.0
 _USUAL = NetworkSettings()
 
 
@@ -48,7 +46,9 @@ def enable(session: Session, subnet: str, port: int | None, force: bool) -> int:
     Exits 2 if the network is on, but a pair is not connected, or a running node takes no part without -force.
     """
     console = session.console
-    enabled = session.call(api.NETWORK_ENABLE, timeout_s=_CALL_S, subnet=subnet, port=port or 0, force=force)
+    enabled = session.call(
+        api.NETWORK_ENABLE, timeout_s=api.ASKING_NODES_S, subnet=subnet, port=port or 0, force=force
+    )
     state = "was on already" if enabled.was_enabled else "is on"
     console.lines([f"The private network {state}, with the subnet {enabled.subnet}.", ""])
     console.lines(view.firewall_lines(enabled.port))
@@ -75,7 +75,7 @@ def _settled(session: Session, left_out: Collection[str]) -> tuple[list[api.Netw
     """The other nodes and their pairs, as soon as none is on its way, or after `CONNECT_S`. Raises: Conflict."""
     until = time.monotonic() + CONNECT_S
     while True:
-        response = session.call(api.NETWORK_STATUS, timeout_s=_CALL_S)
+        response = session.call(api.NETWORK_STATUS, timeout_s=api.ASKING_NODES_S)
         if not response.is_enabled:
             raise Conflict("somebody has turned the private network off again")
         nodes = [node for node in response.nodes if node.subnet or node.node_id not in left_out]
@@ -94,13 +94,11 @@ def _success(members: int) -> str:
 
 
 @command("disable", example="encamp cluster network disable")
+@option("-force", is_flag=True, help="Go ahead although routes or the mesh lead to nodes behind NAT.")
 @with_session
-def disable(session: Session) -> None:
-    """Turn the private network off. It is refused while jobs use it.
-
-    Routes and the mesh then no longer reach the tasks of nodes behind NAT.
-    """
-    session.call(api.NETWORK_DISABLE)
+def disable(session: Session, force: bool) -> None:
+    """Turn the private network off. It is refused while jobs use it."""
+    session.call(api.NETWORK_DISABLE, force=force)
     session.console.line("The private network is off. You can close its UDP port in the firewalls.")
 
 
@@ -115,7 +113,7 @@ def status(session: Session, name: str, as_json: bool) -> int:
 
     Exits 2 if a pair is not connected, or a running node takes no part or cannot be asked.
     """
-    response = session.call(api.NETWORK_STATUS, timeout_s=_CALL_S)
+    response = session.call(api.NETWORK_STATUS, timeout_s=api.ASKING_NODES_S)
     if not response.is_enabled:
         session.show(response, view.OFF, as_json=as_json)
         return 0

@@ -17,7 +17,7 @@ from daemon.agent.keys import OWN_KEY
 from daemon.agent.roles import node_config
 from daemon.api import catalog as api
 from daemon.cli import connect, contexts
-from daemon.cli.cluster import configure
+from daemon.cli.cluster import configure, private_network
 from daemon.cli.cluster.configure import Choices
 from daemon.cli.cluster.joiner import Joiner, address_warning, read_ticket
 from daemon.cli.cluster.machine import Machine, StartFailed, has_files, wait_until
@@ -32,6 +32,7 @@ from daemon.model.acl import MANAGEMENT, Token
 from daemon.model.addresses import is_loopback
 from daemon.model.armor import CHARS_MAX
 from daemon.model.errors import Conflict, InvalidInput, PermissionDenied, Unavailable
+from daemon.model.private_network import NetworkSettings
 from daemon.node.host.examine import examine
 from daemon.node.identity import load_identity
 from daemon.rpc.cluster_key import derive, new_cluster_key
@@ -141,8 +142,10 @@ def _node_state_path(config: AgentConfig) -> Path:
     return node_config(config, Path(config.data_dir)).state_path
 
 
-def _advise(console: Console, config: AgentConfig, address: str) -> None:
-    for note in examine(config, address):
+def _advise(
+    console: Console, config: AgentConfig, address: str, network: NetworkSettings | None = None
+) -> None:
+    for note in examine(config, address, network):
         console.note(f"Note: {note.text}. {note.remedy}")
 
 
@@ -198,10 +201,13 @@ def join(ctx: click.Context, /, text: str, folder: Path | None, **options: Any) 
     console = Console(settings_of(ctx).color)
     machine = Machine(folder)
     choices = _choices(options)
+    network = None
     with machine.locked():
         config = configure.existing(machine)
         if config is None:
-            config = _prepare(console, machine, choices, joiner)
+            offer = joiner.offer()
+            config = _prepare(console, machine, choices, joiner, offer)
+            network = offer.private_network if config.client.enabled else None
             _first_start(machine, config, joiner)
         elif (refusal := _node_state_path(config) / "refused").exists():
             raise Conflict(refusal.read_text())
@@ -221,7 +227,15 @@ def join(ctx: click.Context, /, text: str, folder: Path | None, **options: Any) 
         with _ready(console, machine, config) as session:
             server_count = len(session.call(api.SERVER_MEMBERS).servers) if config.server.enabled else 0
             ingress = _approve_ingress(session, config)
-        machine.finish()
+            machine.finish()
+            _report_joined(console, machine, config, server_count, ingress)
+            if network is not None:
+                private_network.report(session, network)
+
+
+def _report_joined(
+    console: Console, machine: Machine, config: AgentConfig, server_count: int, ingress: list[str]
+) -> None:
     role = "a server" if server_count else f"a node in the pool {config.client.node_pool}"
     console.line(f"{config.name} has joined the cluster as {role}. Configuration: {machine.config_file}")
     console.lines([*machine.agent_hint(config), *ingress])
@@ -282,12 +296,13 @@ def _choices(options: dict[str, Any]) -> Choices:
     return Choices(**options)
 
 
-def _prepare(console: Console, machine: Machine, choices: Choices, joiner: Joiner) -> AgentConfig:
+def _prepare(
+    console: Console, machine: Machine, choices: Choices, joiner: Joiner, offer: api.JoinOffer
+) -> AgentConfig:
     """Check, configure and install a joining machine, without starting its agent.
 
     The token is used last, so that it stays valid if anything else fails.
     """
-    offer = joiner.offer()
     is_server = offer.role == "server"
     name = choices.name or socket.gethostname()
     if choices.server_only and not is_server:
@@ -315,9 +330,10 @@ def _prepare(console: Console, machine: Machine, choices: Choices, joiner: Joine
             f"{config.key_file} belongs to another cluster, and keys are never overwritten; move it away"
         )
     # the advice comes first, because it may name the firewall that makes the port check fail
-    _advise(console, config, interface.address)
+    _advise(console, config, interface.address, offer.private_network)
     own_addresses = [own.address for own in machine_interfaces()]
-    if warning := address_warning(interface.address, offer.source_address, own_addresses):
+    warning = address_warning(interface.address, offer.source_address, own_addresses)
+    if warning and offer.private_network is None:
         console.warn(warning)
     if is_server:
         joiner.check_ports(config)

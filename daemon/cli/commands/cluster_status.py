@@ -14,6 +14,7 @@ from daemon.api.diagnosis import NODE_DIAGNOSE, SERVER_DIAGNOSE
 from daemon.api.https import HTTPS_ROOT
 from daemon.api.ingress import ROUTE_LIST
 from daemon.api.node_list import NODE_LIST
+from daemon.api.private_network import ASKING_NODES_S, NETWORK_STATUS
 from daemon.api.rebalance import REBALANCE_UNMET_SPREADS
 from daemon.api.volumes import VOLUME_LIST
 from daemon.cli.framework import command, json_option, option
@@ -79,6 +80,7 @@ def _gather(session: Session, *, everything: bool) -> Facts:
         facts.routes = session.call(ROUTE_LIST, namespace="*").routes
         facts.alerts = [each for page in session.pages(ALERT_LIST, namespace="*") for each in page.alerts]
         facts.spreads = session.call(REBALANCE_UNMET_SPREADS, namespace="*")
+        facts.private_network = session.call(NETWORK_STATUS, timeout_s=ASKING_NODES_S)
     return facts
 
 

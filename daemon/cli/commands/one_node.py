@@ -35,7 +35,11 @@ def print_node(session: Session, node_id: str, stats: bool, verbose: bool, as_js
 
 def _details(session: Session, answer: NodeResponse, verbose: bool) -> None:
     console = session.console
-    console.lines(view.node_pairs(answer.node, volumes=answer.volumes, time_ns=time.time_ns()))
+    console.lines(
+        view.node_pairs(
+            answer.node, volumes=answer.volumes, private_subnet=answer.private_subnet, time_ns=time.time_ns()
+        )
+    )
     console.section("Drivers", view.drivers(answer.node))
     console.section("Devices", devices.devices(answer.node))
     console.section("Plugin Problems", view.plugin_problems(answer.node))

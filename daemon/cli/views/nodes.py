@@ -7,7 +7,14 @@ from typing import TYPE_CHECKING
 
 from daemon.api.node_list import NodeStub
 from daemon.cli.text import Cell, Report, clean, iso, pairs, short, size, span, status, table
-from daemon.model.node import PLUGIN_PROBLEM, DrainMetadata, Node, NodeQuarantine
+from daemon.model.node import (
+    BEHIND_NAT,
+    PLUGIN_PROBLEM,
+    PRIVATE_NETWORK_PROBLEM,
+    DrainMetadata,
+    Node,
+    NodeQuarantine,
+)
 
 if TYPE_CHECKING:
     from datetime import tzinfo
@@ -48,7 +55,12 @@ def _eligibility(stub: NodeStub) -> str:
 
 
 def node_pairs(
-    node: Node, *, volumes: Sequence[str] = (), time_ns: int = 0, zone: tzinfo | None = None
+    node: Node,
+    *,
+    volumes: Sequence[str] = (),
+    private_subnet: str = "",
+    time_ns: int = 0,
+    zone: tzinfo | None = None,
 ) -> Report:
     """The facts of a node; `volumes` are its dynamic ones, and `time_ns` is the current time."""
     drivers = ",".join(sorted(name for name, info in node.drivers.items() if info.healthy))
@@ -75,6 +87,11 @@ def node_pairs(
         )
     if node.network_problem:
         items.append(("Network", clean(node.network_problem)))
+    if problem := node.attributes.get(PRIVATE_NETWORK_PROBLEM):
+        items.append(("Private Network", f"it takes no part: {problem}"))
+    elif private_subnet:
+        where = ", behind NAT" if BEHIND_NAT in node.attributes else ""
+        items.append(("Private Network", private_subnet + where))
     mark = node.quarantine
     if mark is not None:
         items.append(("Quarantine", clean(_quarantine(mark, zone))))

@@ -38,6 +38,8 @@ class Host:
     assumes_cpu_frequency: bool = False
     #: what is wrong with encamp's own files and libraries.
     damage: str = ""
+    #: the UDP port of the private network; 0 while that is off.
+    tunnel_port: int = 0
 
 
 def notes(host: Host, config: AgentConfig) -> Iterator[HostNote]:
@@ -47,6 +49,8 @@ def notes(host: Host, config: AgentConfig) -> Iterator[HostNote]:
         yield from _address(host, host.own)
         if host.firewall is not None:
             yield from _firewall(host, host.own, host.firewall, config)
+            if host.tunnel_port and config.client.enabled:
+                yield from _tunnel(host, host.own, host.firewall, config)
     if not config.client.enabled:
         return
     if host.dns_blocker == IPTABLES_INPUT:
@@ -156,6 +160,16 @@ def _firewall(
             text=f"{firewall.name} keeps the clients of routes or of the API out",
             advice="Run:",
             commands=tuple(firewall.open_ports(uplink, closed)),
+        )
+
+
+def _tunnel(host: Host, own: Interface, firewall: Ufw | Firewalld, config: AgentConfig) -> Iterator[HostNote]:
+    peers = Traffic(own.device, host.tunnel_port, _private_subnet(own), protocol="udp")
+    if not any(rule.admits(peers) for rule in firewall.rules):
+        yield HostNote(
+            text=f"{firewall.name} closes the UDP port of the private network",
+            advice="Run:",
+            commands=tuple(firewall.open_ports(own.device, [host.tunnel_port], "udp")),
         )
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from daemon.api.diagnosis import HostNote
 from daemon.config.interfaces import machine_interfaces
 from daemon.config.settings import AgentConfig
+from daemon.model.private_network import NetworkSettings
 from daemon.node.host.advice import Host, notes
 from daemon.node.host.firewalls import Firewalld, Ufw
 from daemon.node.network import programs
@@ -24,8 +25,8 @@ from plugins.fingerprint.files import text_of
 _ENGINE_BRIDGES = {"dockerd": "docker0", "podman": "podman0"}
 
 
-def examine(config: AgentConfig, address: str) -> list[HostNote]:
-    """`address`: the one that the machine advertises."""
+def examine(config: AgentConfig, address: str, network: NetworkSettings | None = None) -> list[HostNote]:
+    """`address`: the one that the machine advertises. `network`: the private network, if it is on."""
     bridge = Bridge.of(config.client)
     interfaces = [each for each in machine_interfaces() if each.name != bridge.name]
     cgroups = find_machine()
@@ -39,6 +40,7 @@ def examine(config: AgentConfig, address: str) -> list[HostNote]:
         engine_bridges=[name for program, name in _ENGINE_BRIDGES.items() if shutil.which(program)],
         lacks_memory_cgroup=cgroups is not None and "memory" not in cgroups.controllers,
         damage=damage(),
+        tunnel_port=network.port if network else 0,
         assumes_cpu_frequency=not config.client.cpu_total_compute and _is_frequency_unknown(),
         enforces_selinux=text_of(Path("/sys/fs/selinux/enforce")).strip() == "1",
     )

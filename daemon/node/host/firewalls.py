@@ -17,12 +17,13 @@ _SERVICES = {"http": "80", "https": "443"}
 
 
 class Traffic(NamedTuple):
-    """Incoming TCP connections. `sources`: a range that has some of the clients; "": they may be anywhere."""
+    """Incoming connections. `sources`: a range that has some of the clients; "": they may be anywhere."""
 
     interface: str
     port: int
     sources: str = ""
     is_from_everybody: bool = False
+    protocol: str = "tcp"
 
 
 class Rule(NamedTuple):
@@ -32,9 +33,10 @@ class Rule(NamedTuple):
     sources: str = ""
     #: such as `80,443,20000-32000`.
     ports: str = ""
+    protocol: str = ""
 
     def admits(self, traffic: Traffic) -> bool:
-        if self.interface not in ("", traffic.interface):
+        if self.interface not in ("", traffic.interface) or self.protocol not in ("", traffic.protocol):
             return False
         return self._admits_sources(traffic) and (not self.ports or _has_port(self.ports, traffic.port))
 
@@ -75,8 +77,7 @@ class Ufw:
             r"(?m)^-A ufw6?-user-input (.*)-j (?:ACCEPT|ufw6?-user-limit-accept)$", listed
         ):
             options = dict(re.findall(r"(?:^| )(-i|-s|-p|--dport)s? (\S+)", line))
-            if options.get("-p", "tcp") == "tcp":
-                rules.append(Rule(options.get("-i", ""), options.get("-s", ""), options.get("--dport", "")))
+            rules.append(Rule(*(options.get(name, "") for name in ("-i", "-s", "--dport", "-p"))))
         has_route_rule = re.search(r"(?m)^-A ufw-user-forward .*-j ACCEPT$", listed) is not None
         return cls(rules, forwards=has_route_rule or "-P FORWARD DROP" not in listed)
 
@@ -91,8 +92,8 @@ class Ufw:
         outgoing = [f"ufw route allow in on {interface}"] if interface.startswith("podman") else []
         return [*self.open_interface(interface), *outgoing]
 
-    def open_ports(self, interface: str, ports: Sequence[int]) -> list[str]:
-        return [f"ufw allow {port}/tcp" for port in ports]
+    def open_ports(self, interface: str, ports: Sequence[int], protocol: str = "tcp") -> list[str]:
+        return [f"ufw allow {port}/{protocol}" for port in ports]
 
 
 @dataclass
@@ -126,24 +127,28 @@ class Firewalld:
     def open_interface(self, interface: str) -> list[str]:
         return _now_and_for_good(f"--zone=trusted --change-interface={interface}")
 
-    def open_ports(self, interface: str, ports: Sequence[int]) -> list[str]:
-        options = " ".join(f"--add-port={port}/tcp" for port in ports)
+    def open_ports(self, interface: str, ports: Sequence[int], protocol: str = "tcp") -> list[str]:
+        options = " ".join(f"--add-port={port}/{protocol}" for port in ports)
         return _now_and_for_good(f"--zone={self.zones[interface]} {options}")
 
 
 def _zone_rules(settings: Mapping[str, str], text: str) -> Iterator[Rule]:
     if settings.get("target", "").strip() == "ACCEPT":
         yield Rule()
-    ports = [port for port in settings.get("ports", "").split() if port.endswith("/tcp")]
-    ports += [_SERVICES[name] for name in settings.get("services", "").split() if name in _SERVICES]
-    if ports:
-        yield Rule(ports=",".join(ports))
+    for entry in settings.get("ports", "").split():
+        ports, _, protocol = entry.partition("/")
+        yield Rule(ports=ports, protocol=protocol)
+    for name in settings.get("services", "").split():
+        if name in _SERVICES:
+            yield Rule(ports=_SERVICES[name], protocol="tcp")
     for rich_rule in re.findall(r"(?m)^\s+rule (.*) accept", text):
-        values = dict(re.findall(r'(source address|service name|port)="([^"]*)"', rich_rule))
+        values = dict(re.findall(r'(source address|service name|port|protocol)="([^"]*)"', rich_rule))
         service = values.get("service name", "")
         if not service or service in _SERVICES:
             yield Rule(
-                sources=values.get("source address", ""), ports=_SERVICES.get(service, values.get("port", ""))
+                sources=values.get("source address", ""),
+                ports=_SERVICES.get(service, values.get("port", "")),
+                protocol=values.get("protocol", ""),
             )
 
 

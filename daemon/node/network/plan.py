@@ -22,11 +22,12 @@ from daemon.config.settings import ClientSettings
 from daemon.model.alloc import Allocation
 from daemon.model.job import TaskGroup
 from daemon.model.resources import AllocatedPort
+from plugins.fingerprint.network import OWN_LINK_PREFIX
 
 #: the interface of an allocation inside its own network.
 INSIDE = "eth0"
 #: begins the name of its interface on the node. Network managers claim `e*`, and leave `veth*` alone.
-PORT_PREFIX = "vethx"
+PORT_PREFIX = OWN_LINK_PREFIX
 #: the names that agents before 0.6 have given. A running allocation keeps its name.
 LEGACY_PORT_PREFIX = "enc"
 LEGACY_PORT_PATTERN = LEGACY_PORT_PREFIX + 12 * "[0-9a-f]"

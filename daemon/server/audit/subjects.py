@@ -131,7 +131,7 @@ NAMED = {
     "Machine.Remove": "id",
     "Node.Deregister": "node_id",
     "Network.Enable": "| subnet port force",
-    "Network.Disable": "",
+    "Network.Disable": "| force",
     "NodeMeta.Apply": "id",
     "Server.Join": "| addresses wan",
     "Server.ForceLeave": "id | wan",

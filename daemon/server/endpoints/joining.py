@@ -130,6 +130,7 @@ class JoinEndpoints:
             wall_ns=0,
             ingress=token.ingress,
             source_address=call.caller.address,
+            private_network=state.private_network.settings,
             settings={WILDCARD: False} if WILDCARD in config.inherited else {},
             servers=tuple(api.ServerPortList(server=each) for each in state.servers()),
         )

@@ -87,6 +87,7 @@ class NodeEndpoints:
                 allocated_memory_mb=sum(usage.memory_mb for usage in usages),
                 allocated_disk_mb=sum(usage.disk_mb for usage in usages),
                 allocations=len(held),
+                private_subnet=state.private_network.subnet_of(node.id),
                 volumes=tuple(
                     each.name
                     for each in state.volumes.all()

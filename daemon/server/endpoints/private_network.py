@@ -14,6 +14,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, EncampError, InvalidInput
 from daemon.model.node import Node
 from daemon.model.private_network import MEMBERS_MAX, PRIVATE_NETWORK_SINCE, NetworkSettings, check_settings
+from daemon.model.wording import some_names
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
@@ -22,6 +23,7 @@ from daemon.server.nodes.network_reports import entry_for
 from daemon.server.queries import WAIT_MAX_S
 from daemon.server.routing.to_node import NodeRouter, is_below_level
 from daemon.state.commands import NetworkDisable, NetworkEnable
+from daemon.state.state import State
 
 _NODE_S = 5.0
 _AT_ONCE = 64
@@ -89,10 +91,12 @@ class PrivateNetworkEndpoints:
         ]
 
     @handles(api.NETWORK_DISABLE)
-    async def disable(self, request: api.Write, call: Call) -> api.Empty:
+    async def disable(self, request: api.NetworkDisableRequest, call: Call) -> api.Empty:
         """Raises: Conflict, while jobs use it."""
         if self._context.state.private_network.settings is None:
             return api.Empty(index=self._context.state.index)
+        if not request.force:
+            _check_none_behind_nat(self._context.state)
         changes = await self._context.propose(NetworkDisable(time_ns=self._context.clock.now_ns()))
         return api.Empty(index=changes.index)
 
@@ -211,6 +215,25 @@ def _why_not_asked(node: Node) -> str:
     if is_below_level(node, PRIVATE_NETWORK_SINCE):
         return "its version of encamp has no private network; upgrade it"
     return ""
+
+
+def _check_none_behind_nat(state: State) -> None:
+    """Routes and the mesh may have no other way to such a node. Raises: Conflict."""
+    network = state.private_network
+    if network.users():
+        return  # the log entry refuses that, which no -force changes
+    names = set()
+    for member in network.members():
+        for alloc in state.allocs_by_node(member.peer.node_id) if member.peer.is_behind_nat else ():
+            job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
+            group = job.group(alloc.task_group) if job is not None else None
+            if group is not None and not alloc.terminal and (group.routed or group.connects):
+                names.add(f"{alloc.job_id}@{alloc.namespace}")
+    if names:
+        raise Conflict(
+            f"the private network stays on, because routes or the mesh reach jobs on nodes behind NAT through it: "
+            f"{some_names(list(names))}; move or stop them, or add -force"
+        )
 
 
 def _check_outside(settings: NetworkSettings, node: Node) -> None:

@@ -4,10 +4,12 @@ import pytest
 
 from daemon.api.diagnosis import Diagnosis
 from daemon.api.node_list import NodeStub
+from daemon.api.private_network import NetworkNodeStatus, NetworkStatusResponse
 from daemon.health.facts import Examined, Facts
 from daemon.health.findings import findings
 from daemon.model.backup import BackupRepository, BackupTarget
 from daemon.model.node import DriverInfo
+from daemon.model.private_network import PairState, PairStatus
 from daemon.model.server import ServerHealth
 from daemon.model.volume import BackupPolicy, DynamicVolume
 
@@ -82,3 +84,17 @@ def problems(server=(), node=(), agent=(), state=(), volume=(), ahead_s=100, **m
 def test_a_fault_is_found(fault, check, words):
     [found] = problems(**fault)
     assert found.check == check and words in found.text and found.advice and not problems()
+
+
+def test_idle_broken_pairs_and_nodes_outside_the_private_network_are_notes():
+    broken = PairStatus(peer_id="b", state=PairState.BROKEN)
+    nodes = (
+        NetworkNodeStatus(node_id="a", name="a", subnet="10.83.1.0/24", pairs=(broken,)),
+        NetworkNodeStatus(node_id="b", name="b", subnet="10.83.2.0/24"),
+        NetworkNodeStatus(node_id="c", name="c", problem="wg is missing"),
+    )
+    facts = Facts(NOW, private_network=NetworkStatusResponse(is_enabled=True, nodes=nodes))
+    assert [(finding.level, finding.text) for finding in findings(facts) if finding.check == "Tunnels"] == [
+        ("note", "0 of 1 pair connected in the private network"),
+        ("note", "not in the private network: c: wg is missing"),
+    ]

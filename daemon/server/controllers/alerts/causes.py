@@ -22,8 +22,9 @@ from daemon.model.condition import Phase
 from daemon.model.enums import ClientStatus, JobHealth, JobPhase
 from daemon.model.job import Job, TaskGroup
 from daemon.model.job_kinds import is_system
-from daemon.model.node import BRIDGE_BLOCKED, CUT_OFF, ENGINE_BLOCKED, VOLUME_PROBLEM, Node
+from daemon.model.node import BEHIND_NAT, BRIDGE_BLOCKED, CUT_OFF, ENGINE_BLOCKED, VOLUME_PROBLEM, Node
 from daemon.model.volume import DynamicVolume, source_of
+from daemon.server.controllers.alerts.broken_pairs import deepest_causes, network_alert_id
 from daemon.server.controllers.alerts.cluster_conditions import (
     backup_alert_id,
     down_alert_id,
@@ -97,6 +98,10 @@ class _Facts:
         ]
         #: by node: the id of the alert that it is lost.
         self._down_ids = {alert.node_id: alert.id for alert in self._lost}
+        #: by node: the id of the alert that explains why its private network is blocked.
+        self._pair_causes = deepest_causes(
+            state, {alert.node_id for alert in firing.values()}, self._down_ids
+        )
         #: by namespace and name.
         self._volumes: defaultdict[tuple[str, str], list[DynamicVolume]] = defaultdict(list)
         for volume in state.table("volumes").values():
@@ -105,6 +110,7 @@ class _Facts:
     def links(self) -> Iterator[tuple[str, str]]:
         """Pairs of the ids of an effect and its cause. Either may not be an alert now."""
         yield from self._of_machines()
+        yield from self._of_broken_pairs()
         yield from self._of_volumes()
         yield from self._of_jobs()
         for alert in self._firing.values():
@@ -123,6 +129,28 @@ class _Facts:
                 continue
             for template in "cluster/server/{}", "cluster/ports/{}", "node/{}/ingress", "node/{}/agent":
                 yield template.format(down.machine), down.id
+
+    def _of_broken_pairs(self) -> Iterator[tuple[str, str]]:
+        """The alerts of both ends, and those of the routes that lead through the tunnel."""
+        for node_id, cause in self._pair_causes.items():
+            node = self._state.node(node_id)
+            assert node is not None
+            if network_alert_id(node) != cause:
+                yield network_alert_id(node), cause
+            if BEHIND_NAT not in node.attributes:
+                continue
+            for alloc in self._state.allocs_by_node(node_id):
+                job = self._state.job(alloc.namespace, alloc.job_id)
+                for claim in job.claims if job is not None and not alloc.terminal else ():
+                    if claim.group == alloc.task_group:
+                        yield f"route/{claim.route.id}/unreachable", cause
+
+    def _cause_in_tunnel(self, node: Node, group: TaskGroup) -> str:
+        """The id of the alert that says that the private network fails on this node, if the group needs it; or ""."""
+        is_reached_through_it = BEHIND_NAT in node.attributes and bool(group.routed or group.connects)
+        return (
+            self._pair_causes.get(node.id, "") if group.uses_private_network or is_reached_through_it else ""
+        )
 
     def _of_volumes(self) -> Iterator[tuple[str, str]]:
         for volumes in self._volumes.values():
@@ -235,6 +263,8 @@ class _Facts:
             yield f"node/{node.name}/driver"
         if alloc.id in node.attributes.get(CUT_OFF, "") or (is_failing and _is_blocked(node, group)):
             yield f"node/{node.name}/network"
+        elif is_failing and (cause := self._cause_in_tunnel(node, group)):
+            yield cause
         for request in group.volumes.values():
             if not request.read_only:
                 yield from self._causes_of_volume(node, alloc.namespace, source_of(request, alloc.index))
@@ -273,8 +303,12 @@ class _Facts:
         for alloc in allocs:
             node = self._state.node(alloc.node_id)
             group = job.group(alloc.task_group)
-            if node is not None and group is not None and not alloc.terminal and _is_blocked(node, group):
+            if node is None or group is None or alloc.terminal:
+                continue
+            if _is_blocked(node, group):
                 return f"node/{node.name}/network"
+            if cause := self._cause_in_tunnel(node, group):
+                return cause
         if not job.claims:
             return ""
         outages = [self._ingress_outage(node_id) for node_id in sorted(self._state.routes.settings.approved)]
@@ -300,6 +334,6 @@ def _lacks_driver(node: Node, group: TaskGroup) -> bool:
 
 def _is_blocked(node: Node, group: TaskGroup) -> bool:
     """Whether the node reports that packets of other machines do not reach the network that the group uses."""
-    if BRIDGE_BLOCKED in node.attributes and any(network.mode == "bridge" for network in group.networks):
+    if BRIDGE_BLOCKED in node.attributes and any(network.is_bridged for network in group.networks):
         return True
     return ENGINE_BLOCKED in node.attributes and group.uses_default_engine_network

@@ -35,7 +35,7 @@ _NO_ACCOUNT = (
 _PROBE_PROBLEMS = {
     ProbeResult.UNREACHABLE: (
         "cannot connect to {}; open the dynamic ports in the firewall, or, if that node is behind NAT, "
-        "let it advertise the address of a VPN"
+        "{remedy_for_nat}"
     ),
     ProbeResult.REFUSED: "finds nothing that listens at {}; check the port and the address on which the task listens",
     ProbeResult.CLOSED: (
@@ -52,15 +52,17 @@ class _FailedProbe(NamedTuple):
     result: ProbeResult
 
 
-def _described(probes: list[_FailedProbe]) -> list[str]:
+def _described(state: State, probes: list[_FailedProbe]) -> list[str]:
     """One sentence about the probes that have ended like the first; none if there are none."""
     if not probes:
         return []
     first = probes[0]
     addresses = {probe.address for probe in probes if probe.result is first.result}
-    return [
-        f"ingress node {first.node_name} {_PROBE_PROBLEMS[first.result].format(some_names(list(addresses)))}"
-    ]
+    remedy = "see `encamp cluster network status`"
+    if state.private_network.settings is None:
+        remedy = "turn the private network on with `encamp cluster network enable`"
+    problem = _PROBE_PROBLEMS[first.result].format(some_names(list(addresses)), remedy_for_nat=remedy)
+    return [f"ingress node {first.node_name} {problem}"]
 
 
 def route_warnings(state: State, job: Job) -> Iterator[str]:
@@ -183,7 +185,10 @@ class Status:
         fatal = self._fatal_problems(backend)
         problems = fatal + self._lesser_problems(backend, nodes)
         failure = self._routes.failure_of(backend, reports) if instances else None
-        if failure is not None:
+        if failure is not None and self._unreachable(backend):
+            # that problem has the remedy, and the task's log knows nothing of requests that never arrive
+            problems.append(failure.text)
+        elif failure is not None:
             problems.append(f"{failure.text}; see `encamp job logs -stderr {shlex.quote(claim.job_id)}`")
         certificate = self._certificate(route.host) if route.tls != NO_TLS else None
         if certificate is not None and certificate.problem:
@@ -239,7 +244,7 @@ class Status:
         ]
         problems += self._unreachable(backend)
         problems += self._hanging(backend)
-        problems += _described(self._failed_first_probes(backend, needs_response=True))
+        problems += _described(self._state, self._failed_first_probes(backend, needs_response=True))
         problems += self._without_effect(backend)
         return problems
 
@@ -301,7 +306,9 @@ class Status:
         """Why instances of the job have not given their first response, by route."""
         for backend in self._routes.backends.values():
             if (backend.claim.namespace, backend.claim.job_id) == job.key:
-                for problem in _described(self._failed_first_probes(backend, needs_response=True)):
+                for problem in _described(
+                    self._state, self._failed_first_probes(backend, needs_response=True)
+                ):
                     yield f"An instance of {backend.claim.route.id} is not ready before it responds: {problem}."
 
     def _unreachable(self, backend: Backend) -> list[str]:
@@ -317,7 +324,7 @@ class Status:
         for name, report in self._reports:
             results += [_FailedProbe(name, *probe) for probe in failed_probes(backend, report).items()]
         unconnected = (ProbeResult.UNREACHABLE, ProbeResult.REFUSED)
-        return _described([probe for probe in results if probe.result in unconnected])
+        return _described(self._state, [probe for probe in results if probe.result in unconnected])
 
     def _failed_first_probes(self, backend: Backend, *, needs_response: bool) -> list[_FailedProbe]:
         """Those of the route's new instances that are not ready without a response, or of the others."""

@@ -139,3 +139,28 @@ def test_a_machine_whose_frequency_is_assumed_is_told_how_to_set_it(
     config = AgentConfig(client=ClientSettings(enabled=True, cpu_total_compute=total_mhz))
     advice = [note.advice for note in examine.examine(config, "127.0.0.1")]
     assert any("cpu_total_compute" in text for text in advice) is has_note
+
+
+@pytest.mark.parametrize(
+    ("rule", "is_advised"),
+    [("-p tcp -m tcp --dport 4651", True), ("-p udp -m udp --dport 4651", False), ("-s 10.0.0.0/24", False)],
+)
+def test_ufw_must_admit_the_udp_port_of_the_private_network(rule, is_advised):
+    firewall = Ufw.read(f"{UFW}-A ufw-user-input {rule} -j ACCEPT\n")
+    advised = {
+        line for note in notes(Host([LAN], LAN, firewall, tunnel_port=4651), CONFIG) for line in note.commands
+    }
+    assert ("ufw allow 4651/udp" in advised) == is_advised
+    assert "ufw allow 4651/udp" not in commands(firewall)
+
+
+@pytest.mark.parametrize(("port", "is_advised"), [(4651, True), (80, True), (443, False)])
+def test_firewalld_must_admit_the_udp_port_of_the_private_network(port, is_advised):
+    host = Host(
+        [WAN],
+        WAN,
+        Firewalld.read(ZONES.replace("10.0.0.0/24", ""), "public", ["wan", "encamp"]),
+        tunnel_port=port,
+    )
+    advised = {line for note in notes(host, CONFIG) for line in note.commands}
+    assert (f"firewall-cmd --zone=external --add-port={port}/udp" in advised) == is_advised

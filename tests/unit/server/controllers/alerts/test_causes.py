@@ -12,16 +12,18 @@ from daemon.config.settings import ServerSettings
 from daemon.health.job_health import Assessment
 from daemon.model.alert import Alert
 from daemon.model.enums import ClientStatus, JobHealth, NodeStatus
+from daemon.model.errors import Conflict
 from daemon.model.levels import LEVEL, newest_level
-from daemon.model.node import BRIDGE_BLOCKED, DriverInfo
-from daemon.model.policies import ReschedulePolicy
+from daemon.model.node import BRIDGE_BLOCKED, PRIVATE_NETWORK_BLOCKED, UNREACHABLE_PEERS, DriverInfo
+from daemon.model.policies import Constraint, ReschedulePolicy
+from daemon.model.private_network import Peer, Sighting
 from daemon.model.resources import Network, Port
 from daemon.model.route import NO_TLS, Route
 from daemon.model.service import Service
 from daemon.notify.incidents import incidents
 from daemon.server.controllers.alerts.causes import with_causes
 from daemon.server.nodes import evals
-from daemon.state.commands import NodeStatusUpdate
+from daemon.state.commands import NetworkReport, NodeStatusUpdate
 from tests.support.aclkit import WITH_ACLS, ask, token_for
 from tests.support.serverkit import Kit, make_job
 from tests.support.virtual_time import time_ns
@@ -228,3 +230,103 @@ async def test_a_fault_in_the_rules_for_causes_silences_no_alert(kit, got, monke
     await notifier(kit)
     await kit.run(make_job())
     assert await got.within(100) == [{"cluster/alerts": "firing", JOB: "firing"}]
+
+
+async def private_nodes(kit, count):
+    """The nodes n1 and so on. They are ready for the mode `private`."""
+    nodes = []
+    for number in range(1, count + 1):
+        node = await kit.node(f"n{number}")
+        host = node.node_resources.networks[0]
+        resources = replace(node.node_resources, networks=(host, replace(host, mode="private")))
+        attributes = node.attributes | {"encamp.feature_level": "6"}
+        nodes.append(await kit.node(node.name, attributes=attributes, node_resources=resources))
+    return nodes
+
+
+async def lack(kit, node, *peers, **more):
+    attributes = node.attributes | {PRIVATE_NETWORK_BLOCKED: "it does not reach a peer"} | more
+    if peers:
+        attributes[UNREACHABLE_PEERS] = ",".join(peer.id for peer in peers)
+    await kit.node(node.name, attributes=attributes, node_resources=node.node_resources)
+
+
+async def test_a_node_with_a_closed_firewall_is_one_incident(kit):
+    closed, *others = await private_nodes(kit, 3)
+    await lack(kit, closed, *others)
+    for node in others:
+        await lack(kit, node, closed)
+    cause = "node/n1/network"
+    assert await listed(kit) == {cause: "", "node/n2/network": cause, "node/n3/network": cause}
+
+
+async def test_separate_broken_pairs_are_one_incident_each(kit):
+    first, second, third, fourth = await private_nodes(kit, 4)
+    for node, peer in (first, second), (second, first), (third, fourth), (fourth, third):
+        await lack(kit, node, peer)
+    assert await listed(kit) == {
+        "node/n1/network": "node/n2/network",
+        "node/n2/network": "",
+        "node/n3/network": "node/n4/network",
+        "node/n4/network": "",
+    }
+
+
+async def test_a_broken_router_explains_its_pairs_but_no_other_problem_of_a_peer(kit):
+    broken, second, third = await private_nodes(kit, 3)
+    await lack(kit, broken)
+    await lack(kit, second, broken)
+    await lack(kit, third, broken, **{BRIDGE_BLOCKED: "forwarding is off"})
+    assert await listed(kit) == {
+        "node/n1/network": "",
+        "node/n2/network": "node/n1/network",
+        "node/n3/network": "",
+    }
+
+
+async def test_a_lost_peer_is_no_second_incident(kit):
+    first, second = await private_nodes(kit, 2)
+    await lack(kit, second, first)
+    await lose(kit, first)
+    assert await listed(kit) == {DOWN: "", "node/n2/network": DOWN}
+
+
+async def test_a_job_is_degraded_only_on_both_ends_of_a_broken_pair(kit):
+    await do(kit, api.NETWORK_ENABLE)
+    first, second = await private_nodes(kit, 2)
+    group = {
+        "networks": (Network(mode="private"),),
+        "count": 2,
+        "constraints": (Constraint(operand="distinct_hosts"),),
+    }
+    await serve(kit, make_job(group=group))
+    third = await kit.node("n3")
+    await lack(kit, first, third)
+    assert await listed(kit) == {"node/n1/network": ""}
+    await lack(kit, first, second)
+    await lack(kit, second, first)
+    cause = "node/n2/network"
+    assert await listed(kit) == {cause: "", "node/n1/network": cause, JOB: cause}
+    alerts = {alert.id: alert for alert in (await do(kit, api.ALERT_LIST)).alerts}
+    assert "is degraded: its allocations on n1 and n2 do not reach each other" in alerts[JOB].summary
+    assert alerts[cause].details == ("`encamp cluster network status n2` shows its pairs, and the remedy.",)
+
+
+async def test_the_network_stays_on_for_a_route_behind_nat(kit):
+    await do(kit, api.NETWORK_ENABLE)
+    (home,) = await private_nodes(kit, 1)
+    await serve(kit, make_job(group=ROUTED))
+    edge = await kit.node("n2")
+    for node, letter, sightings in (home, "A", {}), (edge, "B", {home.id: "203.0.113.7:4651"}):
+        peer = Peer(node_id=node.id, public_key=f"{letter * 42}A=", endpoints=("192.168.1.2:4651",))
+        seen = {
+            id_: Sighting(observer_id=node.id, endpoint=at, is_translated=True)
+            for id_, at in sightings.items()
+        }
+        await kit.server.context.propose(NetworkReport(time_ns=time_ns(), peer=peer, sightings=seen))
+    with pytest.raises(
+        Conflict, match="behind NAT through it: web@default; move or stop them, or add -force"
+    ):
+        await do(kit, api.NETWORK_DISABLE)
+    await do(kit, api.NETWORK_DISABLE, force=True)
+    assert not (await do(kit, api.NETWORK_STATUS)).is_enabled

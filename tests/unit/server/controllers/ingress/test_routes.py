@@ -394,6 +394,25 @@ async def test_a_firewall_and_a_missing_ingress_node_are_alerts(kit):
     ]
 
 
+async def test_an_unreachable_instance_is_explained_by_the_network_and_not_by_its_log(kit):
+    await kit.do(api.JOB_REGISTER, job=job(tls="none"))
+    await kit.serve(*await kit.until("the placement", lambda: kit.live("shop")))
+    await kit.route(30)
+    ((instance,),) = (await kit.watch()).pools.values()
+    report = IngressReport(
+        failed_probes={HOST: {f"{instance.address}:{instance.port}": ProbeResult.UNREACHABLE}},
+        error_rates={HOST: ErrorRate(requests=50, errors=50, is_failing=True)},
+    )
+    await kit.watch(report=report)
+    lines = " ".join((await kit.why("shop")).groups[0].lines)
+    assert "`encamp cluster network enable`" in lines
+    assert "100% of the requests" in lines
+    assert "job logs" not in lines
+    await kit.do(api.NETWORK_ENABLE, force=True)
+    await kit.watch(report=report)
+    assert "`encamp cluster network status`" in " ".join((await kit.why("shop")).groups[0].lines)
+
+
 async def test_job_why_names_an_unavailable_route(kit):
     await kit.do(api.JOB_REGISTER, job=job())
     await kit.serve(*await kit.until("the placement", lambda: kit.live("shop")))
