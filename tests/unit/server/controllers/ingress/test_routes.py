@@ -394,8 +394,9 @@ async def test_a_firewall_and_a_missing_ingress_node_are_alerts(kit):
     ]
 
 
+@upgraded
 async def test_an_unreachable_instance_is_explained_by_the_network_and_not_by_its_log(kit):
-    await kit.do(api.JOB_REGISTER, job=job(tls="none"))
+    await kit.do(api.JOB_REGISTER, job=job(tls="none", probe=False))
     await kit.serve(*await kit.until("the placement", lambda: kit.live("shop")))
     await kit.route(30)
     ((instance,),) = (await kit.watch()).pools.values()
