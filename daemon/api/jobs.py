@@ -14,6 +14,7 @@ from daemon.model.job import Job, JobSource
 from daemon.model.launch import Launches
 from daemon.model.metrics import AllocMetric
 from daemon.model.one_off import RUNS_SINCE
+from daemon.model.outlook import GroupOutlook
 from daemon.model.scaling import ScalingEvent
 from daemon.model.summary import GroupSummary
 
@@ -71,11 +72,13 @@ class JobValidateResponse(Answer, frozen=True, kw_only=True):
 class JobPlanRequest(JobRequest, frozen=True, kw_only=True):
     """Dry run of Register."""
 
-    newer: ClassVar[dict[str, int]] = {"only_diff": 3}
+    newer: ClassVar[dict[str, int]] = {"only_diff": 3, "new_volumes": 6}
 
     diff: bool = True
     #: check the job, but do not run the scheduler. The answer has no diff if the job is unchanged.
     only_diff: bool = False
+    #: for a job in the private network: the names of the volumes that its submission would create first.
+    new_volumes: tuple[str, ...] = ()
 
 
 class JobPlanResponse(Answer, frozen=True, kw_only=True):
@@ -89,6 +92,8 @@ class JobPlanResponse(Answer, frozen=True, kw_only=True):
     warnings: tuple[str, ...] = ()
     next_periodic_launch_ns: int = 0
     node_pool: str = ""
+    #: only for a job in the private network.
+    outlook: tuple[GroupOutlook, ...] = ()
 
 
 class JobAvailability(Wire, frozen=True, kw_only=True):

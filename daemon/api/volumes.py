@@ -1,5 +1,7 @@
 """Messages about dynamic host volumes. Pure."""
 
+from typing import ClassVar
+
 from daemon.api.access import Filtered, InNamespace, OwnNode
 from daemon.api.base import Answer, Empty, IdQuery, Query, Write
 from daemon.api.operation import Kind, Operation
@@ -12,6 +14,8 @@ from daemon.model.volume import DynamicVolume, VolumeClaim, VolumeOutcome
 class VolumePutRequest(Write, frozen=True, kw_only=True):
     """Create, register or change a volume. `is_new`: the caller has made up its id."""
 
+    newer: ClassVar[dict[str, int]] = {"is_private": 6}
+
     volume: DynamicVolume
     is_new: bool = False
     #: the client does not know the `backup` block, so the stored one stays.
@@ -20,6 +24,8 @@ class VolumePutRequest(Write, frozen=True, kw_only=True):
     job_id: str = ""
     #: that job has data on a node, so the servers must not choose one.
     needs_known_node: bool = False
+    #: it is for groups in the private network, so its node must be able to take them.
+    is_private: bool = False
 
 
 class VolumeDeleteRequest(Write, frozen=True, kw_only=True):

@@ -51,8 +51,11 @@ def prepare_project(
         shipment.publish()
         if needs.deployed_job is None:
             # its volumes decide on which node a new project runs, and so which one pulls its images
-            _write_needed(session, job, needs)
-            return shipment.pin(), source
+            _write_needed(session, job, needs, is_pinned_later=True)
+            marked = shipment.pin()
+            if job.uses_private_network and needs.backup is not None:
+                _write_needed(session, marked, needs)
+            return marked, source
         marked = shipment.pin()
     if needs.successor is not None and updates.has_new_images(job, marked, needs.deployed_job):
         successor, source, needs = needs.successor
@@ -61,10 +64,10 @@ def prepare_project(
     return marked, source
 
 
-def _write_needed(session: Session, job: Job, needs: Needs) -> None:
+def _write_needed(session: Session, job: Job, needs: Needs, *, is_pinned_later: bool = False) -> None:
     from daemon.cli.apply.resources import needed
 
-    for resource in needed(job, needs):
+    for resource in needed(job, needs, is_pinned_later=is_pinned_later):
         if resource.compare(session).action:
             resource.write(session)
             if resource.key.kind == "variable" and needs.deployed:

@@ -33,7 +33,7 @@ def exclusive_data(group: TaskGroup) -> str:
         return "a sticky ephemeral disk"
     if group.sticky_node:
         return "the data of sticky_node"
-    return "the volumes of keep_anonymous_volumes" if group.keep_anonymous_volumes else ""
+    return "the volumes of keep_anonymous_volumes" if may_have_anonymous_volume(group) else ""
 
 
 def writable_mounts(group: TaskGroup) -> list[str]:
@@ -85,6 +85,13 @@ def anonymous_paths(group: TaskGroup, task: Task) -> list[str]:
 def leaves_anonymous_volume_unused(group: TaskGroup) -> bool:
     """Whether its pins prove that none of its containers has an anonymous volume."""
     return all(task.image_pin is not None and not anonymous_paths(group, task) for task in group.tasks)
+
+
+def may_have_anonymous_volume(group: TaskGroup) -> bool:
+    """In the private network, a volume that its pins prove unused must not keep a group on a node."""
+    if not group.keep_anonymous_volumes:
+        return False
+    return not (group.uses_private_network and leaves_anonymous_volume_unused(group))
 
 
 def _is_shared(volume: VolumeRequest) -> bool:

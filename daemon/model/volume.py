@@ -12,7 +12,7 @@ A binding records on which node an allocation index has written its data. Unlike
 outlives the job.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from typing import Any, ClassVar
 
@@ -20,6 +20,7 @@ from msgspec.structs import replace
 
 from daemon.model.base import Wire
 from daemon.model.job import Job, TaskGroup, VolumeRequest
+from daemon.model.local_data import may_have_anonymous_volume
 from daemon.model.policies import Constraint
 
 SINGLE_WRITER = "single-node-single-writer"
@@ -442,7 +443,9 @@ def requests_of(job_id: str, group: TaskGroup) -> list[VolumeRequest]:
 
     That implied volume exists only after a container has needed it.
     """
-    implied = [VolumeRequest(name=anonymous_name(job_id, group.name))] if group.keep_anonymous_volumes else []
+    implied = (
+        [VolumeRequest(name=anonymous_name(job_id, group.name))] if may_have_anonymous_volume(group) else []
+    )
     return [*group.volumes.values(), *implied]
 
 
@@ -471,6 +474,22 @@ def bindings_in_force(job: Job, group: TaskGroup, bindings: Iterable[Binding]) -
         return 0 if binding.group == group.name else 1
 
     return [min(candidates, key=own_first) for candidates in by_index_and_volume.values()]
+
+
+def data_nodes(
+    job: Job, bindings: Sequence[Binding], volumes: Sequence[DynamicVolume]
+) -> dict[str, set[str]]:
+    """By node id, the names of the volumes that the job cannot run without; "" stands for host paths."""
+    by_node: dict[str, set[str]] = {}
+    for group in job.task_groups:
+        for binding in bindings_in_force(job, group, bindings):
+            if binding.index < group.count:
+                by_node.setdefault(binding.node_id, set()).add(binding.volume)
+        for request in group.volumes.values() if group.is_wanted else ():
+            named = [volume for volume in volumes if volume.name == source_of(request, 0)]
+            if len(named) == 1:
+                by_node.setdefault(named[0].node_id, set()).add(named[0].name)
+    return by_node
 
 
 def shut_out(

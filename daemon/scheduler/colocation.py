@@ -15,7 +15,7 @@ from daemon.fleet.columns import Ints, Mask
 from daemon.fleet.deltas import STATE_WORDS, amounts
 from daemon.model.job import Job, TaskGroup
 from daemon.model.one_off import Home
-from daemon.model.volume import source_of
+from daemon.model.volume import data_nodes, source_of
 from daemon.scheduler.context import PlanContext
 from daemon.scheduler.fit.feasible import Check, present
 from daemon.scheduler.rank.ranker import Ranker
@@ -111,10 +111,19 @@ def _nodes_by_volume(plan: PlanContext) -> dict[str, set[str]]:
 
 
 def _current(plan: PlanContext) -> int:
-    """The row of the job's newest allocation that stays on its node; -1: there is none."""
+    """The row of the job's newest allocation that stays on its node; -1: there is none.
+
+    Allocations of a version that was spread count last: the job gathers where the others are, or else at its data.
+    """
+    spread = {job.version for job in plan.input.old_jobs if job.uses_private_network}
     allocs = [each for each in plan.input.allocs if not each.terminal and each.id not in plan.working.ended]
-    for alloc in sorted(allocs, key=lambda each: -each.create_index):
-        row = plan.working.row(alloc.node_id)
+    allocs.sort(key=lambda each: -each.create_index)
+    node_ids = [alloc.node_id for alloc in allocs if alloc.job_version not in spread]
+    if spread:
+        node_ids += data_nodes(plan.job, plan.input.bindings, plan.input.volumes)
+        node_ids += [alloc.node_id for alloc in allocs]
+    for node_id in node_ids:
+        row = plan.working.row(node_id)
         if row >= 0 and STATE_WORDS[int(plan.fleet.state[row])] not in _LEFT:
             return row
     return -1

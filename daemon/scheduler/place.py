@@ -87,8 +87,16 @@ class Placer:
         checks = self._checks.get(group.name)
         if checks is None:
             checks = suited(self.plan.job, group, self.plan.fleet).checks
+            if group.has_storage and group.uses_private_network:
+                checks = [self._open_for_data(check, group) for check in checks]
             checks = self._checks[group.name] = [*checks, *self.volumes.checks(group)]
         return checks
+
+    def _open_for_data(self, check: Check, group: TaskGroup) -> Check:
+        """A node behind NAT that has the group's data is the only one on which it could run."""
+        if check.kind != "nat":
+            return check
+        return Check(check.kind, check.reason, check.mask | self.volumes.nodes_with_data(group))
 
     def _preferences_of(self, group: TaskGroup) -> Preferences:
         preferences = self._preferences.get(group.name)

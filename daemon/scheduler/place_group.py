@@ -132,6 +132,7 @@ class GroupPlacer(GroupContext):
         if freed >= 0:
             ranker.changed(freed)
         if row < 0:
+            self._discount_overlapped(request)
             row = self._pick(request)
         eviction = None
         if (row < 0 or ranker.keys[row] == CLOSED) and not request.to_node:
@@ -225,9 +226,21 @@ class GroupPlacer(GroupContext):
         nodes = reschedule.penalised_nodes(request.previous) if request.reschedule else ()
         return [self.plan.working.row(node) for node in nodes]
 
+    def _discount_overlapped(self, request: Replace) -> None:
+        """A spread must not avoid the node of the allocation that will stop, or two replicas may end on another."""
+        working = self.plan.working
+        home = working.row(request.previous.node_id)
+        if request.overlaps == request.previous.id and home >= 0 and self.group.uses_private_network:
+            working.counts(working.leaving, self.group.name)[home] += 1
+
     def _pick(self, request: Replace) -> int:
-        disk = self.group.ephemeral_disk
-        preferred = self.plan.working.row(request.previous.node_id) if disk.is_inherited else -1
+        group = self.group
+        # clients know the address of a fixed port
+        keeps_address = (
+            group.uses_private_network and group.networks[0].reserved_ports and not request.reschedule
+        )
+        stays = group.ephemeral_disk.is_inherited or keeps_address
+        preferred = self.plan.working.row(request.previous.node_id) if stays else -1
         return self._best(self._penalised(request), preferred)
 
     def _best(self, penalised: Sequence[int] = (), preferred: int = -1) -> int:

@@ -107,7 +107,7 @@ def _kind(fields: Fields, reader: Reader) -> Kind:
     cpu = _number(fields, reader, "cpu", None)
     memory = _number(fields, reader, "memory", None)
     drivers = tuple(fields.values.get("drivers", DEFAULT_DRIVERS))
-    modes = tuple(fields.values.get("network_modes", ("host", "bridge")))
+    modes = tuple(fields.values.get("network_modes", ("host", "bridge", "private")))
     attributes = {
         "kernel.name": "linux",
         "os.name": "linux",

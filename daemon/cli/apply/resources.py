@@ -28,10 +28,12 @@ from daemon.jobspec.render import render_diff
 from daemon.model.base import encode
 from daemon.model.enums import JobType
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
-from daemon.model.job import Job, JobSource
+from daemon.model.job import Job, JobSource, Task, TaskGroup
+from daemon.model.local_data import anonymous_paths, may_have_anonymous_volume
 from daemon.model.policies import Constraint
 from daemon.model.rollout import for_region
 from daemon.model.seeds import SEEDED_SUFFIX, writable_copies
+from daemon.model.shared_volumes import circle_of, volume_constraints
 from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume, anonymous_name, node_changes
 
 if TYPE_CHECKING:
@@ -231,6 +233,8 @@ class HostVolume(Resource):
     needs_known_node: bool = False
     #: the name of that project.
     project: str = ""
+    #: if that project is in the private network: its groups that must be on this volume's node.
+    private_groups: tuple[str, ...] = ()
 
     def merged(self, other: HostVolume) -> HostVolume:
         """Of two declarations, a volume file wins. One that only adds a backup block leaves the rest to the project."""
@@ -262,7 +266,8 @@ class HostVolume(Resource):
                     each.node_id
                     for page in pages
                     for each in page.allocations
-                    if self.inherits or not each.terminal
+                    if (self.inherits or not each.terminal)
+                    and (not self.private_groups or each.task_group in self.private_groups)
                 ),
                 "",
             )
@@ -282,6 +287,14 @@ class HostVolume(Resource):
             return _changed(found, self.spec, (*node_changes(found, self.spec), "backup"))
         if self.spec.backup is None:
             return Difference()
+        if (
+            self.private_groups
+            and (count := sum(other.name == found.name for other in self._all(session))) > 1
+        ):
+            session.console.warn(
+                f'{count} nodes have a volume "{found.name}", one for each replica, and only one of them is backed '
+                "up; keep that data in a named volume, or set `x-encamp: {stateless: true}`"
+            )
         difference = _changed(found, self.spec, ("backup",))
         if difference.action and found.backup is not None and self._is_of_others(found):
             session.console.warn(
@@ -322,7 +335,8 @@ class HostVolume(Resource):
                 spec,
                 self.key.namespace,
                 is_new=found is None,
-                job_id=self.job_id,
+                job_id="" if self.private_groups else self.job_id,
+                is_private=bool(self.private_groups),
                 needs_known_node=self.needs_known_node,
             )
         if self.upload and (found is None or found.is_unfilled):
@@ -512,8 +526,7 @@ class DeclaredJob(Resource):
 
 def project_volume(job: Job, name: str) -> DynamicVolume:
     """A new volume of a Compose project."""
-    groups = (each for each in job.task_groups if each.is_wanted and (job.colocate or each.volumes))
-    constraints = dict.fromkeys((*job.constraints, *(each for group in groups for each in group.constraints)))
+    constraints = volume_constraints(job, name)
     return DynamicVolume(
         id=str(uuid.uuid4()),
         name=name,
@@ -548,13 +561,40 @@ def _own_volume(job: Job, needs: Needs, name: str) -> DynamicVolume:
     return volume
 
 
-def needed(job: Job, needs: Needs, region: str = "") -> Iterator[Resource]:
-    """The volumes and variables of a Compose project."""
+def _with_deployed_pins(job: Job, deployed: Job | None) -> Job:
+    """A task without a pin keeps the deployed one while the name of its image stays."""
+
+    def pinned(group: TaskGroup, task: Task) -> Task:
+        stored = deployed.task(group.name, task.name) if deployed is not None else None
+        if task.image_pin is not None or stored is None or stored.pinnable_image != task.pinnable_image:
+            return task
+        return replace(task, image_pin=stored.image_pin)
+
+    return job.with_tasks(pinned)
+
+
+def _backs_up_anonymous(job: Job, group: TaskGroup, *, is_pinned_later: bool) -> bool:
+    """A spread project gets no empty volumes, which would be on any node, and be missed when that is lost."""
+    if not job.uses_private_network:
+        return group.keep_anonymous_volumes and job.colocate
+    if is_pinned_later:
+        return any(anonymous_paths(group, task) for task in group.tasks)
+    return may_have_anonymous_volume(group)
+
+
+def needed(job: Job, needs: Needs, region: str = "", *, is_pinned_later: bool = False) -> Iterator[Resource]:
+    """The volumes and variables of a Compose project. `is_pinned_later`: without those that only a pin can call for."""
     from daemon.compose.folders import Filling
 
+    if job.uses_private_network:
+        job = _with_deployed_pins(job, needs.deployed_job)
     names = dict(needs.volumes)
     if needs.backup is not None:
-        groups = (group for group in job.task_groups if group.keep_anonymous_volumes and job.colocate)
+        groups = (
+            group
+            for group in job.task_groups
+            if _backs_up_anonymous(job, group, is_pinned_later=is_pinned_later)
+        )
         names |= {anonymous_name(job.id, group.name): True for group in groups}
     homes = {home.volume: home for home in needs.homes.values()}
     before = needs.deployed_job.task_groups if needs.deployed_job is not None else ()
@@ -562,15 +602,22 @@ def needed(job: Job, needs: Needs, region: str = "") -> Iterator[Resource]:
     # a folder is registered where the other volumes are
     for name in sorted(names, key=lambda name: name == needs.place.volume and not needs.place.node_id):
         home = homes.get(name)
+        beside = (*names, *(anonymous_name(job.id, group.name) for group in before if job.colocate))
+        private_groups: tuple[str, ...] = ()
+        if job.uses_private_network:
+            circle = circle_of(job, name)
+            beside = tuple(sorted(circle.volumes))
+            private_groups = tuple(group.name for group in circle.groups)
         yield HostVolume(
             Key("volume", region, job.namespace, name),
             _own_volume(job, needs, name) if names[name] else None,
-            beside=(*names, *(anonymous_name(job.id, group.name) for group in before if job.colocate)),
+            beside=beside,
+            private_groups=private_groups,
             job_id=job.id if job.colocate or has_copies else "",
             upload=str(home.path) if home is not None and home.filling is Filling.UPLOAD else "",
             inherits=has_copies,
             project=job.id,
-            needs_known_node=needs.place.volume in names,
+            needs_known_node=needs.place.volume in names and needs.place.volume in beside,
         )
     for path, items in needs.variables.items():
         yield Secrets(Key("variable", region, job.namespace, path), items)

@@ -50,12 +50,18 @@ def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbos
     job, _, needs = job_file.load(console, settings, file=file, **given)
     job = read_folders(job, file).job
     changes = False
+    new_volumes: tuple[str, ...] = ()
     with connect.session(settings, console) as session:
         if needs is not None and (missing := _missing(session, job, needs)):
             console.note("\n".join(clean(f"`job run` would {action} the {key}.") for key, action in missing))
-            job, changes = _without(job, {key.name for key, _ in missing if key.kind == "volume"}), True
+            changes = True
+            names = {key.name for key, _ in missing if key.kind == "volume"}
+            if job.uses_private_network:
+                new_volumes = tuple(sorted(names))
+            else:
+                job = _without(job, names)
         for region in job.multiregion.names if job.multiregion is not None else [settings.region]:
-            at: dict[str, Any] = {"namespace": job.namespace, "region": region}
+            at: dict[str, Any] = {"namespace": job.namespace, "region": region, "new_volumes": new_volumes}
             answer = session.call(JOB_PLAN, job=job, diff=diff or json_output, timeout_s=PLAN_S, **at)
             changes = changes or bool(view.changes(answer.annotations) or answer.failed_tg_allocs)
             if json_output:
@@ -92,7 +98,8 @@ def _missing(session: Session, job: Job, needs: Needs) -> list[tuple[Key, str]]:
     except (Conflict, PermissionDenied) as refusal:
         session.console.note(f"`job run` would fail: {refusal.message}")
     warn_of_docker_volumes(session, needs)
-    return [(each.key, action) for each in needed(job, needs) if (action := each.compare(session).action)]
+    resources = needed(job, needs, is_pinned_later=True)
+    return [(each.key, action) for each in resources if (action := each.compare(session).action)]
 
 
 def _require_rights_of_submitter(session: Session, job: Job, needs: Needs) -> None:

@@ -153,7 +153,9 @@ def restore(
         if options["force"]:
             _await_node_statuses(session, session.namespace)
         own = _backed_up_volumes_of(session, job)
-        volumes = _with_snapshot(session, _without(own, options["excluded"]), options["snapshot"])
+        wanted = _without(own, options["excluded"])
+        volumes = _with_snapshot(session, wanted, options["snapshot"])
+        _warn_of_other_sets(session, wanted, volumes)
         volumes = _without_leftovers(session, volumes, _summaries(session, session.namespace))
         if not with_linked:
             _require_unlinked(session, job, own)
@@ -276,6 +278,16 @@ def _with_snapshot(session: Session, volumes: list[DynamicVolume], snapshot: str
     rows = (each for page in session.pages(REPOSITORY_LIST) for each in page.repositories)
     names = {each.volume_name for each in rows if snapshot[:8] in each.snapshots}
     return [each for each in volumes if each.name in names] or volumes
+
+
+def _warn_of_other_sets(session: Session, wanted: list[DynamicVolume], chosen: list[DynamicVolume]) -> None:
+    if len(chosen) == len(wanted):
+        return
+    restored = set().union(*(_keys_of_set(session, volume) for volume in chosen))
+    if others := sorted({volume.name for volume in wanted if volume.key not in restored}):
+        session.console.warn(
+            f"the snapshot is of a backup without {', '.join(others)}, which keep their present data"
+        )
 
 
 def _keys_of_set(session: Session, volume: DynamicVolume) -> set[tuple[str, str, str]]:

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from daemon.api.jobs import JobPlanResponse
 from daemon.cli.text import Report, Spans, Styled, clean, iso, title
 from daemon.cli.views.metrics import failures
+from daemon.cli.views.outlook import outlook
 from daemon.jobspec.difftypes import JobDiff
 from daemon.model.annotation import GroupAnnotation
 
@@ -63,7 +64,7 @@ def dry_run(answer: JobPlanResponse, *, verbose: bool = False, with_diff: bool =
         lines.append(Styled("- All tasks successfully allocated.", "green"))
     if answer.next_periodic_launch_ns:
         lines.append(f"- If submitted now, its first launch is at {iso(answer.next_periodic_launch_ns)}.")
-    return [*lines, ""]
+    return [*lines, "", *outlook(answer.outlook)]
 
 
 _MARK_STYLE = {"+": "green", "-": "red", "+/-": "yellow"}

@@ -79,6 +79,7 @@ async def plan(exchange: Exchange) -> dict[str, Any]:
         "JobModifyIndex": answer.job_modify_index,
         "NextPeriodicLaunch": time_text(answer.next_periodic_launch_ns),
         "Warnings": _listed([*exchange.warnings, *answer.warnings], "warning"),
+        **({"Outlook": answer.outlook} if answer.outlook else {}),
     }
 
 

@@ -84,6 +84,12 @@ def check_service(group: TaskGroup, task: Task | None, service: Service, report:
         modes += ("driver",)
     elif group.has_own_network:
         modes += ALLOC_MODES
+    if group.uses_private_network:
+        report.need(
+            "alloc_ipv6" not in (service.address_mode, *(check.address_mode for check in service.checks)),
+            "address_mode",
+            'the private network has no IPv6 addresses: use address_mode = "alloc"',
+        )
     one_of(report, "provider", service.provider, ("consul", "nomad"))
     if not report.defers(service.name) and not SERVICE_NAME.match(service.name):
         message = f'"{service.name}" is not a valid service name'

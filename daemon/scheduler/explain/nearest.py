@@ -16,7 +16,9 @@ from daemon.fleet.columns import Ints, Mask
 from daemon.fleet.deltas import STATE_WORDS
 from daemon.fleet.fleet import RESOURCES
 from daemon.model.metrics import AllocMetric, NearestMiss
+from daemon.model.node import PRIVATE_NETWORK_PROBLEM
 from daemon.model.policies import Constraint
+from daemon.model.resources import PRIVATE_MODE
 from daemon.model.wording import many
 from daemon.scheduler.explain.report import GroupView, build_metric, capacity_checks, distinct_checks
 from daemon.scheduler.explain.unit_lack import core_words, device_words
@@ -131,6 +133,12 @@ class Shortfall:
             return f'host volume "{check.subject}" is read-only, but the group requires write access'
         if kind in _VOLUME_LACKS:
             return _VOLUME_LACKS[kind].format(subject=check.subject)
+        if kind == "nat":
+            return "the node is behind NAT, and the job names neither it nor its pool"
+        if kind == "network" and check.subject == PRIVATE_MODE:
+            column = fleet.column(f"attr.{PRIVATE_NETWORK_PROBLEM}")
+            why = column.get(row) if column is not None else None
+            return "the node is not in the private network" + (f": {why}" if why else "")
         if kind == "network":
             column = fleet.column(f"attr.network.{check.subject}.problem")
             why = column.get(row) if column is not None else None
@@ -207,6 +215,8 @@ class Shortfall:
             if self._suffix(check.subject, int(rows[0])):
                 return f'set operator = "semver" in the constraint {check.reason} ({nodes} would be feasible)'
             return f"drop or relax the constraint {check.reason} ({nodes} would be feasible)"
+        if kind == "network" and check.subject == PRIVATE_MODE:
+            return f"let {name} join the private network; `encamp cluster network status` shows what it lacks"
         if kind == "free_cores":
             return f"free {many(check.subject, 'core')} on {name}, or add a node"
         if kind == "port":
@@ -256,6 +266,7 @@ _SIMPLE = {
     "device": "add a node with the devices, or repair those of {name} ({nodes} would be feasible)",
     "free_device": "free the devices that are in use on {name}, or add a node with more",
     "host_network": 'configure host_network "{subject}" on {name} ({nodes} would be feasible)',
+    "nat": "name {name} in a constraint, or give it a node pool and name that: it is behind NAT",
     "network": 'enable network mode "{subject}" on {name}',
     "distinct_hosts": "add a node, lower the count, or drop distinct_hosts (the job is on {nodes} already)",
     "distinct_property": "add a node with a new value, or raise the limit of distinct_property",

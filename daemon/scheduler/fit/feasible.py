@@ -20,8 +20,10 @@ from daemon.fleet.deltas import DRIVER_DETECTED, DRIVER_HEALTHY
 from daemon.fleet.fleet import Fleet
 from daemon.model.job import RESTRICTED_BINDS_SINCE, Job, TaskGroup
 from daemon.model.levels import ATTRIBUTE, LEVEL, OLDEST, Newer, newest
+from daemon.model.node import BEHIND_NAT
 from daemon.model.policies import Constraint
 from daemon.scheduler.fit.addresses import is_own, offering
+from daemon.scheduler.fit.nat import names_its_nodes
 from daemon.scheduler.fit.operators import DISTINCT
 from daemon.scheduler.fit.targets import constraint_mask, escapes, remember
 from daemon.scheduler.fit.unit_ask import UnitAsk, offers, unit_ask
@@ -110,6 +112,8 @@ def feasibility_checks(job: Job, group: TaskGroup, fleet: Fleet) -> list[Check]:
         if network.mode not in ("host", "none", ""):
             mask = present(fleet, f"mode.{network.mode}")
             checks.append(Check("network", f'network mode "{network.mode}" missing', mask, network.mode))
+        if group.uses_private_network and not names_its_nodes(job.node_pool, seen):
+            checks.append(Check("nat", "behind NAT", ~present(fleet, f"attr.{BEHIND_NAT}")))
         named = (port.host_network for port in (*network.reserved_ports, *network.dynamic_ports))
         for alias in dict.fromkeys(name for name in named if not is_own(name)):
             mask = cached(fleet, ("host network", alias), partial(offering, fleet, alias))

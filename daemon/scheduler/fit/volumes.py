@@ -21,6 +21,7 @@ from daemon.fleet.fleet import Fleet
 from daemon.model.alloc import Allocation
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup, VolumeRequest
+from daemon.model.local_data import may_have_anonymous_volume
 from daemon.model.plan import EvalInput
 from daemon.model.volume import (
     READY,
@@ -58,7 +59,32 @@ class GroupVolumes:
         #: the claims on sticky volumes that no live allocation holds.
         self._unmet_claims = [claim for claim in self._claims if claim.alloc_id not in live]
         self._bindings = input_.bindings
+        if input_.volumes:
+            self._bindings += tuple(self._to_backed_up_volumes())
         self._bindings_cache: dict[str, dict[int, list[Binding]]] = {}
+
+    def _to_backed_up_volumes(self) -> Iterator[Binding]:
+        """Bindings that lead new allocations to the anonymous volume that was created for its backups.
+
+        On another node, they would write to a second one, which has none.
+        """
+        for group in self.job.task_groups:
+            name = anonymous_name(self.job.id, group.name)
+            volume = next((volume for volume in self._volumes_by_name.get(name, ()) if volume.backup), None)
+            if volume is not None and group.uses_private_network:
+                bound = {binding.index for binding in self._bindings if binding.volume == name}
+                for index in sorted(set(range(group.count)) - bound):
+                    yield Binding(group=group.name, index=index, volume=name, node_id=volume.node_id)
+
+    def nodes_with_data(self, group: TaskGroup) -> Mask:
+        """Rows of the nodes that have one of the group's volumes, or to which it is bound."""
+        mask = np.zeros(self.fleet.length, dtype=np.bool_)
+        for request in group.volumes.values():
+            if request.type != "csi":
+                mask |= self._any_index_check(request, group.count if request.per_alloc else 1).mask
+        for binding in bindings_in_force(self.job, group, self._bindings):
+            mask |= self._binding_check(binding).mask
+        return mask
 
     def needs_checks_per_alloc(self, group: TaskGroup) -> bool:
         """True when the feasible nodes can differ between the group's allocations."""
@@ -118,7 +144,7 @@ class GroupVolumes:
     def checks(self, group: TaskGroup) -> list[Check]:
         """The checks that apply to every allocation of the group."""
         found = [*map(self._binding_check, self._shared_bindings(group))]
-        if group.keep_anonymous_volumes:
+        if may_have_anonymous_volume(group):
             found += self._readiness_checks(anonymous_name(self.job.id, group.name))
         is_system = self.job.type in (JobType.SYSTEM, JobType.SYSBATCH)
         for request in group.volumes.values():

@@ -13,7 +13,9 @@ from daemon.model.deployment import Deployment, is_to_retry
 from daemon.model.enums import Trigger
 from daemon.model.job import Job
 from daemon.model.job_kinds import is_parent
+from daemon.model.outlook import GroupOutlook
 from daemon.model.plan import Attempt
+from daemon.model.volume import DynamicVolume
 from daemon.scheduler.reconcile.run_limits import limited
 from daemon.server.context import ServerContext
 from daemon.server.controllers.launches.periodic import fresh
@@ -29,10 +31,20 @@ class DryRunner:
         self._context = context
         self._leader = leader
 
-    async def run(self, job: Job) -> tuple[Attempt, dict[str, tuple[str, ...]]]:
+    async def outlook(self, job: Job, new_volumes: tuple[DynamicVolume, ...]) -> tuple[GroupOutlook, ...]:
+        """Where the job's groups would be after its whole deployment."""
+        from daemon.server.endpoints.outlook import at_once, outlook
+
+        attempt, _ = await self.run(at_once(job), new_volumes)
+        fleet = self._leader().evaluation.tracker.fleet
+        return outlook(self._context.state, fleet, job, attempt.plan, new_volumes)
+
+    async def run(
+        self, job: Job, new_volumes: tuple[DynamicVolume, ...] = ()
+    ) -> tuple[Attempt, dict[str, tuple[str, ...]]]:
         """The attempt that would follow the registration of `job`, and plain words for what would not fit.
 
-        For a periodic or parameterized job, it is the attempt of one launch.
+        For a periodic or parameterized job, it is the attempt of one launch. `new_volumes` count as existing.
         """
         from daemon.server.why.job import explained
 
@@ -62,6 +74,7 @@ class DryRunner:
             item,
             job=without_repeats(state, planned),
             old_jobs=old_jobs,
+            volumes=item.volumes + new_volumes,
             allocs=tuple(resubmitted(planned, each) for each in item.allocs),
             deployment=_deployment_after_submission(item.deployment, stored, planned),
         )

@@ -15,7 +15,15 @@ from typing import NamedTuple
 from daemon.api.jobs import JobRequest
 from daemon.model.job import Job
 from daemon.rpc.dispatch import Call
-from daemon.server import address_advice, consul_advice, edition_steps, env_steps, job_steps, place_steps
+from daemon.server import (
+    address_advice,
+    consul_advice,
+    edition_steps,
+    env_steps,
+    job_steps,
+    network_steps,
+    place_steps,
+)
 from daemon.server.context import ServerContext
 from daemon.server.controllers import dependencies
 from daemon.server.controllers.csi import jobs as csi
@@ -87,6 +95,8 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Check(uploads.check_uploads),
     Check(env_steps.check_values),
     Check(check_node_of_schedules),
+    Check(network_steps.check_network),
+    Check(network_steps.check_gathering),
     Check(job_steps.check_kind),
     Guard(job_steps.refuse_change_of_run, tuple(Purpose)),
     Guard(edition_steps.require_edition),
@@ -94,6 +104,7 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Guard(place_steps.require_evaluation_priority, (Purpose.REGISTER,)),
     Guard(volumes.require_data_after_revert, (Purpose.REVERT,)),
     Guard(uploads.require_uploads, (Purpose.REVERT, Purpose.SCALE)),
+    Guard(network_steps.require_network_and_data, (Purpose.REVERT, Purpose.SCALE)),
     Guard(volumes.require_mount_rights, (Purpose.REGISTER, Purpose.DIFF, Purpose.REVERT)),
     Guard(volumes.require_data_after_update, (Purpose.REGISTER,)),
     Guard(place_steps.require_limits_for_revert, (Purpose.REVERT,)),
@@ -104,6 +115,8 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Change(job_steps.repeat_version, (Purpose.REVERT,)),
     Warn(consul_advice.warn_of_missing_consul),
     Warn(address_advice.warn_of_closed_networks),
+    Warn(network_steps.warn_of_split_segments),
+    Warn(network_steps.warn_of_replicas_with_one_volume, (Purpose.REGISTER,)),
     Warn(variables.warn_of_unreadable_variables),
     Warn(volumes.warn_of_mount_rights, (Purpose.PLAN,)),
     Warn(csi.warn_of_host_volumes),

@@ -14,7 +14,7 @@ from daemon.api import catalog as api
 from daemon.model.alloc import DesiredTransition
 from daemon.model.enclosure import Enclosure
 from daemon.model.encrypted_env import has_encrypted_env
-from daemon.model.enums import Trigger
+from daemon.model.enums import JobType, Trigger
 from daemon.model.env_overrides import WaitingEnv
 from daemon.model.errors import InvalidInput, NotFound, NotLeader
 from daemon.model.job import Job, JobSource
@@ -154,6 +154,7 @@ class JobEndpoints:
     async def plan(self, request: api.JobPlanRequest, call: Call) -> api.JobPlanResponse:
         """What Register would do: the diff, and the scheduler's plan, nothing written."""
         from daemon.jobspec.diff import annotate, diff_jobs
+        from daemon.server.endpoints.outlook import planned_volumes
 
         purpose = Purpose.DIFF if request.only_diff else Purpose.PLAN
         admitted = self._admission.admit(purpose, request, call)
@@ -169,10 +170,13 @@ class JobEndpoints:
                 job_modify_index=before.job_modify_index if before else 0,
                 warnings=admitted.warnings,
             )
+        new_volumes = planned_volumes(state, job, request.new_volumes) if request.new_volumes else ()
         # with thousands of groups this takes seconds, and the event loop of a leader must not block for so long
         comparing = asyncio.ensure_future(in_thread(diff_jobs, before, job)) if request.diff else None
         try:
-            attempt, explanations = await self._dry_runner.run(job)
+            attempt, explanations = await self._dry_runner.run(job, new_volumes)
+            has_outlook = job.uses_private_network and job.type is JobType.SERVICE
+            outlook = await self._dry_runner.outlook(job, new_volumes) if has_outlook else ()
             failed = attempt.evaluation.failed_tg_allocs
             # the dry run of a parent job plans one launch; do not show that as a change if the job is the same
             is_unchanged_parent = is_parent(job) and before is not None and same_spec(before, job)
@@ -189,6 +193,7 @@ class JobEndpoints:
             explanations=explanations,
             warnings=admitted.warnings,
             node_pool=job.node_pool,
+            outlook=outlook,
             job_modify_index=before.job_modify_index if before is not None else 0,
             next_periodic_launch_ns=next_ns(job, None, self._context.clock.wall_ns()),
         )

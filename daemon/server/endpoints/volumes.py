@@ -120,7 +120,10 @@ class VolumeEndpoints:
                 host_path_nodes = (binding.node_id for binding in bindings if not binding.volume)
                 wanted = replace(wanted, node_id=next(host_path_nodes, ""))
             wanted = limited_volume(state, space, wanted)
-            return await self._write(placed(state, wanted, may_choose=not request.needs_known_node))
+            record = placed(
+                state, wanted, may_choose=not request.needs_known_node, is_private=request.is_private
+            )
+            return await self._write(record)
 
     @handles(api.VOLUME_DELETE)
     async def delete(self, request: api.VolumeDeleteRequest, call: Call) -> Empty:

@@ -14,6 +14,7 @@ from daemon.model.launch import Launches
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.launches.controller import INTERVAL_S, RETRY_NS
+from daemon.server.controllers.launches.pauses import pausing_volume
 from daemon.server.controllers.launches.periodic import Due, due, next_ns
 from daemon.server.controllers.launches.runs import scheduled_run
 from daemon.server.controllers.subscriptions import Changed, Subscription, on_jobs
@@ -96,6 +97,8 @@ class ScheduleController(Controller):
         namespace, job_id, group_name = key
         job = self._context.state.job(namespace, job_id)
         assert job is not None
+        if pausing_volume(self._context.state, job, self._context.clock.now_ns()) is not None:
+            return  # it stays due
         now_ns = self._context.clock.wall_ns()
         try:
             for launch in due(as_periodic(job, group_name), self._plans[key], now_ns):

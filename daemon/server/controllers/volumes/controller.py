@@ -30,6 +30,7 @@ from daemon.model.volume import (
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.disruptions.grants import Grants
+from daemon.server.controllers.launches.pauses import awaits_run
 from daemon.server.controllers.subscriptions import Changed, Subscription, on_nodes, on_topic
 from daemon.server.controllers.volumes import rules
 from daemon.server.controllers.volumes.found import successor
@@ -229,7 +230,7 @@ class VolumeController(Controller):
         disruption = Disruption.MOVE if operation.kind == MOVE else Disruption.BACKUP
         for key, group in blocking:
             self._grants.waits.note(key, group, disruption, now_ns)
-        if blocking:
+        if blocking or (operation.kind != RESTORE and awaits_run(state, operation, users, now_ns)):
             return
         if why := self.planner().why_not_now(records):
             await self.end_step(volume, step=None, error=why)

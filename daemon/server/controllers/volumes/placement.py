@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Sequence
 from pathlib import PurePosixPath
 
 from msgspec.structs import replace
 
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound
-from daemon.model.node import Node
+from daemon.model.node import BEHIND_NAT, Node
+from daemon.model.resources import PRIVATE_MODE
 from daemon.model.scopes import DEFAULT
 from daemon.model.volume import (
     DELETING,
@@ -23,6 +25,7 @@ from daemon.model.volume import (
     node_changes,
     plugin_attribute,
 )
+from daemon.scheduler.fit.nat import names_its_nodes
 from daemon.scheduler.fit.operators import holds
 from daemon.scheduler.fit.targets import value_on
 from daemon.state.state import State
@@ -49,11 +52,23 @@ class VolumesByNode:
         return tuple(self._found.get(node_id, ()))
 
 
-def placed(state: State, wanted: DynamicVolume, *, may_choose: bool = True) -> DynamicVolume:
-    """The record of a new volume, on the suitable node with the fewest volumes. Raises: Conflict."""
+def placed(
+    state: State,
+    wanted: DynamicVolume,
+    *,
+    may_choose: bool = True,
+    is_private: bool = False,
+    planned: Sequence[DynamicVolume] = (),
+) -> DynamicVolume:
+    """The record of a new volume, on the suitable node with the fewest volumes. Raises: Conflict.
+
+    `is_private`: it is for groups in the private network. `planned`: volumes that count as if they existed.
+    """
     others = VolumesByNode(state)
     nodes = [node for node in state.nodes() if wanted.node_id in ("", node.id)]
     reasons = {node.id: why_not(node, wanted, others.of(node.id)) for node in nodes}
+    if is_private and not wanted.node_id:
+        reasons = {node.id: reasons[node.id] or _why_not_private(node, wanted) for node in nodes}
     good = [node for node in nodes if not reasons[node.id]]
     if not good:
         counts = Counter(reasons.values()).most_common(5)
@@ -63,7 +78,8 @@ def placed(state: State, wanted: DynamicVolume, *, may_choose: bool = True) -> D
         raise Conflict(
             "several nodes could have the project's folder; name one with `x-encamp: {node: NAME}`"
         )
-    node = min(good, key=lambda node: (len(others.of(node.id)), node.id))
+    more = Counter(volume.node_id for volume in planned)
+    node = min(good, key=lambda node: (len(others.of(node.id)) + more[node.id], node.id))
     record = replace(
         wanted, node_id=node.id, node_pool=node.node_pool, state=PENDING, revision=1, modify_index=0
     )
@@ -72,6 +88,14 @@ def placed(state: State, wanted: DynamicVolume, *, may_choose: bool = True) -> D
             f"node {node.name} cannot create a volume from a snapshot or an archive; upgrade its agent"
         )
     return replace(record, adoption=Adoption.ANY) if lacks_identity(state, record) else record
+
+
+def _why_not_private(node: Node, wanted: DynamicVolume) -> str:
+    if all(network.mode != PRIVATE_MODE for network in node.node_resources.networks):
+        return "it is not in the private network; see `encamp cluster network status`"
+    if BEHIND_NAT in node.attributes and not names_its_nodes(wanted.node_pool, wanted.constraints):
+        return "it is behind NAT, and the job names neither it nor its pool"
+    return ""
 
 
 def is_current(state: State, node_id: str) -> bool:

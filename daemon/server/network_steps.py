@@ -1,0 +1,81 @@
+"""The steps of admission for jobs that use the private network, or leave it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from daemon.model.errors import InvalidInput
+from daemon.model.job import COMPOSE_META, Job
+from daemon.model.shared_volumes import common_volumes
+from daemon.model.volume import data_nodes
+from daemon.server.submission import Submission
+
+
+def check_network(submission: Submission) -> Iterator[str]:
+    job = submission.job
+    if submission.state.private_network.settings is None and job.uses_private_network and not job.stop:
+        what = "`spread: true`" if COMPOSE_META in job.meta else 'mode = "private"'
+        yield f"{what} needs the private network, which is off; `encamp cluster network enable` turns it on"
+
+
+def check_gathering(submission: Submission) -> Iterator[str]:
+    """A job that was spread may have left its data on several nodes, and would then fit on none."""
+    job, current, state = submission.job, submission.current, submission.state
+    if not (job.colocate and current is not None and current.uses_private_network):
+        return
+    by_node = data_nodes(job, state.volumes.bindings(*job.key), state.volumes.of_job(job))
+    if len(by_node) > 1:
+        places = []
+        for node_id, names in by_node.items():
+            node = state.node(node_id)
+            data = ", ".join(sorted(name or "host paths" for name in names))
+            places.append(f"{data} on {node.name if node is not None else 'a node that is gone'}")
+        yield (
+            f"the job cannot run on one node, because its data is on several ({'; '.join(sorted(places))}); "
+            "bring it together with `encamp volume move`"
+        )
+
+
+def require_network_and_data(submission: Submission) -> None:
+    """Both checks, for a revert and for scaling. Raises: InvalidInput."""
+    if problems := [*check_network(submission), *check_gathering(submission)]:
+        raise InvalidInput(f"job {submission.job.id!r} was not changed: {'; '.join(problems)}")
+
+
+def warn_of_split_segments(submission: Submission) -> Iterator[str]:
+    """A segment of the private network is not connected to one of the same name on a bridge."""
+    job, state = submission.job, submission.state
+    own = _segments(job) if state.private_network.settings is not None else set()
+    if not own:
+        return
+    opposite = {(name, not is_private) for name, is_private in own}
+    for other in state.jobs(job.namespace):
+        if other.id == job.id or other.stop or other.parent_id:
+            continue
+        for name, _ in sorted(opposite & _segments(other)):
+            yield (
+                f'the network "{name}" does not connect this job to "{other.id}", because only one of them uses '
+                'the private network; give both `spread: true` (in a job file, mode = "private"), or neither'
+            )
+
+
+def _segments(job: Job) -> set[tuple[str, bool]]:
+    """Their names, each with whether it is private."""
+    return {
+        (segment.name, group.uses_private_network)
+        for group in job.task_groups
+        for network in group.networks
+        for segment in network.segments
+    }
+
+
+def warn_of_replicas_with_one_volume(submission: Submission) -> Iterator[str]:
+    job = submission.job
+    for group in job.task_groups:
+        if group.count > 1 and group.uses_private_network and group.volumes:
+            names = [volume.name for volume in submission.state.volumes.of_job(job)]
+            if shared := [name for name in common_volumes(group) if names.count(name) == 1]:
+                yield (
+                    f'the {group.count} replicas of "{group.name}" stay on one node, because they share the volume '
+                    f'"{shared[0]}"; `encamp help deploy` shows the alternatives'
+                )

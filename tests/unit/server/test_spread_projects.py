@@ -1,0 +1,326 @@
+"""Where a server places a Compose project with `spread: true`, in virtual time, with nodes that the test plays."""
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.cli.apply.resources import HostVolume, needed
+from daemon.cli.views.outlook import outlook
+from daemon.compose.edition import Deployed
+from daemon.config.settings import ServerSettings
+from daemon.jobspec.diagnostics import render
+from daemon.model.backup import RESTIC_ATTRIBUTE, BackupTarget
+from daemon.model.enums import ClientStatus
+from daemon.model.errors import InvalidInput
+from daemon.model.levels import ATTRIBUTE, LEVEL
+from daemon.model.node import BEHIND_NAT, PRIVATE_NETWORK_PROBLEM, DriverInfo, NodeNetwork
+from daemon.model.pins import ImagePin
+from daemon.model.private_network import NetworkSettings
+from daemon.model.volume import Step, VolumeOutcome, plugin_attribute
+from daemon.server.config import ServerConfig
+from daemon.state.commands import NetworkDisable, NetworkEnable
+from tests.support.compose_projects import read
+from tests.support.serverkit import Kit, make_job, make_node
+
+ATTRIBUTES = {
+    **make_node().attributes,
+    ATTRIBUTE: str(LEVEL),
+    RESTIC_ATTRIBUTE: "true",
+    plugin_attribute("mkdir"): "1",
+    "driver.docker": "1",
+}
+DB = 'db: {image: db, restart: always, volumes: ["data:/data"]}'
+BACKUP = ', backup: {target: offsite, cron: "@yearly"}'
+
+
+def web(image="web", replicas=2, keys=""):
+    deploy = f"{{replicas: {replicas}, update_config: {{order: start-first}}}}"
+    return f"web: {{image: {image}, restart: always, deploy: {deploy}, {keys}}}"
+
+
+class Cluster:
+    """An image whose name begins with `keeping` has a VOLUME."""
+
+    def __init__(self, kit, folder):
+        self.kit, self.folder, self.state = kit, folder, kit.server.context.state
+        self.reported = set()
+
+    async def call(self, operation, **fields):
+        return await self.kit.call(operation, operation.request(**fields))
+
+    async def add(self, name, attributes=None, modes=("host", "bridge", "private"), **more):
+        networks = tuple(NodeNetwork(device="eth0", ip="10.0.0.1", mode=mode) for mode in modes)
+        return await self.kit.node(
+            name,
+            attributes=ATTRIBUTES | (attributes or {}),
+            drivers={name: DriverInfo(detected=True, healthy=True) for name in ("docker", "mock_driver")},
+            node_resources=replace(make_node().node_resources, networks=networks),
+            **more,
+        )
+
+    def converted(self, *services, top="spread: true"):
+        text = "name: shop\nservices:\n" + "".join(f"  {service}\n" for service in services)
+        text += f"volumes: {{data: , media: , cache: }}\nx-encamp: {{edition: 3, {top}}}"
+        result = read(self.folder, text, lambda *_: Deployed(None, LEVEL, common_level=LEVEL))
+        assert result.job is not None, render(result.diagnostics)
+
+        def pinned(_, task):
+            image = task.config["image"]
+            volumes = ("/var/lib/x",) if image.startswith("keeping") else ()
+            contents = {"amd64": image.encode().hex().ljust(64, "0")}
+            return replace(task, image_pin=ImagePin(image=image, contents=contents, volumes=volumes))
+
+        return replace(result.job, namespace="default").with_tasks(pinned), result.needs
+
+    async def deploy(self, *services, top="spread: true"):
+        job, needs = self.converted(*services, top=top)
+        for volume in needed(job, needs):
+            assert isinstance(volume, HostVolume)
+            nodes = {known.name: known.node_id for known in self.state.volumes.all()}
+            if volume.key.name not in nodes:
+                spec = replace(volume.spec, node_id=next(filter(None, map(nodes.get, volume.beside)), ""))
+                await self.call(
+                    api.VOLUME_PUT, volume=spec, is_new=True, is_private=bool(volume.private_groups)
+                )
+        answer = await self.kit.run(job)
+        await self.settle()
+        return answer
+
+    async def as_node(self, node_id, operation, **fields):
+        return await self.call(
+            operation, node_id=node_id, secret_id=self.kit.nodes[node_id].secret_id, **fields
+        )
+
+    async def settle(self, rounds=8):
+        for _ in range(rounds):
+            for volume in self.state.volumes.all():
+                if volume.state == "pending":
+                    outcome = VolumeOutcome(revision=volume.revision, host_path=f"/{volume.storage_id}")
+                    await self.as_node(volume.node_id, api.NODE_REPORT_VOLUME, id=volume.id, outcome=outcome)
+            await self.kit.end_stopped()
+            for alloc in self.kit.live("shop"):
+                if not alloc.is_healthy:
+                    await self.kit.report(
+                        self.kit.nodes[alloc.node_id], alloc, ClientStatus.RUNNING, healthy=True
+                    )
+            await asyncio.sleep(3)
+
+    def nodes(self, group):
+        return sorted(alloc.node_name for alloc in self.kit.live("shop") if alloc.task_group == group)
+
+    def volumes(self):
+        return {volume.name: self.state.node(volume.node_id).name for volume in self.state.volumes.all()}
+
+    async def drain(self, name, **fields):
+        [node_id] = (node.id for node in self.kit.nodes.values() if node.name == name)
+        await self.call(
+            api.NODE_DRAIN, node_id=node_id, **(fields or {"drain_spec": api.DrainSpec(deadline_ns=-1)})
+        )
+        await self.settle()
+
+    async def plan(self, *services):
+        job, needs = self.converted(*services)
+        return await self.call(api.JOB_PLAN, job=job, new_volumes=tuple(needs.volumes))
+
+
+@pytest.fixture
+async def empty(tmp_path):
+    kit = await Kit(ServerConfig(data_dir=None, server=ServerSettings(heartbeat_grace_s=36000.0))).start()
+    await kit.server.context.propose(NetworkEnable(time_ns=1, settings=NetworkSettings()))
+    cluster = Cluster(kit, tmp_path)
+    await cluster.call(api.TARGET_PUT, target=BackupTarget(name="offsite", repository="/backups"))
+    yield cluster
+    await kit.close()
+
+
+@pytest.fixture
+async def cluster(empty):
+    for name in ("n1", "n2", "n3"):
+        await empty.add(name)
+    return empty
+
+
+@pytest.mark.parametrize("names", [["n1", "n2"], ["n1", "n2", "n3"]])
+async def test_replicas_stay_apart_through_start_first_releases_although_one_node_is_fuller(empty, names):
+    await empty.add(names[0])
+    await empty.kit.run_and_settle(make_job("ballast", count=20))
+    for name in names[1:]:
+        await empty.add(name)
+    for image in ("one", "two", "three"):
+        await empty.deploy(web(image, len(names)))
+        assert empty.nodes("web") == names
+        assert len({alloc.job_version for alloc in empty.kit.live("shop")}) == 1
+
+
+async def test_the_next_release_uses_a_node_that_has_returned(cluster):
+    await cluster.deploy(web("one", 3))
+    await cluster.drain("n3")
+    assert len(cluster.nodes("web")) == 3 and "n3" not in cluster.nodes("web")
+    await cluster.drain("n3", mark_eligible=True)
+    await cluster.deploy(web("two", 3))
+    assert cluster.nodes("web") == ["n1", "n2", "n3"]
+
+
+async def test_a_fixed_port_stays_on_its_node(cluster):
+    await cluster.deploy(web("one", 1, 'ports: ["8080:80"]'))
+    [home] = cluster.nodes("web")
+    ballast = make_job("ballast", count=20)
+    other = next(name for name in ("n1", "n2") if name != home)
+    constraints = cluster.converted(DB, top=f"node: {other}")[0].constraints
+    await cluster.kit.run_and_settle(replace(ballast, constraints=constraints))
+    await cluster.deploy(web("two", 1, 'ports: ["8080:80"]'))
+    assert cluster.nodes("web") == [home]
+
+
+async def test_only_services_that_share_a_volume_stay_together(cluster):
+    worker = 'worker: {image: w, restart: always, volumes: ["cache:/c", "media:/m"]}'
+    answer = await cluster.deploy(DB, web(keys='volumes: ["media:/m"]'), worker)
+    homes = cluster.volumes()
+    assert homes["shop-media"] == homes["shop-cache"] != homes["shop-data"]
+    assert cluster.nodes("web") == cluster.nodes("worker") * 2 == [homes["shop-media"]] * 2
+    assert 'share the volume "shop-media"' in str(answer.warnings)
+
+
+async def test_a_project_with_backups_spreads_and_gathers_again_around_its_data(cluster):
+    await cluster.deploy(DB, web(), top="spread: false" + BACKUP)
+    home = cluster.volumes()["shop.web.anonymous"]
+    await cluster.deploy(DB, web(), top="spread: true" + BACKUP)
+    assert cluster.nodes("db") == [home] and len(set(cluster.nodes("web"))) == 2
+    await cluster.deploy(DB, web("two"), top="spread: true" + BACKUP)
+    await cluster.call(api.JOB_REVERT, job_id="shop", job_version=0)
+    await cluster.settle()
+    assert cluster.nodes("db") + cluster.nodes("web") == [home] * 3
+    assert {alloc.job_version for alloc in cluster.kit.live("shop")} == {3}
+
+
+async def test_only_an_image_with_a_volume_gets_one_for_backups_and_runs_there(cluster):
+    await cluster.deploy(DB, web(), "cache: {image: keeping, restart: always}", top="spread: true" + BACKUP)
+    homes = cluster.volumes()
+    assert sorted(homes) == ["shop-data", "shop.cache.anonymous"]
+    assert cluster.nodes("cache") == [homes["shop.cache.anonymous"]]
+
+
+async def test_a_project_with_data_on_two_nodes_cannot_lose_spread(cluster):
+    services = DB, web(keys='volumes: ["media:/m"]')
+    await cluster.deploy(*services)
+    with pytest.raises(InvalidInput, match=r"shop-data on n1; shop-media on n2.*volume move"):
+        await cluster.deploy(*services, top="spread: false")
+
+
+async def test_a_plan_shows_what_survives_before_anything_exists(cluster):
+    services = DB, web(keys="depends_on: [db]"), "cache: {image: c, restart: always, depends_on: [web]}"
+    answer = await cluster.plan(*services)
+    assert not answer.failed_tg_allocs and not cluster.volumes()
+    assert [
+        (row.group, len(set(row.nodes)), row.on_loss, row.volumes, row.needs) for row in answer.outlook
+    ] == [
+        ("db", 1, "waits", ("shop-data",), ()),
+        ("web", 2, "continues", (), ("db",)),
+        ("cache", 1, "replaced", (), ("db",)),
+    ]
+
+
+async def test_a_plan_names_the_nodes_of_an_unchanged_project_and_the_volume_that_holds_replicas(cluster):
+    services = DB, web(keys='volumes: ["media:/m"]'), "many: {image: c, restart: always, scale: 2}"
+    await cluster.deploy(*services)
+    rows = (await cluster.plan(*services)).outlook
+    assert [list(row.nodes) for row in rows] == [cluster.nodes(name) for name in ("db", "web", "many")]
+    assert [row.is_held_together for row in rows] == [False, True, False]
+    assert "they share the volume shop-media" in str(outlook(rows))
+
+
+async def test_nothing_is_submitted_planned_or_reverted_while_the_network_is_off(cluster):
+    await cluster.deploy(web())
+    await cluster.deploy(web(), top="spread: false")
+    await cluster.kit.server.context.propose(NetworkDisable(time_ns=1))
+    job, _ = cluster.converted(web())
+    for operation, fields in (
+        (api.JOB_REGISTER, {"job": job}),
+        (api.JOB_PLAN, {"job": job, "only_diff": True}),
+        (api.JOB_REVERT, {"job_id": "shop", "job_version": 0}),
+    ):
+        with pytest.raises(InvalidInput, match="encamp cluster network enable"):
+            await cluster.call(operation, **fields)
+
+
+async def test_a_network_that_a_colocated_project_has_too_is_warned_of(cluster):
+    other, _ = cluster.converted(web(), top="spread: false")
+    await cluster.kit.run(replace(other, id="proxy", name="proxy"))
+    assert '"shop_default" does not connect this job to "proxy"' in str(
+        (await cluster.deploy(web())).warnings
+    )
+
+
+async def test_a_node_outside_the_network_is_explained(empty):
+    await empty.add("n1", {PRIVATE_NETWORK_PROBLEM: "wg is missing"}, modes=("host", "bridge"))
+    await empty.deploy(web())
+    why = str(await empty.kit.why("shop"))
+    assert "wg is missing" in why and "encamp cluster network status" in why
+
+
+@pytest.mark.parametrize(
+    ("top", "pool", "node"),
+    [("", "default", "n2"), (", node: n1", "default", "n1"), (", node_pool: home", "home", "n1")],
+)
+async def test_a_node_behind_nat_gets_only_a_project_that_names_it_or_its_pool(empty, top, pool, node):
+    await empty.add("n1", {BEHIND_NAT: "true"}, node_pool=pool)
+    await empty.add("n2")
+    await empty.deploy(DB, web(), top="spread: true" + top)
+    assert empty.nodes("db") + empty.nodes("web") == [node] * 3
+
+
+async def test_a_node_behind_nat_keeps_the_service_whose_volume_it_has(empty):
+    await empty.add("n1", {BEHIND_NAT: "true"})
+    await empty.deploy(DB, top="spread: false")
+    await empty.deploy(DB, web())
+    assert [alloc.job_version for alloc in empty.kit.live("shop")] == [1]
+    assert "behind NAT" in str(await empty.kit.why("shop"))
+
+
+class TestBackupsBesideScheduledRuns:
+    @pytest.fixture
+    async def cluster(self, cluster):
+        await cluster.deploy(
+            DB, 'report: {image: r, x-encamp: {cron: "*/10 * * * *"}}', top="spread: true" + BACKUP
+        )
+        return cluster
+
+    @staticmethod
+    async def back_up(cluster):
+        """Until the node has uploaded what it can while the database runs."""
+        await cluster.call(api.VOLUME_BACKUP, id="shop-data")
+        while cluster.state.volumes.all()[0].step in (Step.CHECK, Step.UPLOAD):
+            await TestBackupsBesideScheduledRuns.end_step(cluster)
+        if cluster.state.volumes.all()[0].step_to_perform:
+            await TestBackupsBesideScheduledRuns.end_step(cluster)
+        await asyncio.sleep(5)
+
+    @staticmethod
+    async def end_step(cluster, **fields):
+        [volume] = cluster.state.volumes.all()
+        step = {"operation_id": volume.operation.id, "volume_id": volume.id, "step": volume.step}
+        await cluster.as_node(volume.node_id, api.NODE_REPORT_STEP, **step, has_ended=True, **fields)
+
+    @pytest.mark.parametrize("hangs", [False, True])
+    async def test_a_pause_waits_for_a_run_but_not_for_ever(self, cluster, hangs):
+        run_id = (await cluster.call(api.PERIODIC_FORCE, job_id="shop", group="report")).job_id
+        await self.back_up(cluster)
+        await asyncio.sleep(60)
+        assert cluster.state.volumes.all()[0].step is Step.WAIT
+        if not hangs:
+            [alloc] = cluster.kit.live(run_id)
+            await cluster.kit.report(cluster.kit.nodes[alloc.node_id], alloc, ClientStatus.COMPLETE)
+        await asyncio.sleep(1800 if hangs else 5)
+        assert cluster.state.volumes.all()[0].step is Step.PAUSED_BACKUP
+
+    async def test_a_run_that_is_due_in_a_pause_starts_after_it(self, cluster):
+        for run in cluster.state.runs_of("default", "shop"):
+            await cluster.kit.purge(run.id)
+        await self.back_up(cluster)
+        await asyncio.sleep(601)
+        assert not cluster.state.runs_of("default", "shop")
+        await cluster.call(api.VOLUME_CANCEL, id="shop-data")
+        await asyncio.sleep(5)
+        assert len(cluster.state.runs_of("default", "shop")) == 1
