@@ -16,12 +16,14 @@ REACHED_S = 20.0
 
 
 def _awaited_node(session: Session) -> Node:
-    """The agent's node, once another one has reached it or it has a problem; at the latest after `REACHED_S`."""
+    """The agent's node, once another one has reached it or it cannot join; at the latest after `REACHED_S`."""
     node_id = session.call(api.AGENT_HEALTH).node_id
 
     def is_settled() -> bool:
-        node = session.call(api.NODE_GET, id=node_id).node
-        return _takes_part(node) or PRIVATE_NETWORK_PROBLEM in node.attributes
+        response = session.call(api.NODE_GET, id=node_id)
+        # a new member has a problem until another node has reached it
+        cannot_join = not response.private_subnet and PRIVATE_NETWORK_PROBLEM in response.node.attributes
+        return cannot_join or _takes_part(response.node)
 
     with session.console.patience("the private network"):
         wait_until(is_settled, REACHED_S)
@@ -35,7 +37,9 @@ def report(session: Session, settings: NetworkSettings) -> None:
     node = _awaited_node(session)
     status = f"`encamp cluster network status {shlex.quote(node.name)}` on a server"
     if problem := node.attributes.get(PRIVATE_NETWORK_PROBLEM):
-        console.warn(f"it takes no part in the private network yet: {clean(problem)}")
+        console.warn(
+            f"it takes no part in the private network yet: {clean(problem)}\nIt keeps trying; {status} shows the result."
+        )
     elif not _takes_part(node):
         console.warn(
             f"no other node has reached it through the private network yet. Open the UDP port {settings.port} in "

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Collection
+from typing import NamedTuple
 
 import click
 from msgspec.structs import replace
@@ -56,13 +57,12 @@ def enable(session: Session, subnet: str, port: int | None, force: bool) -> int:
     console.progress([*section("Left out; they join as soon as they can", reasons), ""])
     console.progress(["Waiting for the nodes to connect..."])
     left_out = {obstacle.node_id for obstacle in enabled.left_out}
-    nodes, pairs = _settled(session, left_out)
-    expected = [node for node in nodes if node.subnet or not (force and node.problem)]
-    if is_working(expected, pairs):
-        console.line(_success(sum(bool(node.subnet) and not node.is_down for node in nodes)))
-        console.lines(view.problems(nodes, pairs))
+    outcome = _settled(session, left_out, expects_all=not (force and enabled.was_enabled))
+    if outcome.is_working:
+        console.line(_success(sum(bool(node.subnet) and not node.is_down for node in outcome.nodes)))
+    console.lines(view.problems(outcome.nodes, outcome.pairs))
+    if outcome.is_working:
         return 0
-    console.lines(view.problems(nodes, pairs))
     console.flush()
     console.warn(
         "the private network is on, but does not connect all nodes yet. They keep\n"
@@ -71,19 +71,30 @@ def enable(session: Session, subnet: str, port: int | None, force: bool) -> int:
     return 2
 
 
-def _settled(session: Session, left_out: Collection[str]) -> tuple[list[api.NetworkNodeStatus], list[Pair]]:
-    """The other nodes and their pairs, as soon as none is on its way, or after `CONNECT_S`. Raises: Conflict."""
+class _Outcome(NamedTuple):
+    """The nodes that were not left out, and their pairs."""
+
+    nodes: list[api.NetworkNodeStatus]
+    pairs: list[Pair]
+    is_working: bool
+
+
+def _settled(session: Session, left_out: Collection[str], *, expects_all: bool) -> _Outcome:
+    """Wait until the nodes have joined and no pair is connecting, at most for `CONNECT_S`. Raises: Conflict.
+
+    Without `expects_all`, only the members count.
+    """
     until = time.monotonic() + CONNECT_S
     while True:
         response = session.call(api.NETWORK_STATUS, timeout_s=api.ASKING_NODES_S)
         if not response.is_enabled:
             raise Conflict("somebody has turned the private network off again")
         nodes = [node for node in response.nodes if node.subnet or node.node_id not in left_out]
+        expected = [node for node in nodes if node.subnet or expects_all]
         pairs = pairs_of(nodes)
-        is_joining = any(not node.problem for node in troubled(nodes))
         is_connecting = any(pair.state is PairState.CONNECTING for pair in pairs)
-        if not (is_joining or is_connecting) or time.monotonic() >= until:
-            return nodes, pairs
+        if not (troubled(expected) or is_connecting) or time.monotonic() >= until:
+            return _Outcome(nodes, pairs, is_working(expected, pairs))
         time.sleep(POLL_S)
 
 

@@ -33,7 +33,7 @@ def test_a_new_node_learns_whether_it_takes_part(monkeypatch, capsys, mode, attr
     node = make_node(attributes=attributes)
     networks = (NodeNetwork(device="eth0", ip="10.0.0.1", mode=mode),)
     node = replace(node, node_resources=replace(node.node_resources, networks=networks))
-    response = SimpleNamespace(node=node, node_id=node.id)
+    response = SimpleNamespace(node=node, node_id=node.id, private_subnet="")
     session = SimpleNamespace(console=Console(), call=lambda *_, **__: response)
     private_network.report(session, NetworkSettings(port=4700))
     printed = capsys.readouterr()

@@ -62,7 +62,7 @@ def script_enable(agent, *statuses, **fields):
 
 
 def test_enable_prints_the_firewalls_lines_and_waits_until_all_are_connected(agent, encamp):
-    joining = network(3, n3={"subnet": "", "pairs": ()})
+    joining = network(3, n3={"subnet": "", "pairs": (), "problem": "it has not joined yet"})
     script_enable(agent, joining, network(3, lambda *_: PairState.CONNECTING), network(3))
     result = encamp("cluster", "network", "enable", "-port", "4700")
     assert (result.code, result.err) == (0, "")
@@ -93,10 +93,11 @@ def test_enable_stops_waiting(agent, encamp, monkeypatch):
 @pytest.mark.parametrize(
     ("options", "is_left_out", "code"), [((), False, 2), (("-force",), False, 0), (("-force",), True, 0)]
 )
-def test_enable_names_a_node_that_takes_no_part(agent, encamp, options, is_left_out, code):
+def test_enable_names_a_node_that_takes_no_part(agent, encamp, options, is_left_out, code, monkeypatch):
+    monkeypatch.setattr(cluster_network, "CONNECT_S", 0)
     obstacle = api.NodeObstacle(node_id="id-3", name="n3", reason="wg is missing")
     status = network(3, n3={"subnet": "", "pairs": (), "problem": "wg is missing"})
-    script_enable(agent, status, left_out=(obstacle,) if is_left_out else ())
+    script_enable(agent, status, left_out=(obstacle,) if is_left_out else (), was_enabled=not is_left_out)
     result = encamp("cluster", "network", "enable", *options)
     assert result.code == code
     assert rows(result).count("n3: wg is missing") == 1
