@@ -256,6 +256,7 @@ class Agent:
             self._node.preflight_endpoints,
             self._node.image_endpoints,
             self._node.usage,
+            self._node.private_network,
             *filter(None, [self._node.ingress]),
             NodeMonitor(self._monitor),
             self._diagnosis,

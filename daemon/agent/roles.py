@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 import encamp
 from daemon.config.generated import inherited, not_inherited
+from daemon.config.keys import split
 from daemon.config.settings import AgentConfig
 from daemon.node.config import NodeConfig
 
@@ -58,6 +59,7 @@ def node_config(config: AgentConfig, data_dir: Path) -> NodeConfig:
         consul=config.consul,
         loopback_address=config.loopback_address,
         http_port=config.ports.http,
+        advertised_host=split(config.advertise.rpc)[0],
         overrides={key: value for key, value in overrides.items() if value},
         plugin_config=config.plugins,
         vaults=config.vaults,

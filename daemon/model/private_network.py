@@ -6,11 +6,13 @@ itself the Nth address of part 0.
 
 import re
 from enum import StrEnum
+from functools import lru_cache
 from ipaddress import IPv4Network
 
 from daemon.model.addresses import parse_ip
 from daemon.model.base import Wire
 from daemon.model.errors import InvalidInput
+from daemon.model.resources import Network
 
 PRIVATE_NETWORK_SINCE = 6
 MEMBERS_MAX = 250
@@ -27,6 +29,11 @@ _ENDPOINT = re.compile(
 )
 
 
+@lru_cache(maxsize=4)
+def _parts(subnet: str) -> tuple[IPv4Network, ...]:
+    return tuple(IPv4Network(subnet).subnets(prefixlen_diff=8))
+
+
 class NetworkSettings(Wire, frozen=True, kw_only=True):
     """What `cluster network enable` has chosen."""
 
@@ -38,13 +45,11 @@ class NetworkSettings(Wire, frozen=True, kw_only=True):
         return IPv4Network(self.subnet)
 
     def part(self, slot: int) -> IPv4Network:
-        whole = self.range
-        first = whole[slot * (whole.num_addresses // 256)]
-        return IPv4Network((first, whole.prefixlen + 8))
+        return _parts(self.subnet)[slot]
 
     def node_address(self, slot: int) -> str:
         """Where the node itself is reached, for routes and the mesh."""
-        return str(self.range[slot])
+        return str(self.part(0)[slot])
 
     def router_address(self, slot: int) -> str:
         """The gateway of the node's allocations, which also responds to probes."""
@@ -189,6 +194,15 @@ def host_of(endpoint: str) -> str:
 
 def is_public_key(text: str) -> bool:
     return _PUBLIC_KEY.fullmatch(text) is not None
+
+
+def aliases_by_segment(network: Network) -> dict[str, tuple[str, ...]]:
+    """The segments of a group, each with the group's aliases there."""
+    segments = {segment.name: segment.aliases for segment in network.segments} or {DEFAULT_SEGMENT: ()}
+    return {
+        name: tuple(sorted({alias.lower() for alias in (*network.aliases, *aliases)}))
+        for name, aliases in segments.items()
+    }
 
 
 def check_settings(settings: NetworkSettings) -> None:

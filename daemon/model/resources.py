@@ -80,6 +80,11 @@ class Network(Wire, frozen=True, kw_only=True):
         return self.is_bridged or self.mode.startswith("cni/")
 
     @property
+    def is_internal(self) -> bool:
+        """True when it declares all its segments as internal."""
+        return bool(self.segments) and all(segment.internal for segment in self.segments)
+
+    @property
     def is_bridged(self) -> bool:
         """True when its allocations are on the node's bridge. Those of the private network are, too."""
         return self.mode in ("bridge", PRIVATE_MODE)

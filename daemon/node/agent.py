@@ -27,8 +27,10 @@ from daemon.aio.scope import Scope
 from daemon.aio.threads import in_thread
 from daemon.api.connect import MeshTrafficResponse
 from daemon.api.nodes import NodeHeartbeatResponse
+from daemon.model.alloc import Allocation
 from daemon.model.errors import Unavailable
 from daemon.model.node import Node
+from daemon.model.service import ServiceInstance
 from daemon.node.access.endpoints import AccessEndpoints
 from daemon.node.addresses import LostAddresses
 from daemon.node.allocations import Allocations
@@ -55,6 +57,7 @@ from daemon.node.machine import Machine
 from daemon.node.meta import NodeMeta
 from daemon.node.migration import Migration
 from daemon.node.network import plan
+from daemon.node.network.front import PrivateNetworkFront
 from daemon.node.pins.endpoints import ImageEndpoints
 from daemon.node.pins.retention import ImageRetention
 from daemon.node.ports import ServerPort
@@ -189,7 +192,8 @@ class NodeAgent:
         node = self._addresses.advertise(self.volume_disks.advertise(self._space.advertise(node)))
         node = self._mesh.advertise(node) if self._mesh is not None else node
         node = self._consul.advertise(node) if self._consul is not None else node
-        return self._machine.networks.advertise(self._volumes.advertise(self._csi.advertise(node)))
+        node = self._machine.networks.advertise(self._volumes.advertise(self._csi.advertise(node)))
+        return self.private_network.advertise(node)
 
     def data_paths(self) -> list[str]:
         """The directories of allocations, and those in which drivers keep images."""
@@ -318,9 +322,7 @@ class NodeAgent:
         )
         self._migration = Migration(identity, self._server, self.runners, self._machine)
         self.uploads = UploadReader(identity, self._server)
-        self._lookup = Lookup(identity, self._server, lambda: self._allocations.instances())
-        self._standby = Standby(config, self._lookup, self.runners.values)
-        self.names = self._standby.names
+        self._make_networking()
         self._collector = Collector(
             self.runners,
             store=self._store,
@@ -361,6 +363,30 @@ class NodeAgent:
         self._make_watches()
         self._allocations.deps = self._runner_deps()
 
+    def _make_networking(self) -> None:
+        self.private_network = PrivateNetworkFront(
+            self.config,
+            self.identity,
+            self._server,
+            self.runners,
+            state_index=lambda: self._watch.state_index,
+            main_address=self._main_address,
+            bridge_problem=lambda: self._machine.networks.bridge_problem,
+            on_change=self._heartbeat.changed,
+        )
+        self._lookup = Lookup(self.identity, self._server, lambda: self._allocations.instances())
+        self._standby = Standby(
+            self.config, self._lookup, self.runners.values, self.private_network.addresses_by_alias
+        )
+        self.names = self._standby.names
+
+    def _main_address(self) -> str:
+        return next((network.ip for network in self._probes.resources(self.config).networks), "")
+
+    def _report(self, alloc: Allocation, services: tuple[ServiceInstance, ...] | None) -> None:
+        self._reporter.put(alloc, services)
+        self.private_network.wake()
+
     def _make_watches(self) -> None:
         identity = self.identity
         self._watch = Watch(
@@ -373,6 +399,7 @@ class NodeAgent:
             volumes=self._volumes.heard,
             csi=self._csi.heard,
             registry_logins=self._registry_logins.heard,
+            private_network=self.private_network.heard,
         )
         self._watcher = Watcher(identity, self._server, lambda: self._watch.state_index)
 
@@ -385,6 +412,7 @@ class NodeAgent:
             disk=self._machine.disk,
             flusher=Flusher(self._machine.disk.sync),
             networks=self._machine.networks,
+            private_network=self.private_network,
             mesh=self._use_mesh,
             volumes=self._volumes,
             check_mounted=self._machine.volume_probe.check_mounted,
@@ -394,7 +422,7 @@ class NodeAgent:
             holds=self.runners.__contains__,
             alloc_dir=config.alloc_path,
             view=self._view,
-            report=self._reporter.put,
+            report=self._report,
             predecessors=self._allocations.predecessors,
             max_kill_timeout_ns=None
             if (most_s := config.client.max_kill_timeout_s) is None
@@ -424,7 +452,9 @@ class NodeAgent:
         if settings.enabled or directory.exists():
             from daemon.node.ingress import NodeIngress
 
-            self.ingress = NodeIngress(directory, settings, self.identity, self._server, self.usage.add)
+            self.ingress = NodeIngress(
+                directory, settings, self.identity, self._server, self.usage.add, self.private_network.detours
+            )
             self._loops.keep("routes", self.ingress.watch)
             self._loops.keep("ingress", self.ingress.keep_process)
 
@@ -438,6 +468,7 @@ class NodeAgent:
                 *parts,
                 lambda: self._watch.state_index,
                 self._heartbeat.changed,
+                self.private_network.detours,
             )
         return self._mesh
 
@@ -467,6 +498,7 @@ class NodeAgent:
         # first, because tasks may need their networks to end cleanly
         await self._drivers.destroy_orphans()
         await in_thread(self._machine.networks.keep_only, {stored.alloc.id for stored in known})
+        self.private_network.restore({stored.alloc.id for stored in known})
         if (self.config.state_path / _PROXY).exists():
             self._use_mesh().keep_only({stored.alloc.id for stored in known})
         await self._client_stop.begin()
@@ -555,6 +587,7 @@ class NodeAgent:
         if self._has_parts:
             await self._allocations.close()
             await self._standby.close()
+            await self.private_network.close(removes_router=kill_tasks)
             if self._consul is not None:
                 self._consul.close()
             await self._volumes.close()

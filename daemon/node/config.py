@@ -26,6 +26,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     #: for Consul's names and API: the agent's address on the loopback interface, and the port of its own HTTP API.
     loopback_address: str = "127.0.0.1"
     http_port: int = 4646
+    #: the host of `advertise.rpc`, which may be a public address that is not on the machine.
+    advertised_host: str = ""
     #: settings that replace detected values (see plugins.fingerprint.base.ProbeContext).
     overrides: dict[str, Any] = {}
     #: `plugin "NAME" { config {...} }` for each driver.
@@ -42,6 +44,11 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     def state_path(self) -> Path:
         """Directory of the local state."""
         return Path(self.client.state_dir or self.data_dir / "client")
+
+    @property
+    def private_network_path(self) -> Path:
+        """Exists while the node takes part in the private network."""
+        return self.state_path / "private-network"
 
     @property
     def alloc_path(self) -> Path:

@@ -9,6 +9,7 @@ import asyncio
 import logging
 import os
 from collections.abc import Callable
+from itertools import chain
 from math import inf
 from pathlib import Path
 from time import monotonic
@@ -21,13 +22,14 @@ from daemon.api.ingress import NODE_WATCH_INGRESS, IngressWatchRequest, IngressW
 from daemon.api.route_logs import NODE_ROUTE_LOGS, NodeRouteLogsRequest, NodeRouteLogsResponse
 from daemon.config.settings import IngressNodeSettings
 from daemon.ingress.table import Report, Table
-from daemon.model.addresses import is_loopback
+from daemon.model.addresses import host_port, is_loopback
 from daemon.model.errors import EncampError, Unavailable
 from daemon.model.ingress import IngressReport, Upstream
 from daemon.model.route_log import LogPage
 from daemon.model.usage import Bucket, route_series
 from daemon.node.detached import DetachedProcess
 from daemon.node.identity import Identity
+from daemon.node.network.detours import Detours
 from daemon.node.ports import ServerPort
 from daemon.node.usage.core import Key
 from daemon.rpc.dispatch import Call, handles
@@ -42,6 +44,10 @@ _CALL_S, _RETRY_S = 5.0, 0.5
 _PROBING_S, _PROBING_FOR_S = 0.2, 30.0
 
 
+def _place(instance: Upstream) -> str:
+    return host_port(instance.address, instance.port)
+
+
 class NodeIngress:
     """Owned by the node agent, which runs `watch` and `keep_process`."""
 
@@ -52,7 +58,13 @@ class NodeIngress:
         node: Identity,
         server: ServerPort,
         record: Callable[[Key, Bucket], None],
+        detours: Detours,
     ) -> None:
+        self._detours = detours
+        #: the state of the detours that the table's instances reflect; None: that of an earlier agent.
+        self._detours_seen: int | None = None
+        #: for instances that are reached by a detour: that address with its port -> the one that the leader knows.
+        self._originals: dict[str, str] = {}
         self._directory = directory
         self._settings = settings
         self._node = node
@@ -88,7 +100,9 @@ class NodeIngress:
                 node_id=self._node.node_id,
                 secret_id=self._node.secret_id,
                 config_version=table.config_version,
-                pools_version=table.pools_version,
+                pools_version=table.pools_version
+                if self._detours_seen == self._detours.changed.value
+                else "",
                 report=self._report,
                 max_query_time_ns=int(wait_s * 1e9),
             )
@@ -111,14 +125,28 @@ class NodeIngress:
     ) -> Table:
         if not set(news.first_probes).issubset(table.first_probes):
             self._first_probes_since_s = monotonic()
+        instances = [*chain(*pools.values()), *(probe.instance for probe in news.first_probes)]
+        self._detours_seen = self._detours.changed.value
+        self._detours.note_use("routes", (instance.node_id for instance in instances))
+        self._originals = {_place(self._detoured(instance)): _place(instance) for instance in instances}
+        probes = (probe for probe in news.first_probes if self._can_reach(probe.instance))
         return replace(
             table,
             pools_version=news.pools_version,
-            pools={name: tuple(filter(self._can_reach, pool)) for name, pool in pools.items()},
+            pools={
+                name: tuple(map(self._detoured, filter(self._can_reach, pool)))
+                for name, pool in pools.items()
+            },
             suspected=news.suspected,
             checks=news.checks,
-            first_probes=tuple(probe for probe in news.first_probes if self._can_reach(probe.instance)),
+            first_probes=tuple(replace(probe, instance=self._detoured(probe.instance)) for probe in probes),
         )
+
+    def _detoured(self, instance: Upstream) -> Upstream:
+        return instance._replace(address=self._detours.address_for(instance.node_id, instance.address))
+
+    def _original(self, place: str) -> str:
+        return self._originals.get(place, place)
 
     @handles(NODE_ROUTE_LOGS)
     async def recent_requests(self, request: NodeRouteLogsRequest, call: Call) -> NodeRouteLogsResponse:
@@ -213,8 +241,13 @@ class NodeIngress:
             warning=warning,
             errors=status.errors,
             rejected_certificates=status.rejected_certificates,
-            hanging=status.hanging,
-            failed_probes=status.failed_probes,
+            hanging={
+                route_id: tuple(map(self._original, places)) for route_id, places in status.hanging.items()
+            },
+            failed_probes={
+                route_id: {self._original(place): result for place, result in results.items()}
+                for route_id, results in status.failed_probes.items()
+            },
             first_probes=status.first_probes,
         )
 

@@ -24,6 +24,8 @@ from daemon.node.identity import load_identity
 from daemon.node.network import networkd
 from daemon.node.network.kinds import AllNetworks
 from daemon.node.network.plan import Bridge
+from daemon.node.network.private.files import remove_all
+from daemon.node.network.programs import NetworkProblem
 from daemon.rpc.local_agents import answers
 from plugins import mounts
 from plugins.cgroups.detect import find_machine
@@ -48,13 +50,21 @@ def tear_down(config: NodeConfig) -> Iterator[str]:
         ("tasks", _end_tasks),
         ("tasks", _require_no_tasks),
         ("helper processes", _end_helpers),
+        ("part of the private network", _remove_private_network),
         ("networks", _remove_networks),
         ("mounts", _unmount),
         ("secrets in memory", _forget_secrets),
     ):
         try:
             step(config)
-        except (OSError, DriverError, EncampError, docker.errors.DockerException, psutil.Error) as error:
+        except (
+            OSError,
+            DriverError,
+            EncampError,
+            NetworkProblem,
+            docker.errors.DockerException,
+            psutil.Error,
+        ) as error:
             yield f"its {what}: {error}"
 
 
@@ -131,6 +141,11 @@ def _end_helpers(config: NodeConfig) -> None:
         with suppress(psutil.NoSuchProcess):
             process.kill()
     psutil.wait_procs(found, timeout=_GRACE_S)
+
+
+def _remove_private_network(config: NodeConfig) -> None:
+    if config.private_network_path.exists():
+        remove_all(config)
 
 
 def _remove_networks(config: NodeConfig) -> None:

@@ -48,6 +48,7 @@ class Watch:
         volumes: Callable[[Collection[DynamicVolume], int], None] = lambda *_: None,
         csi: Callable[[Collection[CSIAttachment], Collection[ControllerCall]], None] = lambda *_: None,
         registry_logins: Callable[[bool], Awaitable[None]] = lambda _: asyncio.sleep(0),
+        private_network: Callable[[bool], None] = lambda _: None,
     ) -> None:
         self._identity = identity
         self._server = server
@@ -59,6 +60,7 @@ class Watch:
         self._on_volumes = volumes
         self._on_csi = csi
         self._on_registry_logins = registry_logins
+        self._on_private_network = private_network
         #: id -> index of allocations that were fetched already, including those that the node does not run.
         self._seen: dict[str, int] = {}
         self._min_query_index = 0
@@ -109,6 +111,7 @@ class Watch:
         self._on_volumes(answer.volumes, answer.state_index)
         self._on_csi(answer.csi_attachments, answer.csi_calls)
         await self._on_registry_logins(answer.has_registry_logins)
+        self._on_private_network(answer.has_private_network)
         if not answer.is_partial:
             await self._keep_only(answer.allocs)
         if not await self._fetch_changed(answer.allocs):

@@ -34,14 +34,24 @@ from daemon.api.connect import (
     MeshTrustRequest,
 )
 from daemon.api.templates import SourceKind
+from daemon.model.connect import PROXY_SUFFIX
 from daemon.model.errors import DeadlineExceeded, EncampError, NotLeader, Unavailable
 from daemon.model.intention import identity, parts
 from daemon.model.node import MESH_FAILING, MESH_PROBLEM, Node
 from daemon.node.connect.failures import FailingUpstreams, Streak
-from daemon.node.connect.routing import absent, endpoints, member_of, needs_of, renewals, with_members
+from daemon.node.connect.routing import (
+    absent,
+    detoured,
+    endpoints,
+    member_of,
+    needs_of,
+    renewals,
+    with_members,
+)
 from daemon.node.detached import DetachedProcess
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.identity import Identity
+from daemon.node.network.detours import Detours
 from daemon.node.network.programs import NetworkProblem
 from daemon.node.ports import ServerPort
 from daemon.node.runner.taskconfig import Placed
@@ -97,7 +107,9 @@ class Mesh:
         watcher: Watcher,
         state_index: Callable[[], int],
         on_problem: Callable[[], None],
+        detours: Detours,
     ) -> None:
+        self._detours = detours
         self._on_problem = on_problem
         #: attributes of the node.
         self._problems: dict[str, str] = {}
@@ -231,20 +243,26 @@ class Mesh:
         return self._upstreams.update(report.traffic, self._table, time.time())
 
     async def _follow_instances(self) -> None:
-        seen = self._members_changed.value, self._reader.changed.value
+        signals = self._members_changed, self._reader.changed, self._detours.changed
+        seen = [signal.value for signal in signals]
         names = needs_of(self._table.members).services
         self._watcher.subscribe(
             self._reader, frozenset(Key(SourceKind.SERVICE, *parts(each)) for each in names)
         )
         values = self._watcher.values(self._reader).items()
         known = {identity(key.namespace, key.name): found for key, found in values}
+        proxies = {name: found for name, found in known.items() if name.endswith(PROXY_SUFFIX)}
+        self._detours.note_use(
+            "mesh", (proxy.node_id for found in proxies.values() for proxy in found.instances)
+        )
+        known |= {name: detoured(found, self._detours) for name, found in proxies.items()}
         table = self._table
         self._set(
             instances=table.instances | {name: endpoints(found) for name, found in known.items()},
             absent=table.absent
             | {name: absent(table.absent.get(name, Absent()), found) for name, found in known.items()},
         )
-        await first(self._members_changed.wait_past(seen[0]), self._reader.changed.wait_past(seen[1]))
+        await first(*(signal.wait_past(value) for signal, value in zip(signals, seen, strict=True)))
 
     async def _follow_trust(self) -> None:
         seen, table = self._members_changed.value, self._table

@@ -14,6 +14,7 @@ from daemon.model.intention import identity, parts
 from daemon.model.route import PORT_PREFIX, backend_name
 from daemon.model.service import Service, ServiceInstance
 from daemon.node.env.interpolate import Interpolator
+from daemon.node.network.detours import Detours
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.services.registrations import inner_port, local_endpoint
 from daemon.proxy.table import Absent, Endpoint, Exposed, Inbound, Listener, Member, Outbound, Routed, Table
@@ -154,6 +155,16 @@ def renewals(table: Table, now_ns: int) -> tuple[dict[str, list[str]], int | Non
         else:
             times.append(have.renew_at_ns)
     return due, min(times, default=None)
+
+
+def detoured(proxies: Found, detours: Detours) -> Found:
+    """The instances of a proxy, each at the address at which this node reaches it."""
+
+    def reachable(instance: ServiceInstance) -> ServiceInstance:
+        return replace(instance, address=detours.address_for(instance.node_id, instance.address))
+
+    instances, suspects = tuple(map(reachable, proxies.instances)), tuple(map(reachable, proxies.suspects))
+    return replace(proxies, instances=instances, suspects=suspects)
 
 
 def endpoints(found: Found) -> tuple[Endpoint, ...]:

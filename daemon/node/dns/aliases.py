@@ -5,6 +5,8 @@ this node, so the answer needs no server: it has the allocations' own addresses,
 other job, the answer has the addresses of the group's first service. A member of segments resolves the groups
 that share one with it. Its own job's names come first, so another job cannot take them over. A run counts as a
 member of its parent, to which no name leads.
+
+Not here: which addresses an alias has in the private network (daemon/node/network/private/aliases.py).
 """
 
 from __future__ import annotations
@@ -12,6 +14,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
 
 from daemon.model.base import Wire
 from daemon.node.dns.lookup import Lookup
@@ -23,6 +27,9 @@ if TYPE_CHECKING:
     from daemon.model.resources import Segment
     from daemon.node.runner.alloc_runner import AllocRunner
     from daemon.node.runner.taskconfig import Placed
+
+#: the addresses of each alias that an allocation resolves in the private network.
+PrivateAliases = Callable[["Placed"], dict[str, tuple[str, ...]]]
 
 
 class JobAliases(Wire, frozen=True, kw_only=True):
@@ -45,8 +52,14 @@ class JobAliases(Wire, frozen=True, kw_only=True):
 class Aliases:
     """A view of the node's allocations."""
 
-    def __init__(self, runners: Callable[[], Iterable[AllocRunner]], lookup: Lookup) -> None:
+    def __init__(
+        self,
+        runners: Callable[[], Iterable[AllocRunner]],
+        lookup: Lookup,
+        private: PrivateAliases = lambda _: {},
+    ) -> None:
         self._runners = runners
+        self._private = private
         self._lookup = lookup
         #: the aliases that the previous agent saved, which are used until the runners know their networks.
         self.inherited: tuple[JobAliases, ...] | None = None
@@ -59,11 +72,14 @@ class Aliases:
         if self.inherited is not None:
             return tuple(each for each in self.inherited if not client or client in each.clients)
         jobs: dict[tuple[str, str], dict[str, AllocRunner]] = defaultdict(dict)
+        found: list[JobAliases] = []
         for runner in self._runners():
             if (network := runner.placed.network) is not None and not runner.done.is_set():
-                job = runner.placed.job
-                jobs[job.namespace, job.owner_id][network.address] = runner
-        found = []
+                job, address = runner.placed.job, network.bridge_address or network.address
+                if client in ("", address):
+                    found += self._in_private_network(address, runner.placed)
+                if not network.bridge_address:
+                    jobs[job.namespace, job.owner_id][address] = runner
         for own in (each for each in jobs.values() if not client or client in each):
             found.append(_of_job(own))
             asking = (at for at in own if client in ("", at) and _segments(own[at].placed.group))
@@ -74,6 +90,23 @@ class Aliases:
             for each in found
             if (each.names or each.is_internal or each.servers) and client in ("", *each.clients)
         )
+
+    def _in_private_network(self, client: str, placed: Placed) -> list[JobAliases]:
+        """A guest has these names before those of the bridge."""
+        job = placed.job
+        aliases = JobAliases(
+            namespace=job.namespace,
+            job_id=job.owner_id,
+            clients=(client,),
+            is_colocated=True,
+            names=self._private(placed),
+        )
+        if not placed.group.uses_private_network:
+            return [aliases]
+        return [
+            replace(aliases, is_internal=placed.group.networks[0].is_internal),
+            _with_servers(client, placed),
+        ]
 
     async def find(
         self, known: Sequence[JobAliases], name: str, substitutes: Mapping[str, str]

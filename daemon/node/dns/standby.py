@@ -21,7 +21,7 @@ from daemon.aio.threads import in_thread
 from daemon.model.base import decode, encode
 from daemon.model.errors import InvalidInput
 from daemon.node.config import NodeConfig
-from daemon.node.dns.aliases import Aliases
+from daemon.node.dns.aliases import Aliases, PrivateAliases
 from daemon.node.dns.lookup import Lookup
 from daemon.node.dns.responder import Responder
 from daemon.node.dns.snapshot import SOCKET, SOCKETS_MAX, Snapshot, resume, take
@@ -90,13 +90,17 @@ class Standby:
     """Owns the node's name server. `take_over` comes before ports are opened, `run` after the restore."""
 
     def __init__(
-        self, config: NodeConfig, lookup: Lookup, runners: Callable[[], Iterable[AllocRunner]]
+        self,
+        config: NodeConfig,
+        lookup: Lookup,
+        runners: Callable[[], Iterable[AllocRunner]],
+        private: PrivateAliases,
     ) -> None:
         self._directory = config.state_path
         #: the tasks of a development agent end with it.
         self._is_wanted = not config.dev
         self._serves_consul = config.consul.serve
-        self._lookup, self._aliases = lookup, Aliases(runners, lookup)
+        self._lookup, self._aliases = lookup, Aliases(runners, lookup, private)
         self.names = Responder(lookup, self._aliases)
         self._runners = runners
         self._process: _Process | None = None

@@ -36,9 +36,14 @@ def forwarding(bridge: Bridge, listed: str) -> str:
 
     `listed`: the output of `iptables -S`.
     """
+    return with_rules(_accepted(bridge), listed)
+
+
+def with_rules(accepted: Sequence[tuple[str, str]], listed: str) -> str:
+    """Like `forwarding`, for any rules. Each has its chain, and is written as iptables lists it."""
     chains = _chains(listed)
     lines = []
-    for chain, rule in _accepted(bridge):
+    for chain, rule in accepted:
         rules, ours = chains[chain], f"-A {chain} {rule}"
         end = next((at for at, each in enumerate(rules) if _drops_all(each, chains)), len(rules))
         if ours in rules[:end] or (end == len(rules) and f"-P {chain} DROP" not in listed):
@@ -53,9 +58,11 @@ def forwarding(bridge: Bridge, listed: str) -> str:
 
 def no_forwarding(bridge: Bridge, listed: str) -> str:
     """What `iptables-restore` must do to remove these rules again; "": nothing."""
-    return _script(
-        [f"-D {chain} {rule}" for chain, rule in _accepted(bridge) if f"-A {chain} {rule}" in listed]
-    )
+    return without_rules(_accepted(bridge), listed)
+
+
+def without_rules(accepted: Sequence[tuple[str, str]], listed: str) -> str:
+    return _script([f"-D {chain} {rule}" for chain, rule in accepted if f"-A {chain} {rule}" in listed])
 
 
 def denies_bridge(bridge: Bridge, listed: str) -> bool:

@@ -69,6 +69,11 @@ def observe() -> Kernel:
     return Kernel(interfaces, frozenset((str(destination), device) for device, destination in routes))
 
 
+def interface_names() -> set[str]:
+    """Those in the namespace of the calling thread. Raises: OSError."""
+    return {name for _, name in socket.if_nameindex()}
+
+
 def _with_prefix(address: str, netmask: str) -> str:
     return f"{ip_address(address.partition('%')[0])}/{int(ip_address(netmask)).bit_count()}"
 

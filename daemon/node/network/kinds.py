@@ -14,7 +14,7 @@ from daemon.aio.scope import Scope
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job, TaskGroup
 from daemon.model.node import ENGINE_BLOCKED, PRIVATE_PORTS, Node
-from daemon.model.resources import AllocatedPort, Network
+from daemon.model.resources import PRIVATE_MODE, AllocatedPort, Network
 from daemon.node.config import NodeConfig
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.network.cni import CniNetworks, arguments
@@ -164,6 +164,11 @@ class AllNetworks:
         """The node's bridge; None when it cannot have one."""
         return None if self._bridge.problem else self._bridge.bridge
 
+    @property
+    def bridge_problem(self) -> str:
+        """Why it cannot have one; "": it can."""
+        return self._bridge.problem
+
     def lead_dns_to(self, port: int) -> None:
         """Let allocations on the bridge ask the name server at this port of the bridge's address."""
         self._bridge.dns_port = port
@@ -199,9 +204,14 @@ class AllNetworks:
 
 def _membership(alloc: Allocation, network: Network) -> Membership:
     scope = f"{alloc.namespace}/"
+    # clients such as nginx resolve a name only once
+    name = scope + alloc.name if network.aliases or network.segments else ""
+    if network.mode == PRIVATE_MODE:
+        # its segments are in the private network. On the bridge, it has one for itself
+        alone = (f"/{alloc.id}",)
+        return Membership(name=name, segments=alone, internal=alone if network.is_internal else ())
     return Membership(
-        # clients such as nginx resolve a name only once
-        name=scope + alloc.name if network.aliases or network.segments else "",
+        name=name,
         segments=tuple(scope + each.name for each in network.segments),
         internal=tuple(scope + each.name for each in network.segments if each.internal),
     )

@@ -79,6 +79,10 @@ class AllocNetwork(msgspec.Struct, frozen=True, kw_only=True):
     router: str = ""
     #: what CNI plugins have set for the resolver.
     dns: DNSConfig = DNSConfig()
+    #: the node's ports that lead to it; () for a network of CNI plugins.
+    mappings: tuple[PortMapping, ...] = ()
+    #: only if `address` is that in the private network: its other one, from which it asks the name server.
+    bridge_address: str = ""
 
 
 class Networks:
@@ -236,6 +240,7 @@ class Networks:
                 name_server=self.bridge.gateway if self.dns_port else "",
                 is_only_name_server=is_dns_open,
                 gateway=self.bridge.gateway,
+                mappings=lease.mappings,
             )
             for lease in leases
         ]

@@ -26,6 +26,8 @@ from plugins.fingerprint.network import OWN_LINK_PREFIX
 
 #: the interface of an allocation inside its own network.
 INSIDE = "eth0"
+#: its second one, if it is in the private network.
+PRIVATE_INSIDE = "eth1"
 #: begins the name of its interface on the node. Network managers claim `e*`, and leave `veth*` alone.
 PORT_PREFIX = OWN_LINK_PREFIX
 #: the names that agents before 0.6 have given. A running allocation keeps its name.

@@ -10,6 +10,7 @@ import socket
 import subprocess
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any
@@ -30,7 +31,9 @@ class NetworkProblem(Exception):
     """The network of an allocation cannot be made or removed. The text says why, and what to do."""
 
 
-def run(*words: str, text: str = "", more: Mapping[str, str] = MappingProxyType({})) -> str:
+def run(
+    *words: str, text: str = "", more: Mapping[str, str] = MappingProxyType({}), timeout_s: float = _TIMEOUT_S
+) -> str:
     """Run a program with this input. Returns its output. Raises: NetworkProblem with its complaint.
 
     `more`: variables of its environment.
@@ -43,7 +46,7 @@ def run(*words: str, text: str = "", more: Mapping[str, str] = MappingProxyType(
             capture_output=True,
             text=True,
             check=False,
-            timeout=_TIMEOUT_S,
+            timeout=timeout_s,
             env=environment,
             executable=shutil.which(words[0], path=_PATH),
         )
@@ -55,18 +58,26 @@ def run(*words: str, text: str = "", more: Mapping[str, str] = MappingProxyType(
     return done.stdout
 
 
+def is_installed(program: str) -> bool:
+    return shutil.which(program, path=_PATH) is not None
+
+
+def entering(namespace: str) -> tuple[str, ...]:
+    """The words that make a program run in a named network namespace; none for ""."""
+    # `ip -n` would copy all mounts of the machine, and each allocation has some
+    return ("nsenter", f"--net={NAMESPACES / namespace}") if namespace else ()
+
+
 def ip(lines: Sequence[str], *, namespace: str = "") -> None:
     """Carry out these lines, up to the first that fails. Raises: NetworkProblem."""
     if not lines:
         return
-    # `ip -n` would copy all mounts of the machine, and each allocation has some
-    where = ("nsenter", f"--net={NAMESPACES / namespace}") if namespace else ()
-    run(*where, "ip", "-batch", "-", text="\n".join(lines) + "\n")
+    run(*entering(namespace), "ip", "-batch", "-", text="\n".join(lines) + "\n")
 
 
-def nft(script: str) -> None:
+def nft(script: str, *, namespace: str = "") -> None:
     """Change the rules in one step. Raises: NetworkProblem."""
-    run("nft", "-f", "-", text=script)
+    run(*entering(namespace), "nft", "-f", "-", text=script)
 
 
 def tables() -> set[str]:
@@ -129,12 +140,15 @@ def change_filter_rules(bridge: Bridge, change: Callable[[Bridge, str], str]) ->
 
     Returns whether there was anything to change.
     """
-    has_changed = False
-    for family in bridge.families:
-        if script := change(bridge, filter_rules(family)):
-            run(f"{family}tables-restore", "-w", "--noflush", text=script)
-            has_changed = True
-    return has_changed
+    changes = [change_iptables(family, partial(change, bridge)) for family in bridge.families]
+    return any(changes)
+
+
+def change_iptables(family: str, change: Callable[[str], str]) -> bool:
+    """The same for one version of IP."""
+    if script := change(filter_rules(family)):
+        run(f"{family}tables-restore", "-w", "--noflush", text=script)
+    return bool(script)
 
 
 def has_link(name: str) -> bool:

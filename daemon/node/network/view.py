@@ -15,7 +15,7 @@ from daemon.model.resources import DNSConfig, Network
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.network.etc import hosts_file, inherited, is_out_of_reach, read_resolver, resolver_file
 from daemon.node.network.networks import AllocNetwork
-from daemon.node.network.plan import INSIDE
+from daemon.node.network.plan import INSIDE, PRIVATE_INSIDE
 from plugins.driver import DriverError, Mount, TaskNetwork
 from plugins.folder import Folder
 
@@ -49,7 +49,10 @@ def with_address(alloc: Allocation, network: AllocNetwork | None) -> Allocation:
     """The allocation with the address of its network, if it has one."""
     if network is None:
         return alloc
-    status = NetworkStatus(interface_name=INSIDE, address=network.address, address_ipv6=network.address_ipv6)
+    interface = PRIVATE_INSIDE if network.bridge_address else INSIDE
+    status = NetworkStatus(
+        interface_name=interface, address=network.address, address_ipv6=network.address_ipv6
+    )
     return msgspec.structs.replace(alloc, network_status=status)
 
 

@@ -22,6 +22,7 @@ from daemon.node.disk.allocdisk import AllocDisk
 from daemon.node.disk.flush import Flusher
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.drivers.manager import DriverManager
+from daemon.node.network.front import PrivateNetworkFront
 from daemon.node.network.kinds import AllNetworks
 from daemon.node.registry_logins import RegistryLogins
 from daemon.node.runner.taskconfig import NodeView, Placed
@@ -49,6 +50,7 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     disk: AllocDisk
     flusher: Flusher
     networks: AllNetworks
+    private_network: PrivateNetworkFront
     #: the node's part of the service mesh, which the first call creates.
     mesh: Callable[[], Mesh]
     volumes: VolumeManager

@@ -218,6 +218,13 @@ def _checks(
                 port=number,
                 network=placed.network.namespace,
             )
+        elif (
+            placed.network is not None
+            and placed.network.bridge_address
+            and (inside or check.address_mode == "driver")
+        ):
+            # the node itself does not reach that address
+            probe = replace(probe, network=placed.network.namespace)
         if check.type == "http" and service.routes and "host" not in map(str.lower, check.header):
             probe = replace(probe, route_host=service.routes[0].host)
         if check.type == "script":

@@ -14,6 +14,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, EncampError, InvalidInput
 from daemon.model.node import Node
 from daemon.model.private_network import MEMBERS_MAX, PRIVATE_NETWORK_SINCE, NetworkSettings, check_settings
+from daemon.model.resources import PRIVATE_MODE
 from daemon.model.wording import some_names
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
@@ -240,7 +241,8 @@ def _check_outside(settings: NetworkSettings, node: Node) -> None:
     """Even a node that takes no part must stay reachable for the others. Raises: Conflict."""
     for network in node.node_resources.networks:
         address = parse_ip(network.ip)
-        if address is not None and address in settings.range:
+        # the record may be from just before the network was turned off
+        if network.mode != PRIVATE_MODE and address is not None and address in settings.range:
             raise Conflict(
                 f"nothing was changed, because node {node.name} has the address {address} in {settings.subnet}; "
                 "choose another range with -subnet"

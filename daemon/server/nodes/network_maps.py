@@ -38,7 +38,7 @@ class Maps:
         peers = []
         for member in self._network.members():
             if (node := self._state.node(member.peer.node_id)) is not None:
-                peers.append(replace(member.peer, name=node.name, is_lost=node.lost))
+                peers.append(replace(member.peer, name=node.name, is_lost=node.is_absent))
         return Roster(settings=self._network.settings, peers=tuple(peers))
 
     @cached_property
@@ -93,7 +93,7 @@ def _concerns_maps(changes: Changes) -> bool:
 
 
 def _of_node(node: Node | None) -> tuple[str, bool] | None:
-    return None if node is None else (node.name, node.lost)
+    return None if node is None else (node.name, node.is_absent)
 
 
 def _is_private(job: Job | None) -> bool:

@@ -10,14 +10,13 @@ from msgspec.structs import replace
 from daemon.api.private_network import NetworkReportRequest
 from daemon.model.errors import InvalidInput
 from daemon.model.private_network import (
-    DEFAULT_SEGMENT,
     ENDPOINTS_MAX,
     Attachment,
     Peer,
+    aliases_by_segment,
     is_endpoint,
     is_public_key,
 )
-from daemon.model.resources import Network
 from daemon.state.commands import NetworkReport
 from daemon.state.state import State
 
@@ -89,15 +88,7 @@ def _completed(
         node_id=node_id,
         namespace=alloc.namespace,
         job_id=job.owner_id,
-        segments=_segments(group.networks[0]),
+        segments=aliases_by_segment(group.networks[0]),
         overlaps=alloc.overlaps,
         is_guest=not group.uses_private_network,
     )
-
-
-def _segments(network: Network) -> dict[str, tuple[str, ...]]:
-    own = {segment.name: segment.aliases for segment in network.segments} or {DEFAULT_SEGMENT: ()}
-    return {
-        name: tuple(sorted({alias.lower() for alias in (*network.aliases, *aliases)}))
-        for name, aliases in own.items()
-    }

@@ -87,6 +87,8 @@ class AllocSetupHook:
             network = await self._deps.networks.attach(
                 placed.alloc, placed.job, placed.group, lambda: interpolator_of(placed, None, node)
             )
+        if network is not None and placed.group.uses_private_network:
+            network = await self._deps.private_network.attach(placed, network)
         placed = placed.connected(network)
         if again and network is not None and network.gateway:
             interpolator = interpolator_of(placed, None, node)
@@ -157,6 +159,7 @@ class AllocSetupHook:
             except OSError as error:
                 log.error("allocation %s: the proxy cannot be told of its end: %s", placed.alloc.id, error)
         if placed.group.has_own_network:
+            await self._deps.private_network.detach(placed.alloc.id)
             try:
                 await self._deps.networks.detach(placed.alloc.id)
             except (OSError, NetworkProblem) as error:

@@ -9,6 +9,7 @@ from daemon.api.connect import MeshTrustResponse
 from daemon.model.errors import Unavailable
 from daemon.node.connect import mesh
 from daemon.node.identity import Identity
+from daemon.node.network.detours import Detours
 from daemon.proxy.table import Member, Report, Table
 from tests.support.nodekit import until
 
@@ -49,7 +50,9 @@ async def test_a_stale_table_is_reported_until_it_is_current_again(tmp_path, mon
     proxy, server = Proxy(), Server()
     monkeypatch.setattr(mesh, "proxy_process", lambda _: proxy)
     watcher = Mock(values=lambda _: {})
-    node = mesh.Mesh(tmp_path, Identity(node_id="n", secret_id="s"), server, watcher, lambda: 0, lambda: None)
+    node = mesh.Mesh(
+        tmp_path, Identity(node_id="n", secret_id="s"), server, watcher, lambda: 0, lambda: None, Detours()
+    )
     try:
         await until(lambda: node._failures)
         assert (
