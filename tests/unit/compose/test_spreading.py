@@ -94,3 +94,11 @@ def test_a_proxy_that_asks_its_own_engine_is_warned(tmp_path):
     )
     result = converted(tmp_path, (SHOP % "true").replace("networks: {back: {int", proxy + ": {int"))
     assert "only the containers of its own node" in render(result.diagnostics)
+
+
+def test_replicas_may_share_a_seeded_folder_because_its_volume_keeps_them_together(tmp_path):
+    text = (
+        "services:\n  web: {image: web, scale: 2, volumes: ['./a:/a']}\nx-encamp: {edition: %d, spread: true}"
+    )
+    assert converted(tmp_path, text % 3 + "\n--- a/file\ntext").job.task_groups[0].volumes
+    assert "cannot share ./a" in render(converted(tmp_path, text % 2).diagnostics)

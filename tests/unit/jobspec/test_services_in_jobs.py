@@ -190,3 +190,24 @@ def test_a_script_check_needs_a_command_and_a_task_but_no_port():
 def test_only_new_kinds_of_checks_need_new_agents(kind, level):
     job, _ = read(CHECK.format(keys=f'type = "{kind}"\ntask = "any"' + TIMES + LENIENT))
     assert newest(job).level == level
+
+
+@pytest.mark.parametrize(("mode", "is_valid"), [("alloc", True), ("alloc_ipv6", False)])
+def test_the_private_network_has_no_ipv6_addresses(mode, is_valid):
+    result = parse_job(
+        f"""job "a" {{
+          group "g" {{
+            network {{ mode = "private" }}
+            service {{
+              name         = "a"
+              port         = "80"
+              address_mode = "{mode}"
+            }}
+            task "t" {{
+              driver = "docker"
+              config {{ image = "a" }}
+            }}
+          }}
+        }}"""
+    )
+    assert ["no IPv6" in error.summary for error in result.errors] == ([] if is_valid else [True])
