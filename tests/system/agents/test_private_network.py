@@ -65,6 +65,10 @@ def in_router(machine, *words):
     return subprocess.check_output(["nsenter", f"--net=/run/netns/{router(machine)}", *words], text=True)
 
 
+def peers_of(machine):
+    return in_router(machine, "wg", "show", f"wg-{bridge_name(machine)}", "peers").split()
+
+
 def wireguard_go(machine):
     wanted = ["wireguard-go", f"wg-{bridge_name(machine)}"]
     running = psutil.process_iter(["cmdline"])
@@ -108,7 +112,8 @@ def test_it_is_turned_on_in_a_running_cluster_keeps_segments_apart_and_is_turned
     assert web.resolve("db") == shop["near"].resolve("db") == [db.address]
     assert team["near"].resolve("db") == [team["far"].address] and not shop["other"].resolve("db")
     assert web.reaches(db, size=1 << 20) and db.reaches(web) and shop["near"].reaches(db)
-    assert ask(namespace_of(first), third.ip, TCP, port=8080, wait_s=5) == web.id
+    for kind in (TCP, UDP):
+        assert ask(namespace_of(first), third.ip, kind, port=8080, wait_s=5) == web.id
     strangers = [instance.namespace for instance in (*team.values(), shop["other"], old)]
     strangers += [namespace_of(first), namespace_of(second)]
     places = db.address, db.bridge_address, second.ip
@@ -147,7 +152,7 @@ def test_it_is_turned_on_in_a_running_cluster_keeps_segments_apart_and_is_turned
     assert instances(first, "old")["plain"] == old
 
 
-def test_it_returns_without_servers_after_a_boot_and_drops_a_removed_node(connected):
+def test_it_returns_without_servers_after_a_boot_and_drops_a_revoked_node(connected):
     first, second, third = connected
     shop = run_job(first, "shop", group("db", second, 'aliases = ["db"]'), group("web", third))
     db, web = shop["db"], shop["web"]
@@ -169,12 +174,15 @@ def test_it_returns_without_servers_after_a_boot_and_drops_a_removed_node(connec
         wait_for("the network", lambda: web.reaches(db))
         assert_traffic()
 
-    assert len(in_router(second, "wg", "show", "all", "peers").splitlines()) == 2
+    assert len(peers_of(second)) == 2
     with suspended(third):
-        first.as_root("node", "purge", "m3")
-        wait_for(
-            "it to be dropped", lambda: len(in_router(second, "wg", "show", "all", "peers").splitlines()) == 1
+        (key,) = (
+            line.split()[0]
+            for line in first.as_root("operator", "keys", "list").splitlines()
+            if " m3 " in line
         )
+        first.as_root("operator", "keys", "revoke", key)
+        wait_for("it to be dropped", lambda: len(peers_of(second)) == 1)
         assert not gets_through(web.namespace, db)
 
 
@@ -229,7 +237,7 @@ def test_the_mesh_reaches_a_node_behind_nat_across_a_narrow_path(machines):
     found_cluster(first, home)
     first.as_root("cluster", "network", "enable")
     # 60 bytes are WireGuard's, which pads to multiples of 16
-    assert {pair["MTU"] for pair in pairs(first).values()} == {1312}
+    assert {pair["Mtu"] for pair in pairs(first).values()} == {1312}
 
     api = f'service {{\n name = "api"\n port = "{PORT}"\n connect {{\n sidecar_service {{}}\n }}\n }}'
     upstream = 'upstreams {\n destination_name = "api"\n local_bind_port = 9000\n }'

@@ -96,7 +96,7 @@ class Router:
         try:
             step()
         except (NetworkProblem, OSError) as error:
-            if part not in self.problems:
+            if str(error) != self.problems.get(part):
                 log.warning("private network: %s", error)
             self.problems = self.problems | {part: str(error)}
         else:

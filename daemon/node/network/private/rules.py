@@ -69,7 +69,8 @@ def _segments(local: Collection[Attachment], remote: Collection[Attachment]) -> 
 def alloc_rules(address: str, gateway: str, mappings: Iterable[plan.Mapping]) -> str:
     """From the bridge, an allocation takes only replies and its mapped ports, whatever becomes of the node's rules.
 
-    Those ports lead to its private address, because some programs listen only at the address of their host name.
+    Those of TCP lead to its private address, because some programs listen only at the address of their host name.
+    Over UDP, the reply of any other program would come from the wrong address.
     """
     bridge = f'iifname "{plan.INSIDE}"'
     admit = [
@@ -85,7 +86,7 @@ def alloc_rules(address: str, gateway: str, mappings: Iterable[plan.Mapping]) ->
     admit += [f"{match} {_set(map(str, sorted(numbers)))} accept" for match, numbers in sorted(ports.items())]
     # before the translation, and after connections are tracked
     guard = _table("inet", ("admit", "type filter hook prerouting priority -150; policy drop", admit))
-    translate = [f"{bridge} dnat to {address}"] if ports else []
+    translate = [f"{bridge} meta l4proto tcp dnat to {address}"] if ports else []
     return guard + _table("ip", ("translate", "type nat hook prerouting priority -100", translate))
 
 

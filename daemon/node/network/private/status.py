@@ -72,7 +72,9 @@ def advertisement(
         attributes[PRIVATE_NETWORK_BLOCKED] = (
             f"allocation {first[:8]} has no link to the private network: {cut_off[first]}"
         )
-    if own.sighting is None and not problem:
+    # after a disaster, the first new machine has nobody to be reached by
+    has_running_peers = any(not pair.peer.is_lost for pair in core.pairs.values())
+    if own.sighting is None and has_running_peers and not problem:
         attributes[PRIVATE_NETWORK_PROBLEM] = (
             f"no other node has reached it yet; is UDP port {place.settings.port} open?"
         )

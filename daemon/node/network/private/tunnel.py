@@ -8,14 +8,15 @@ from __future__ import annotations
 
 import logging
 import os
-import signal
 import socket
-import struct
+import subprocess
 import time
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
+
+import psutil
 
 from daemon.model.private_network import is_public_key
 from daemon.node.network import programs
@@ -87,6 +88,13 @@ def _is_busy(port: int) -> bool:
     return False
 
 
+def _await_end(process: psutil.Process) -> None:
+    """Its port is free when only its first thread is left, as a zombie. Raises: psutil.NoSuchProcess."""
+    until_s = time.monotonic() + _WG_S
+    while process.num_threads() > 1 and time.monotonic() < until_s:
+        time.sleep(_POLL_S)
+
+
 class Tunnel:
     """Each method raises NetworkProblem or OSError."""
 
@@ -130,15 +138,20 @@ class Tunnel:
         """End a wireguard-go of this name, and an interface that has not been moved."""
         if has_link(self._name):
             programs.ip([f"link delete dev {self._name}"])
-        with suppress(OSError), socket.socket(socket.AF_UNIX) as control:
-            control.settimeout(_WG_S)
-            control.connect(str(self._control_socket))
-            pid, _, _ = struct.unpack("3i", control.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
-            # 0: it is in another namespace of processes
-            if pid > 0:
-                os.kill(pid, signal.SIGKILL)
-                control.recv(1)
+        if not self._control_socket.exists():
+            return
+        for process in psutil.process_iter(["cmdline"]):
+            with suppress(OSError, psutil.Error):
+                if self._is_userspace(process):
+                    process.kill()
+                    _await_end(process)
         self._control_socket.unlink(missing_ok=True)
+
+    def _is_userspace(self, process: psutil.Process) -> bool:
+        """The control socket cannot tell: it names the parent, which has exited."""
+        if process.info["cmdline"] != [USERSPACE, self._name]:
+            return False
+        return os.path.samefile(f"/proc/{process.pid}/ns/net", "/proc/self/ns/net")
 
     def read(self) -> Device:
         try:
@@ -167,4 +180,9 @@ class Tunnel:
         self._wg("set", self._name, *words)
 
     def _wg(self, *words: str, text: str = "") -> str:
-        return programs.run(*programs.entering(self._namespace), "wg", *words, text=text, timeout_s=_WG_S)
+        try:
+            return programs.run(*programs.entering(self._namespace), "wg", *words, text=text, timeout_s=_WG_S)
+        except NetworkProblem as problem:
+            if isinstance(problem.__cause__, subprocess.TimeoutExpired):
+                raise NetworkProblem(f"the tunnel {self._name} does not respond to `wg`") from problem
+            raise

@@ -19,7 +19,7 @@ async def test_an_alias_leads_to_the_old_allocation_until_it_is_stopped(segments
             job=job,
             group=job.task_groups[0],
             alloc=Fake(id=name, overlaps=overlaps),
-            network=Fake(address=name, name_server="", namespace=""),
+            network=Fake(address=name, bridge_address="", name_server="", namespace=""),
         )
         return Fake(placed=placed, is_leaving=is_leaving, done=Fake(is_set=bool))
 
