@@ -156,6 +156,28 @@ class Server:
         self.encrypter = Encrypter(log_.state, ids, self.ports.wrapping_keys, self.ports.signing_key)
         self.acl = Acl(self.context, requires_token=self.config.acl.require_token)
         self.tokens = TokenStore(self.context, self.encrypter, lambda: self.leader.key_rotation.ensure_key())
+        self._attach_consumers(dispatcher, log_)
+        self._register_endpoints(dispatcher, log_)
+        self._join_cluster(dispatcher, log_)
+        await self.workers.start()
+        if log_.is_leader:
+            self.encrypter.check()
+            await self._lead(log_)
+        self._scope.spawn(self._follow_leadership(log_), "leadership")
+        self._scope.spawn(self._watch_log(log_), "log")
+        self._scope.spawn(self._check_keys(log_), "the check of key_file")
+        if self.config.server.snapshot.directory:
+            self.backups = Backups(log_.state, self.config.server.snapshot, clock, lambda: log_.is_current)
+            self._scope.spawn(self.backups.run(), "backups")
+        for pool in (self.pool, self.wan):
+            if pool is not None:
+                self._scope.spawn(pool.run(), "pool")
+        if self.bootstrap is not None:
+            self._scope.spawn(self.bootstrap.run(), "bootstrap")
+            self._scope.spawn(self.removal_check.run(), "removal check")
+
+    def _attach_consumers(self, dispatcher: Dispatcher, log_: Log) -> None:
+        """They get the changes of each entry, in this order."""
         handover = self._handover = Handover(log_.state, self.watch.touch)
         self._network_maps = NetworkMaps(log_.state)
         views = Views(
@@ -176,24 +198,6 @@ class Server:
                 self.context.observe,
             )
         )
-        self._register_endpoints(dispatcher, log_)
-        self._join_cluster(dispatcher, log_)
-        await self.workers.start()
-        if log_.is_leader:
-            self.encrypter.check()
-            await self._lead(log_)
-        self._scope.spawn(self._follow_leadership(log_), "leadership")
-        self._scope.spawn(self._watch_log(log_), "log")
-        self._scope.spawn(self._check_keys(log_), "the check of key_file")
-        if self.config.server.snapshot.directory:
-            self.backups = Backups(log_.state, self.config.server.snapshot, clock, lambda: log_.is_current)
-            self._scope.spawn(self.backups.run(), "backups")
-        for pool in (self.pool, self.wan):
-            if pool is not None:
-                self._scope.spawn(pool.run(), "pool")
-        if self.bootstrap is not None:
-            self._scope.spawn(self.bootstrap.run(), "bootstrap")
-            self._scope.spawn(self.removal_check.run(), "removal check")
 
     def _register_endpoints(self, dispatcher: Dispatcher, log_: Log) -> None:
         context, leader = self.context, self.get_leader

@@ -22,8 +22,8 @@ from daemon.node.ports import ServerPort
 from daemon.rpc.dispatch import Call, handles
 
 if TYPE_CHECKING:
+    from daemon.node.network.private.local import Runner
     from daemon.node.network.private.member import PrivateNetwork
-    from daemon.node.runner.alloc_runner import AllocRunner
     from daemon.node.runner.taskconfig import Placed
 
 
@@ -35,7 +35,7 @@ class PrivateNetworkFront:
         config: NodeConfig,
         identity: Identity,
         server: ServerPort,
-        runners: Mapping[str, AllocRunner],
+        runners: Mapping[str, Runner],
         *,
         state_index: Callable[[], int],
         main_address: Callable[[], str],

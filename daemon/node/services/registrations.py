@@ -218,13 +218,8 @@ def _checks(
                 port=number,
                 network=placed.network.namespace,
             )
-        elif (
-            placed.network is not None
-            and placed.network.bridge_address
-            and (inside or check.address_mode == "driver")
-        ):
-            # the node itself does not reach that address
-            probe = replace(probe, network=placed.network.namespace)
+        elif inside or check.address_mode == "driver":
+            probe = replace(probe, network=_private_namespace(placed))
         if check.type == "http" and service.routes and "host" not in map(str.lower, check.header):
             probe = replace(probe, route_host=service.routes[0].host)
         if check.type == "script":
@@ -254,6 +249,12 @@ def _checks(
             )
         )
     return tuple(checks)
+
+
+def _private_namespace(placed: Placed) -> str:
+    """The node itself does not reach a private address, so a check of one runs in here; "": it has none."""
+    network = placed.network
+    return network.namespace if network is not None and network.bridge_address else ""
 
 
 def _port(placed: Placed, task: Task | None, label: str) -> AllocatedPort | None:

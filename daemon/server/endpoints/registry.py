@@ -141,7 +141,6 @@ def endpoints(parts: Parts) -> list[object]:
         FailureEndpoints(context, leader),
         HeartbeatEndpoints(context, leader, parts.connections),
         HttpsEndpoints(context, parts.authorities),
-        IngressEndpoints(context, parts.config, leader),
         InstanceEndpoints(context, leader),
         jobs,
         jobs.rollouts,
@@ -155,13 +154,11 @@ def endpoints(parts: Parts) -> list[object]:
         OperatorEndpoints(context, leader),
         PinEndpoints(context, leader, parts.to_node, parts.registry_logins),
         PolicyEndpoints(context),
-        PrivateNetworkEndpoints(context, parts.network_maps, parts.to_node),
         QuotaEndpoints(context),
         RebalanceEndpoints(context, leader),
         RegistryLoginEndpoints(context, parts.tokens, parts.registry_logins),
         RestartEndpoints(context, leader, parts.to_node),
         RoleEndpoints(context),
-        RouteLogEndpoints(context, parts.to_node, leader),
         RunEndpoints(context, parts.tokens),
         ScalingEndpoints(context, leader, admission),
         ScalingPolicyEndpoints(context, leader),
@@ -178,10 +175,20 @@ def endpoints(parts: Parts) -> list[object]:
         EnvEndpoints(context, admission, parts.tokens),
         LogArchiveEndpoints(context, parts.to_node),
         RemovalPreflightEndpoints(context, leader, parts.to_node, parts.registry_logins),
+        *_network_endpoints(parts),
         *_volume_endpoints(parts),
     ]
     served = {each.resource for each in own if isinstance(each, ResourceEndpoints)}
     return [*own, *(PlainEndpoints(context, each) for each in PLAIN_RESOURCES if each not in served)]
+
+
+def _network_endpoints(parts: Parts) -> list[object]:
+    context = parts.context
+    return [
+        IngressEndpoints(context, parts.config, parts.leader),
+        PrivateNetworkEndpoints(context, parts.network_maps, parts.to_node),
+        RouteLogEndpoints(context, parts.to_node, parts.leader),
+    ]
 
 
 def _volume_endpoints(parts: Parts) -> list[object]:

@@ -30,8 +30,8 @@ def converted(folder, text):
 
 
 def spread(folder, keys, top="", edition=3):
-    text = f"services:\n  web: {{image: web, restart: always, {keys}}}\nx-encamp: {{edition: {edition}, spread: true{top}}}"
-    return converted(folder, text)
+    services = f"services:\n  web: {{image: web, restart: always, {keys}}}\n"
+    return converted(folder, f"{services}x-encamp: {{edition: {edition}, spread: true{top}}}")
 
 
 def test_a_spread_project_has_the_names_segments_and_ports_that_it_has_on_one_node(tmp_path):

@@ -3,14 +3,29 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from daemon.config.keys import split
 from daemon.model.addresses import CONTAINER_BRIDGES, host_port, parse_ip
 from daemon.model.private_network import ENDPOINTS_MAX, NetworkSettings, is_endpoint
 
 if TYPE_CHECKING:
+    import asyncio
+
     from daemon.node.runner.taskconfig import Placed
+
+
+class Runner(Protocol):
+    """What the network reads of an allocation's runner."""
+
+    placed: Placed
+    done: asyncio.Event
+
+    @property
+    def alloc_id(self) -> str: ...
+
+    @property
+    def is_leaving(self) -> bool: ...
 
 
 def own_endpoints(

@@ -40,7 +40,6 @@ from daemon.node.network.programs import NetworkProblem
 from plugins.fingerprint.network import machine_addresses
 
 if TYPE_CHECKING:
-    from daemon.node.runner.alloc_runner import AllocRunner
     from daemon.node.runner.taskconfig import Placed
 
 log = logging.getLogger("encamp.node")
@@ -58,7 +57,7 @@ class Surroundings(NamedTuple):
     config: NodeConfig
     node_id: str
     feed: Feed
-    runners: Mapping[str, AllocRunner]
+    runners: Mapping[str, local.Runner]
     detours: Detours
     #: the address of the node's ports.
     main_address: Callable[[], str]
@@ -123,7 +122,7 @@ class PrivateNetwork:
     def _wanted_settings(self) -> NetworkSettings | None:
         return self._core.latest[0].settings if self._core.latest is not None else None
 
-    def _living(self) -> list[AllocRunner]:
+    def _living(self) -> list[local.Runner]:
         return [runner for runner in self._node.runners.values() if not runner.done.is_set()]
 
     # allocations

@@ -77,7 +77,7 @@ def derive_run(parent: Job, group: TaskGroup, spec: RunSpec, id_: str, now_ns: i
         fresh(parent, id_, now_ns),
         type=JobType.BATCH,
         run=replace(
-            spec, parent_version=parent.version, is_colocated=parent.colocate, aliases=_aliases(parent, group)
+            spec, parent_version=parent.version, is_colocated=parent.colocate, aliases=_aliases(parent)
         ),
         task_groups=(_group(group),),
         colocate=False,
@@ -96,13 +96,11 @@ def derive_run(parent: Job, group: TaskGroup, spec: RunSpec, id_: str, now_ns: i
     return canonicalize(run)
 
 
-def _aliases(parent: Job, own: TaskGroup) -> dict[str, tuple[str, ...]]:
+def _aliases(parent: Job) -> dict[str, tuple[str, ...]]:
     aliases: dict[str, tuple[str, ...]] = {}
     if parent.colocate:
         return aliases
     for group in parent.task_groups:
-        if group.uses_private_network and own.uses_private_network:
-            continue  # that network resolves them
         services = tuple(service.name for service in group.all_services[:1])
         for alias in sorted({alias for network in group.networks for alias in network.aliases}):
             aliases[alias] = aliases.get(alias, ()) + services
