@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from daemon.agent.http_listener import HttpListener
 from daemon.api import catalog as api
 from daemon.config.settings import AgentConfig
+from daemon.model.node import BEHIND_NAT
 from daemon.node.disk.probe import DiskProbe
 from daemon.rpc.dispatch import Call, handles
 from daemon.rpc.probe import unreachable
@@ -79,9 +80,14 @@ class NodeDiagnosis:
         address = node.node.attributes.get("unique.network.ip-address", "") if node else config.bind_addr
         mapped, published = node.port_mappings() if node else ([], [])
         has_ipv6 = bool(config.client.bridge_network_subnet_ipv6)
+        network = node.private_network.settings if node else None
+        is_behind_nat = node is not None and BEHIND_NAT in node.node.attributes
 
         def work() -> None:
-            notes = [*examine(config, address), *port_notes(mapped, published, has_ipv6=has_ipv6)]
+            notes = [
+                *examine(config, address, network, is_behind_nat=is_behind_nat),
+                *port_notes(mapped, published, has_ipv6=has_ipv6),
+            ]
             self._host_notes = tuple(notes)
 
         if self._examination is None or self._examination.done():

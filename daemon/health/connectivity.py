@@ -52,7 +52,7 @@ def broken_pair(state: State, job: Job) -> str:
     for node in nodes.values():
         cause = node.attributes.get(PRIVATE_NETWORK_BLOCKED)
         if cause and not node.unreachable_peers:
-            return f"the private network fails on {node.name}: {cause}"
+            return f"on node {node.name}, {cause}"
         for peer_id in node.unreachable_peers:
             if peer_id in nodes:
                 return (

@@ -322,11 +322,11 @@ def _networks(facts: Facts) -> Found:
     for node in private[:_NODES_MAX]:
         yield (
             "warning",
-            f"the private network fails on {node.name}: {node.network_problem}",
+            f"node {node.name}: {node.network_problem}",
             f"`encamp cluster network status {shlex.quote(node.name)}` shows its pairs, and the remedy.",
         )
     if others := [node.name for node in private[_NODES_MAX:]]:
-        yield "warning", f"the private network also fails on {some_names(others)}", _SEE_PAIRS
+        yield "warning", f"the private network also has problems on {some_names(others)}", _SEE_PAIRS
     for node in concerned:
         if not node.is_network_problem_private:
             yield (

@@ -30,6 +30,8 @@ _ACRONYMS = {
     "ip": "IP",
     "ipv6": "IPv6",
     "dns": "DNS",
+    "mtu": "MTU",
+    "nat": "NAT",
     "mbits": "MBits",
     "cidr": "CIDR",
     "iops": "IOPS",

@@ -38,7 +38,8 @@ def report(session: Session, settings: NetworkSettings) -> None:
     status = f"`encamp cluster network status {shlex.quote(node.name)}` on a server"
     if problem := node.attributes.get(PRIVATE_NETWORK_PROBLEM):
         console.warn(
-            f"it takes no part in the private network yet: {clean(problem)}\nIt keeps trying; {status} shows the result."
+            f"it takes no part in the private network yet: {clean(problem)}\n"
+            f"It keeps trying; {status} shows the result."
         )
     elif not _takes_part(node):
         console.warn(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import socket
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
@@ -16,6 +16,7 @@ from daemon.agent.advertise import advertised
 from daemon.agent.keys import OWN_KEY
 from daemon.agent.roles import node_config
 from daemon.api import catalog as api
+from daemon.api.diagnosis import HostNote
 from daemon.cli import connect, contexts
 from daemon.cli.cluster import configure, private_network
 from daemon.cli.cluster.configure import Choices
@@ -32,7 +33,6 @@ from daemon.model.acl import MANAGEMENT, Token
 from daemon.model.addresses import is_loopback
 from daemon.model.armor import CHARS_MAX
 from daemon.model.errors import Conflict, InvalidInput, PermissionDenied, Unavailable
-from daemon.model.private_network import NetworkSettings
 from daemon.node.host.examine import examine
 from daemon.node.identity import load_identity
 from daemon.rpc.cluster_key import derive, new_cluster_key
@@ -102,7 +102,7 @@ def init(ctx: click.Context, /, folder: Path | None, no_ingress: bool, **options
         _disable_bootstrap(machine)
         machine.finish()
     console.lines(report)
-    _advise(console, config, config.bind_addr)
+    _advise(console, examine(config, config.bind_addr))
     if is_loopback(config.bind_addr):
         console.warn(f"no other machine can reach {config.bind_addr}")
 
@@ -142,10 +142,8 @@ def _node_state_path(config: AgentConfig) -> Path:
     return node_config(config, Path(config.data_dir)).state_path
 
 
-def _advise(
-    console: Console, config: AgentConfig, address: str, network: NetworkSettings | None = None
-) -> None:
-    for note in examine(config, address, network):
+def _advise(console: Console, notes: Iterable[HostNote]) -> None:
+    for note in notes:
         console.note(f"Note: {note.text}. {note.remedy}")
 
 
@@ -329,10 +327,10 @@ def _prepare(
         raise Conflict(
             f"{config.key_file} belongs to another cluster, and keys are never overwritten; move it away"
         )
-    # the advice comes first, because it may name the firewall that makes the port check fail
-    _advise(console, config, interface.address, offer.private_network)
     own_addresses = [own.address for own in machine_interfaces()]
     warning = address_warning(interface.address, offer.source_address, own_addresses)
+    # the advice comes first, because it may name the firewall that makes the port check fail
+    _advise(console, examine(config, interface.address, offer.private_network, is_behind_nat=bool(warning)))
     if warning and offer.private_network is None:
         console.warn(warning)
     if is_server:

@@ -40,6 +40,8 @@ class Host:
     damage: str = ""
     #: the UDP port of the private network; 0 while that is off.
     tunnel_port: int = 0
+    #: the interface through which routes and the mesh reach a node behind NAT, or "".
+    tunnel_link: str = ""
 
 
 def notes(host: Host, config: AgentConfig) -> Iterator[HostNote]:
@@ -171,6 +173,15 @@ def _tunnel(host: Host, own: Interface, firewall: Ufw | Firewalld, config: Agent
             advice="Run:",
             commands=tuple(firewall.open_ports(own.device, [host.tunnel_port], "udp")),
         )
+    # the agent itself opens ufw, whose rules are in iptables
+    if host.tunnel_link and isinstance(firewall, Firewalld):
+        of_routes = Traffic(host.tunnel_link, config.client.max_dynamic_port, is_from_everybody=True)
+        if not any(rule.admits(of_routes) for rule in firewall.rules):
+            yield HostNote(
+                text="firewalld keeps routes from reaching tasks in host mode through the private network",
+                advice="Run:",
+                commands=tuple(firewall.open_interface(host.tunnel_link)),
+            )
 
 
 def _private_subnet(own: Interface) -> str:

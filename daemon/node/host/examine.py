@@ -16,6 +16,7 @@ from daemon.node.host.firewalls import Firewalld, Ufw
 from daemon.node.network import programs
 from daemon.node.network.blockage import dns_blocker
 from daemon.node.network.plan import Bridge, conflict
+from daemon.node.network.private.layout import Names
 from plugins.cgroups.detect import find_machine
 from plugins.damage import damage
 from plugins.fingerprint.base import ProbeContext
@@ -25,15 +26,18 @@ from plugins.fingerprint.files import text_of
 _ENGINE_BRIDGES = {"dockerd": "docker0", "podman": "podman0"}
 
 
-def examine(config: AgentConfig, address: str, network: NetworkSettings | None = None) -> list[HostNote]:
+def examine(
+    config: AgentConfig, address: str, network: NetworkSettings | None = None, *, is_behind_nat: bool = False
+) -> list[HostNote]:
     """`address`: the one that the machine advertises. `network`: the private network, if it is on."""
     bridge = Bridge.of(config.client)
     interfaces = [each for each in machine_interfaces() if each.name != bridge.name]
+    uplink = Names(bridge.name).uplink
     cgroups = find_machine()
     host = Host(
         interfaces,
         own=next((each for each in interfaces if each.address == address), None),
-        firewall=_firewall([bridge.name, *(each.device for each in interfaces)]),
+        firewall=_firewall([bridge.name, uplink, *(each.device for each in interfaces)]),
         dns_blocker=dns_blocker(bridge) if config.client.serve_dns else "",
         overlapping_route=conflict(bridge, text_of(Path("/proc/self/net/route"))),
         needs_forwarding=bool(shutil.which("podman")) or any(Path(config.client.cni_config_dir).glob("*")),
@@ -41,6 +45,7 @@ def examine(config: AgentConfig, address: str, network: NetworkSettings | None =
         lacks_memory_cgroup=cgroups is not None and "memory" not in cgroups.controllers,
         damage=damage(),
         tunnel_port=network.port if network else 0,
+        tunnel_link=uplink if is_behind_nat else "",
         assumes_cpu_frequency=not config.client.cpu_total_compute and _is_frequency_unknown(),
         enforces_selinux=text_of(Path("/sys/fs/selinux/enforce")).strip() == "1",
     )

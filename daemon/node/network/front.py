@@ -14,6 +14,7 @@ from daemon.api.private_network import (
     NodeNetworkResponse,
 )
 from daemon.model.node import Node
+from daemon.model.private_network import NetworkSettings
 from daemon.node.config import NodeConfig
 from daemon.node.identity import Identity
 from daemon.node.network.detours import Detours
@@ -98,6 +99,11 @@ class PrivateNetworkFront:
 
     def addresses_by_alias(self, placed: Placed) -> dict[str, tuple[str, ...]]:
         return self._member.addresses_by_alias(placed) if self._member is not None else {}
+
+    @property
+    def settings(self) -> NetworkSettings | None:
+        """None unless the node is a member."""
+        return self._member.settings if self._member is not None else None
 
     def advertise(self, node: Node) -> Node:
         return self._member.advertise(node) if self._member is not None else node

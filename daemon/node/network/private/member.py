@@ -359,6 +359,11 @@ class PrivateNetwork:
     def advertise(self, node: Node) -> Node:
         return self._advertised.added_to(node)
 
+    @property
+    def settings(self) -> NetworkSettings | None:
+        """None unless the node is a member."""
+        return self._core.place.settings if self._core.place is not None else None
+
     def status(self) -> NodeNetworkResponse:
         is_member = self._core.place is not None
         return NodeNetworkResponse(

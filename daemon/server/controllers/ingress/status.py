@@ -58,7 +58,7 @@ def _described(state: State, probes: list[_FailedProbe]) -> list[str]:
         return []
     first = probes[0]
     addresses = {probe.address for probe in probes if probe.result is first.result}
-    remedy = "see `encamp cluster network status`"
+    remedy = "see `encamp cluster network status`, and `encamp cluster status` for its firewall"
     if state.private_network.settings is None:
         remedy = "turn the private network on with `encamp cluster network enable`"
     problem = _PROBE_PROBLEMS[first.result].format(some_names(list(addresses)), remedy_for_nat=remedy)

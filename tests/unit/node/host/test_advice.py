@@ -164,3 +164,12 @@ def test_firewalld_must_admit_the_udp_port_of_the_private_network(port, is_advis
     )
     advised = {line for note in notes(host, CONFIG) for line in note.commands}
     assert (f"firewall-cmd --zone=external --add-port={port}/udp" in advised) == is_advised
+
+
+@pytest.mark.parametrize(("trusted", "is_advised"), [("", True), ("vethx-encamp", False)])
+def test_firewalld_must_admit_the_link_of_a_node_behind_nat(trusted, is_advised):
+    zones = ZONES.replace("ACCEPT\n  interfaces:", f"ACCEPT\n  interfaces: {trusted}")
+    firewall = Firewalld.read(zones, "public", ["lan", "encamp", "vethx-encamp"])
+    host = Host([LAN], LAN, firewall, tunnel_port=4651, tunnel_link="vethx-encamp")
+    advised = {line for note in notes(host, CONFIG) for line in note.commands}
+    assert ("firewall-cmd --zone=trusted --change-interface=vethx-encamp" in advised) == is_advised
