@@ -237,7 +237,7 @@ def test_the_mesh_reaches_a_node_behind_nat_across_a_narrow_path(machines):
     found_cluster(first, home)
     first.as_root("cluster", "network", "enable")
     # 60 bytes are WireGuard's, which pads to multiples of 16
-    assert {pair["Mtu"] for pair in pairs(first).values()} == {1312}
+    assert {pair["MTU"] for pair in pairs(first).values()} == {1312}
 
     api = f'service {{\n name = "api"\n port = "{PORT}"\n connect {{\n sidecar_service {{}}\n }}\n }}'
     upstream = 'upstreams {\n destination_name = "api"\n local_bind_port = 9000\n }'
