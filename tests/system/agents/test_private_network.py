@@ -149,6 +149,7 @@ def test_it_is_turned_on_in_a_running_cluster_keeps_segments_apart_and_is_turned
     for machine in machines:
         wait_for("nothing to be left", lambda: not (machine.dir / "data/client/private-network").exists())  # noqa: B023
         assert not wireguard_go(machine) and "10.83." not in machine.shell("ip", "route")
+        assert "wireguard-go" not in [child.name() for child in machine.agent().children()]
     assert instances(first, "old")["plain"] == old
 
 

@@ -138,14 +138,18 @@ class Tunnel:
         """End a wireguard-go of this name, and an interface that has not been moved."""
         if has_link(self._name):
             programs.ip([f"link delete dev {self._name}"])
-        if not self._control_socket.exists():
-            return
-        for process in psutil.process_iter(["cmdline"]):
-            with suppress(OSError, psutil.Error):
-                if self._is_userspace(process):
-                    process.kill()
-                    _await_end(process)
-        self._control_socket.unlink(missing_ok=True)
+        if self._control_socket.exists():
+            for process in psutil.process_iter(["cmdline"]):
+                with suppress(OSError, psutil.Error):
+                    if self._is_userspace(process):
+                        process.kill()
+                        _await_end(process)
+            self._control_socket.unlink(missing_ok=True)
+        # the agent adopts the orphans of its children, and so must reap this one
+        for child in psutil.Process().children():
+            with suppress(psutil.Error):
+                if child.name() == USERSPACE:
+                    child.wait(_WG_S)
 
     def _is_userspace(self, process: psutil.Process) -> bool:
         """The control socket cannot tell: it names the parent, which has exited."""
