@@ -32,6 +32,7 @@ class Features(Answer, frozen=True, kw_only=True):
     common_level: int = 0
     #: that of the servers alone; 0: below 6.
     feature_level: int = 0
+    has_private_network: bool = False
 
 
 class HealthResponse(Answer, frozen=True, kw_only=True):

@@ -12,6 +12,7 @@ from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from daemon.compose import forms
+from daemon.compose.layout import Layout, layout_of
 from daemon.compose.project import Project
 from daemon.jobspec.diagnostics import Diagnostic, warning
 from daemon.model.editions import RELEASES_EDITION, RELEASES_SINCE, edition_of
@@ -68,6 +69,7 @@ class Deployed(NamedTuple):
     volumes: frozenset[str] = frozenset()
     #: as in `Features`.
     has_private_ports: bool = False
+    has_private_network: bool = False
     common_level: int = 0
     #: by the name of the volume.
     registered: Mapping[str, Registered] = MappingProxyType({})
@@ -191,6 +193,9 @@ def _older_than_asked(project: Project, default: int) -> Diagnostic:
 
 def _for_new_project(project: Project, deployed: Deployed, default: int, found: list[Diagnostic]) -> int:
     """The default, or the newest edition below it that the cluster supports."""
+    if deployed.has_private_network and layout_of(project, RELEASES_EDITION) is Layout.PRIVATE:
+        # an older one would publish the ports that the network was turned on to hide
+        default = max(default, RELEASES_EDITION)
     if deployed.feature_level < SINCE[USUAL]:
         return 1
     if default < RELEASES_EDITION or deployed.common_level >= RELEASES_SINCE:

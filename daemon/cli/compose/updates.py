@@ -67,6 +67,7 @@ def deployed(session: Session, namespace: str, name: str) -> Deployed:
         is_hidden,
         frozenset(volumes),
         has_private_ports=known.has_private_ports,
+        has_private_network=known.has_private_network,
         common_level=known.common_level,
         registered={
             each.copy_of or each.name: Registered(each.node_id, each.host_path, bool(each.copy_of))

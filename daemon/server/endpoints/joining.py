@@ -156,6 +156,7 @@ class JoinEndpoints:
         return api.Features(
             index=state.index,
             has_private_ports=is_private,
+            has_private_network=state.private_network.settings is not None,
             common_level=lowest,
             feature_level=state.feature_level,
         )
