@@ -17,7 +17,7 @@ from daemon.api.operation import Operation
 from daemon.cli.cluster.configure import listening
 from daemon.cli.text import span
 from daemon.config.settings import AgentConfig
-from daemon.model.addresses import parse_ip
+from daemon.model.addresses import is_public, parse_ip
 from daemon.model.armor import unarmor
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import (
@@ -111,7 +111,12 @@ class Joiner:
                     self.addresses.remove(address)
                     self.addresses.insert(0, address)
                     return response
-        lines = (f"{address.target}: {why}" for address, why in reasons.items())
+        lines = [f"{address.target}: {why}" for address, why in reasons.items()]
+        if self.ticket.role == "node" and not any(is_public(address.host) for address in reasons):
+            lines.append(
+                "A machine outside the servers' network needs a token of `encamp cluster token -via`; see "
+                "`encamp help clusters`."
+            )
         raise Unavailable("\n".join(["no server of the token can be used:", *lines]))
 
     def offer(self) -> JoinOffer:
@@ -119,6 +124,13 @@ class Joiner:
         offer = self.present(JOIN_CHECK, knows_private_ports=True)
         _refuse(join_obstacles(offer, LEVEL, encamp.__version__, time.time_ns()))
         return offer
+
+    def servers_to_use(self, offer: JoinOffer) -> list[str]:
+        """The addresses that the servers advertise, unless this machine has reached one at another."""
+        advertised_addresses = sorted(member.server.rpc_address for member in offer.servers)
+        if self.ticket.role == "server" or self.addresses[0] in map(parse_address, advertised_addresses):
+            return advertised_addresses
+        return sorted(self.ticket.servers)
 
     def check_ports(self, config: AgentConfig) -> None:
         """Check that this machine and the servers reach each other's ports.

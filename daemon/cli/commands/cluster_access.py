@@ -9,6 +9,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import click
+from msgspec.structs import replace
 
 from daemon.api import acl, https, ingress, joining
 from daemon.api.agent import AGENT_HEALTH, AGENT_SELF, STATUS_LEADER, AgentSelfResponse
@@ -53,6 +54,13 @@ from daemon.rpc.address import parse_address
     is_flag=True,
     help="Machines that join become ingress nodes, and get the private keys of all routes.",
 )
+@option(
+    "-via",
+    "entrances",
+    multiple=True,
+    metavar="HOST[:PORT]",
+    help="For a node outside the servers' network: where it reaches a server. Can be repeated.",
+)
 @option("-list", "lists", is_flag=True, help="List the tokens instead.")
 @option("-revoke", metavar="ID|TOKEN", help="Revoke a token instead. Machines that have joined stay.")
 @json_option
@@ -64,6 +72,7 @@ def token(
     ttl_s: float | None,
     uses: int | None,
     ingress: bool,
+    entrances: tuple[str, ...],
     lists: bool,
     revoke: str | None,
     as_json: bool,
@@ -72,7 +81,7 @@ def token(
 
     Needs a management token, or root on a server. A server's token yields the cluster key, so treat it like that key.
     """
-    creates = ingress or any(value is not None for value in (role, pool, ttl_s, uses))
+    creates = ingress or bool(entrances) or any(value is not None for value in (role, pool, ttl_s, uses))
     if sum((lists, revoke is not None, creates)) > 1:
         raise InvalidInput(
             "-list and -revoke cannot be combined with each other, or with the options of a new token"
@@ -86,6 +95,7 @@ def token(
         session.show({"ID": id_}, f"Revoked the join token {id_}", as_json=as_json)
     else:
         role = role or "node"
+        servers = _entrances(entrances, role)
         if ttl_s is None:
             ttl_s = 3600.0
         made = session.call(
@@ -97,6 +107,9 @@ def token(
             ingress=ingress,
         )
         ticket = unarmor(PREFIX, made.text, JoinTicket, "token")
+        if servers:
+            ticket = replace(ticket, servers=servers)
+            made = replace(made, text=armor(PREFIX, ticket))
         if all(parse_address(server).is_private for server in ticket.servers):
             session.console.warn(
                 "the servers listen only on loopback, so no other machine can use this token"
@@ -106,6 +119,18 @@ def token(
                 f"Run this as root on the new {role} within {span(ttl_s)} (token {made.join_token.id}):"
             )
         session.show(made, f"encamp cluster join {made.text}", as_json=as_json)
+
+
+def _entrances(texts: tuple[str, ...], role: str) -> tuple[str, ...]:
+    """The addresses of `-via`, with their ports. Raises: InvalidInput."""
+    addresses = [parse_address(text) for text in texts]
+    if any(address.transport != "tcp" for address in addresses):
+        raise InvalidInput("-via takes HOST or HOST:PORT")
+    if addresses and role == "server":
+        raise InvalidInput(
+            "-via is for nodes: servers must reach each other at the addresses that they advertise"
+        )
+    return tuple(address.target for address in addresses)
 
 
 def _ns(seconds: float) -> int:

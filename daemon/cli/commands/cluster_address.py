@@ -18,7 +18,7 @@ from daemon.cli.framework import command, option, settings_of
 from daemon.cli.settings import contexts_path
 from daemon.config.interfaces import machine_interfaces
 from daemon.config.settings import AgentConfig
-from daemon.model.addresses import parse_ip
+from daemon.model.addresses import is_public, parse_ip
 from daemon.model.errors import Conflict, EncampError, InvalidInput
 from daemon.rpc.address import parse_address
 from plugins.fingerprint.network import ordered
@@ -97,6 +97,8 @@ def _update_task_address(console: Console, machine: Machine, config: AgentConfig
         _write({machine.config_file: changed})
         if changed == text:
             console.warn(f'the ports of tasks do not follow; set client.network_address = "{new}" for that')
+    if is_public(new) and not is_public(old):
+        console.warn(f"the mapped ports of new allocations here will respond at the public address {new}")
     if not is_missing(old):
         console.warn(
             f"running allocations keep their ports at {old}, until `encamp job restart -reschedule JOB`"

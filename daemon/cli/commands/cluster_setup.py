@@ -314,7 +314,7 @@ def _prepare(
         "region": offer.region,
         "datacenter": offer.datacenter,
         "client.node_pool": offer.node_pool,
-        servers_key: sorted(member.server.rpc_address for member in offer.servers),
+        servers_key: joiner.servers_to_use(offer),
         **offer.settings,
     }
     if offer.ingress and not choices.server_only:

@@ -259,6 +259,26 @@ def test_the_mesh_reaches_a_node_behind_nat_across_a_narrow_path(machines):
     assert shop["client"].reaches(shop["private"], size=1 << 20)
 
 
+@pytest.mark.long
+def test_a_node_joins_from_outside_the_network_of_its_servers(machines):
+    first, outside, _ = machines
+    private, public = "192.168.47.1", first.ip
+    first.shell("ip", "link", "add", "lan", "up", "type", "bridge")
+    first.shell("ip", "address", "add", f"{private}/24", "dev", "lan")
+    outside.shell("ip", "route", "add", "unreachable", "192.168.47.0/24")
+    first.set_up("init", "-advertise", private)
+    assert "cluster token -via" in outside.set_up("join", first.token(), code=1)
+    settings = (
+        f'addresses {{\n rpc = "0.0.0.0"\n}}\nadvertise {{\n rpc = "{private}"\n raft = "{private}"\n}}\n'
+    )
+    first.restart_agent(lambda: (first.dir / "config/local.hcl").write_text(settings))
+    wait_for("the server", lambda: "1 of 1 voter" in first.status())
+    outside.set_up("join", first.token("-via", public))
+    first.as_root("cluster", "network", "enable")
+    shop = run_job(first, "shop", group("db", first), group("web", outside))
+    assert shop["web"].reaches(shop["db"])
+
+
 def test_a_released_node_is_left_out(machines, tmp_path):
     first, second, _ = machines
     released = unpack(tmp_path / "released", 5) or pytest.skip("this clone has no history")
