@@ -94,13 +94,22 @@ def router_end(place: Place, device: str, peer: str) -> list[str]:
 
 def alloc_end(place: Place, address: str) -> list[str]:
     """In the allocation. What comes from the address of a node comes through a mapped port, so it has no route here."""
-    settings = place.settings
-    of_allocs = sorted(settings.range.address_exclude(settings.part(0)))
     return [
         f"address replace {address} peer {place.router}/32 dev {PRIVATE_INSIDE}",
         f"link set dev {PRIVATE_INSIDE} up",
-        *(f"route replace {subnet} via {place.router} dev {PRIVATE_INSIDE}" for subnet in of_allocs),
+        # the kernel adds it only with a new address
+        f"route replace {place.router}/32 dev {PRIVATE_INSIDE}",
+        *(
+            f"route replace {subnet} via {place.router} dev {PRIVATE_INSIDE}"
+            for subnet in alloc_ranges(place)
+        ),
     ]
+
+
+def alloc_ranges(place: Place) -> list[str]:
+    """What an allocation routes through its link to the router."""
+    settings = place.settings
+    return [str(subnet) for subnet in sorted(settings.range.address_exclude(settings.part(0)))]
 
 
 def new_uplink(names: Names) -> str:

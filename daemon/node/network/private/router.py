@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from daemon.node.network import kernel, links, programs
 from daemon.node.network.firewall import with_rules, without_rules
-from daemon.node.network.plan import PRIVATE_INSIDE, Bridge, conflict, quiet
+from daemon.node.network.plan import PRIVATE_INSIDE, Bridge, conflict, quiet, routes_ipv4
 from daemon.node.network.private import layout
 from daemon.node.network.private.layout import TO_NODE, Names, Place
 from daemon.node.network.private.peers import TunnelPeer
@@ -105,6 +105,7 @@ class Router:
     def _apply(self, plan: RouterPlan, before: RouterPlan | None) -> None:
         if before is None:
             self._make_namespace(plan.place)
+            self._forget_damaged(plan.place)
         has_new_links = before is None or plan.links != before.links
         devices = self._devices()
         # in this order, no rule for an earlier owner of an address leads to the next one
@@ -144,6 +145,17 @@ class Router:
         kernel.in_namespaces([(self.path, _set_sysctls)])
 
     # allocations
+
+    def _forget_damaged(self, place: Place) -> None:
+        """An allocation that lacks a route is connected again. It loses all with its address or its carrier."""
+        wanted = {(subnet, PRIVATE_INSIDE) for subnet in layout.alloc_ranges(place)}
+        for alloc_id, link in list(self._connected.items()):
+            # the allocation may be ending
+            with suppress(OSError):
+                [routes] = kernel.in_namespaces([(NAMESPACES / link.namespace, kernel.read_routes)])
+                present = {(str(destination), device) for device, destination in routes_ipv4(routes)}
+                if not wanted <= present:
+                    del self._connected[alloc_id]
 
     def _unplug_others(self, plan: RouterPlan, devices: set[str]) -> set[str]:
         """Returns the interfaces that it has removed."""
