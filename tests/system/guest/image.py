@@ -60,12 +60,24 @@ def with_older_release(cache: Path, work: Path) -> Path:
     copy_checkout(srv / "encamp")
     shutil.move(_download_wheels(copy_checkout(work / "source"), cache / "wheels"), srv)
     shutil.copytree(cache / "wheels", srv / "wheels")
-    install = f"""
+    return build(cache, work, _installing("/srv/release"))
+
+
+def with_checkout(cache: Path, work: Path, prepare: str) -> Path:
+    """A disk with this checkout's wheel in a virtual environment. `prepare`: as for `build`."""
+    srv = work / "srv"
+    (srv / "encamp").mkdir(parents=True)
+    shutil.move(_download_wheels(copy_checkout(work / "source"), cache / "wheels"), srv)
+    shutil.copytree(cache / "wheels", srv / "wheels")
+    return build(cache, work, _installing("/srv/encamp-*.whl") + prepare)
+
+
+def _installing(package: str) -> str:
+    return f"""
         python3 -m venv /opt/encamp
-        {OFFLINE} /opt/encamp/bin/pip install /srv/release
+        {OFFLINE} /opt/encamp/bin/pip install {package}
         ln -s /opt/encamp/bin/encamp /usr/local/bin/encamp
     """
-    return build(cache, work, install)
 
 
 def build(cache: Path, work: Path, prepare: str) -> Path:
