@@ -95,7 +95,7 @@ test-lowest: $(VENV)/.base  ## the demo and some tests with the lowest allowed v
 
 # one virtual machine for each file, at the same time
 STORY ?= stories one_file
-test-guest: $(VENV)/.dev $(VENV)/.dist  ## Debian 13 under QEMU; needs root on Debian, and micromamba; STORY=one_file for the installer alone
+test-guest: $(VENV)/.dev $(VENV)/.dist  ## Debian 13 under QEMU; needs root on Debian, and micromamba; STORY=one_file for the installer alone, STORY=private_network for the kernel's WireGuard
 	@contrib/dev/guest-tree "$(CACHE)/guest/tree"
 	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -v -x -p no:randomly --timeout 3600 --durations 10 \
 		-n $(words $(STORY)) --dist loadfile $(STORY:%=tests/system/guest/%.py)
@@ -140,7 +140,8 @@ soak: $(VENV)/.dev  ## simulate clusters from new seeds: MINUTES=10, PLAN=name
 
 chaos: browser  ## judge a cluster on real machines under operations and faults; needs root: ROUND=names, MINUTES=10, SEED=n, ENCAMP=version, S3=1, FIREWALL=ufw, ENGINE=name, NETWORKD=0, OUT=DIR
 	@contrib/dev/prepare-machine systemd dbus docker.io runc busybox-static iproute2 iptables nftables mount e2fsprogs curl \
-		openssl python3 restic postgresql caddy pebble dnsmasq-base musl-tools libc6-dev udev libnss3-tools docker-registry
+		openssl python3 restic postgresql caddy pebble dnsmasq-base musl-tools libc6-dev udev libnss3-tools docker-registry \
+		wireguard-tools wireguard-go tcpdump
 	@exec $(BIN)/python -m tests.chaos --cache "$(CACHE)" $(if $(ROUND),--round="$(ROUND)") $(if $(MINUTES),--minutes="$(MINUTES)") \
 		$(if $(SEED),--seed="$(SEED)") $(if $(ENCAMP),--encamp="$(ENCAMP)") $(if $(S3),--s3) $(if $(FIREWALL),--firewall="$(FIREWALL)") \
 		$(if $(ENGINE),--engine="$(ENGINE)") $(if $(NETWORKD),--networkd="$(NETWORKD)") $(if $(OUT),--out="$(OUT)")

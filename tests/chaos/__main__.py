@@ -27,6 +27,7 @@ from tests.support import engines, known_failures, s3
 _PROGRAMS = (
     "systemctl dbus-daemon dockerd docker runc busybox ip iptables nft mkfs.ext4 curl openssl restic"
     " pg_ctlcluster caddy pebble dnsmasq gcc musl-gcc /usr/bin/python3 udevadm chromium certutil docker-registry"
+    " wg wireguard-go tcpdump"
 )
 
 
@@ -79,7 +80,7 @@ def main() -> int:
 
 def _fetch_for_recipes(rounds: list[str], cache: Path) -> None:
     """What needs the network, which the sandbox lacks. Raises: Failure."""
-    if {"all", "first-deploy", "ship", "ship-and-lose", "week"} & {*rounds}:
+    if {"all", "first-deploy", "ship", "ship-and-lose", "week", "spread"} & {*rounds}:
         django_images.download_wheels(cache)
     if {"all", "ship"} & {*rounds}:
         shutil.rmtree(cache / shipping.INSTALLER_FOLDER, ignore_errors=True)

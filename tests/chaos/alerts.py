@@ -65,6 +65,6 @@ def of_failed_work(*jobs: str) -> tuple[Explained, ...]:
     explained = [Explained("deployment/*", JOB_LAG_S, job) for job in jobs]
     if "db" in jobs:
         explained.append(Explained("cluster/backup/*", JOB_LAG_S))
-    if "db" in jobs or "notes" in jobs:
+    if {"db", "notes", "ledger"} & {*jobs}:
         explained += VOLUMES
     return (*explained, *of_jobs(*jobs))

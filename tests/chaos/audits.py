@@ -10,15 +10,16 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import datetime
 from functools import partial
-from itertools import compress
+from itertools import compress, product
 from pathlib import Path
 
 import psutil
 
-from tests.chaos.clients import NOTES, SHOP
-from tests.chaos.cluster import VOLUMES, Cluster, postgres_programs
+from tests.chaos.clients import LEDGER, NOTES, SHOP
+from tests.chaos.cluster import FRONT, LEDGER_PORTS, STORE, STRANGERS, VOLUMES, Cluster, postgres_programs
 from tests.chaos.machine import PUBLIC_PORTS, SHARE, Machine
-from tests.chaos.programs import Failure, Refusal, retry, run
+from tests.chaos.probes import Target, accepting, addresses_of
+from tests.chaos.programs import Failure, Refusal, at_once, retry, run
 from tests.chaos.sandbox import WORK
 from tests.chaos.timeline import QUIET_JOB
 from tests.support import s3
@@ -44,6 +45,13 @@ def mounts(cluster: Cluster, allocations: set[str]) -> None:
         written = set(notes)
         stored = _compare(cluster, 5, f"notes:{file}", NOTES + file, written, where)
         notes.difference_update(written - stored)
+
+
+def entries(cluster: Cluster) -> None:
+    """The ledger has every entry that it has acknowledged."""
+    written = set(cluster.clients.entries)
+    stored = _compare(cluster, 5, "ledger", LEDGER, written, "in its volume")
+    cluster.clients.entries -= written - stored
 
 
 def _compare(
@@ -73,6 +81,49 @@ def single_writer(cluster: Cluster) -> None:
     is_reported = any(violation.check == "two-writers" for violation in cluster.timeline.violations)
     if len(containers) > 1 and not is_reported:
         cluster.timeline.report(4, "two-writers", "db", f"PostgreSQL runs {len(containers)} times")
+
+
+def segment(cluster: Cluster) -> None:
+    """No stranger connects to any address of the ledger's containers."""
+    targets: set[Target] = set()
+    for process in cluster.processes_of("ledger"):
+        targets.update(product(addresses_of(process.pid), LEDGER_PORTS))
+    strangers = cluster.strangers()
+
+    def probe(stranger: str) -> None:
+        try:
+            reached = accepting(strangers[stranger], targets)
+        except OSError:
+            return  # it has ended
+        is_reported = any(violation.check == "open-segment" for violation in cluster.timeline.violations)
+        if reached and not is_reported:
+            cluster.timeline.report(5, "open-segment", "ledger", f"{stranger} reaches {sorted(reached)}")
+
+    at_once(probe, strangers)
+
+
+def segment_probes(cluster: Cluster) -> None:
+    """The audit of the segment can fail: its strangers run, and its probe reaches the store from each replica."""
+
+    def check() -> None:
+        strangers = cluster.strangers()
+        if len(strangers) < len(STRANGERS) * len(cluster.machines):
+            raise Failure(f"only these strangers run: {', '.join(strangers)}")
+        stores = cluster.host_of("ledger").processes(STORE)[:1]
+        targets = [target for store in stores for target in product(addresses_of(store.pid), LEDGER_PORTS)]
+        for machine in cluster.machines:
+            for replica in machine.processes(FRONT)[:1]:
+                if not accepting(replica.pid, targets):
+                    raise Failure(f"the probe does not reach the store from the replica on {machine.name}")
+
+    for machine in cluster.machines:
+        # Podman starts no container at a boot
+        with suppress(Refusal):
+            machine.run("docker", "start", "stranger")
+    try:
+        retry(check, 60)
+    except (Failure, OSError) as failure:
+        cluster.timeline.report(5, "blind-audit", "ledger", str(failure))
 
 
 def backup(cluster: Cluster, began: datetime, acknowledged: set[int]) -> None:
@@ -135,14 +186,14 @@ def _orders_in(restored: Path) -> set[int]:
 def ports(cluster: Cluster) -> None:
     """Only the ports that the firewall opens accept a connection at a machine's public address."""
     for machine in cluster.machines:
-        undeclared = [port for port in _possible_ports(machine) if port not in PUBLIC_PORTS]
+        undeclared = [port for port in possible_ports(machine) if port not in PUBLIC_PORTS]
         # a firewall that drops packets makes each attempt wait
         with ThreadPoolExecutor(64) as pool:
             results = pool.map(partial(_accepts, machine.public_address), undeclared)
-        accepting = [str(port) for port in compress(undeclared, results)]
-        if accepting:
+        open_ports = [str(port) for port in compress(undeclared, results)]
+        if open_ports:
             cluster.timeline.report(
-                5, "open-port", machine.name, f"open at its public address: {', '.join(accepting)}"
+                5, "open-port", machine.name, f"open at its public address: {', '.join(open_ports)}"
             )
 
 
@@ -176,7 +227,7 @@ def _accepts(address: str, port: int) -> bool:
         return probe.connect_ex((address, port)) == 0
 
 
-def _possible_ports(machine: Machine) -> list[int]:
+def possible_ports(machine: Machine) -> list[int]:
     """Every number in the kernel's sockets and rules. A scan of all ports would take ten seconds."""
     try:
         text = machine.run("sh", "-c", "ss -ltn && nft --stateless list ruleset && iptables-save")

@@ -15,7 +15,8 @@ mount -t tmpfs -o mode=755 tmpfs run
 
 mount -t tmpfs -o mode=755 tmpfs dev
 cp -a /dev/null /dev/zero /dev/full /dev/random /dev/urandom /dev/tty dev
-mkdir dev/pts dev/shm
+mkdir dev/net dev/pts dev/shm
+[ ! -e /dev/net/tun ] || cp -a /dev/net/tun dev/net
 mount -t devpts -o newinstance,ptmxmode=666 devpts dev/pts
 ln -s pts/ptmx dev/ptmx
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
+from fnmatch import fnmatchcase
 
 from tests.chaos import alerts
 from tests.chaos.timeline import FAILOVER_S, JOBS, QUIET_JOB, Excuse, Message, Outage, Request, Step, Timeline
@@ -29,6 +30,8 @@ def violations(timeline: Timeline) -> Iterator[Violation]:
         for outage in timeline.outages(job):
             yield from _unreported(timeline, outage)
             yield from _shown_as_healthy(timeline, outage)
+    for step in timeline.steps:
+        yield from _unreported_fault(timeline, step)
     yield from _false_alarms(timeline)
 
 
@@ -118,6 +121,16 @@ def _unreported(timeline: Timeline, outage: Outage) -> Iterator[Violation]:
     if not any(alert.job == outage.job for alert in open_alerts(received)):
         message = f"it was down for {outage.seconds:.0f} s, and no alert about it was open after {ALERT_S} s"
         yield timeline.violation(2, "unreported-outage", outage.job, due_s, message)
+
+
+def _unreported_fault(timeline: Timeline, step: Step) -> Iterator[Violation]:
+    if not step.raises:
+        return
+    due_s = step.start_s + ALERT_S
+    received = [message for message in timeline.messages if message.time_s <= due_s]
+    if not any(fnmatchcase(alert.id, pattern) for alert in open_alerts(received) for pattern in step.raises):
+        message = f"no alert {' or '.join(step.raises)} was open after {ALERT_S} s"
+        yield timeline.violation(2, "unreported-fault", step.name, due_s, message)
 
 
 def _shown_as_healthy(timeline: Timeline, outage: Outage) -> Iterator[Violation]:

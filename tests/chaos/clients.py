@@ -1,4 +1,4 @@
-"""The steady users of five jobs. They never retry, and write what they see into the timeline."""
+"""The steady users of six jobs. They never retry, and write what they see into the timeline."""
 
 from __future__ import annotations
 
@@ -26,11 +26,12 @@ from tests.support.webkit import serving
 
 SHOP = "https://shop.example.com"
 NOTES = "https://notes.example.com/cgi-bin/notes"
+LEDGER = "https://ledger.example.com/cgi-bin/ledger"
 
 #: a file in each kind of writable mount of the Compose project, as in image/cgi-bin/notes.
 _NOTE_FILES = ("/volume/notes", "/anonymous/notes", "/uploads/notes", "/settings/notes", "/notes.db")
 #: what each application responds with; the shop names its allocation.
-_BODIES = {"shop": "[0-9a-f-]{36}", "db": "stored\n", "notes": "written\n"}
+_BODIES = {"shop": "[0-9a-f-]{36}", "db": "stored\n", "notes": "written\n", "ledger": "written\n"}
 _API_PORT = 4646
 _TIMEOUT_S = 15
 #: the shop takes this long to respond at `_SLOW_PATH`.
@@ -70,9 +71,10 @@ class Clients:
         cleanup.enter_context(serving(self.outside))
         #: the machines that DNS points at.
         self.ingresses = list(machines)
-        #: the writes that the database and the Compose project have acknowledged.
+        #: the writes that the database and the Compose projects have acknowledged.
         self.orders: set[int] = set()
         self.notes: dict[str, set[int]] = {file: set() for file in _NOTE_FILES}
+        self.entries: set[int] = set()
         #: the orders that a restore has undone.
         self.undone_orders: set[int] = set()
         #: how often each alert has fired.
@@ -81,7 +83,7 @@ class Clients:
         self.tls = ssl.create_default_context(cadata=roots)
         self._token = token
         self._numbers = itertools.count()
-        self._turns = {"shop": itertools.count(), "db": itertools.count(), "notes": itertools.count()}
+        self._turns = {job: itertools.count() for job in _BODIES}
         self._shop_instances: dict[str, float] = {}
 
     @contextmanager
@@ -91,6 +93,7 @@ class Clients:
             Repeated(self._browse, 0.33),
             Repeated(self._order, 1),
             Repeated(self._write_note, 2),
+            Repeated(self._write_entry, 1),
             Repeated(partial(self._expect_call, "worker"), 1),
             Repeated(partial(self._expect_call, "report"), 1),
             Repeated(self._read_health, 5),
@@ -178,6 +181,11 @@ class Clients:
             for notes in self.notes.values():
                 notes.add(number)
 
+    def _write_entry(self) -> None:
+        number = next(self._numbers)
+        if self._request("ledger", f"{LEDGER}/{number}", "POST") is not None:
+            self.entries.add(number)
+
     def _expect_call(self, job: str) -> None:
         now_s = self.timeline.now_s()
         is_late = time.monotonic() - self.outside.called_s[job] > _SILENCE_S[job]
@@ -197,6 +205,8 @@ class Clients:
                 return
 
     def _receive(self, alert: dict[str, Any]) -> None:
+        if alert["job"] == "stranger":
+            return  # it is a part of the audits, and has no client that could judge its alerts
         message = Message(self.timeline.now_s(), alert["id"], alert["job"], alert["status"], alert["summary"])
         self.timeline.messages.append(message)
         if message.status == "firing":

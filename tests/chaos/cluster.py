@@ -9,7 +9,7 @@ import shutil
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from functools import partial, partialmethod
+from functools import partialmethod
 from pathlib import Path
 from typing import Any
 
@@ -21,7 +21,7 @@ from tests.chaos.clients import SHOP, Clients
 from tests.chaos.engine import DEFAULT_ENGINE, MachineEngine
 from tests.chaos.installation import Installation
 from tests.chaos.machine import FIREWALLS, Machine
-from tests.chaos.programs import Failure, at_once, retry, run, wait_until
+from tests.chaos.programs import Failure, Refusal, Skipped, at_once, retry, run, wait_until
 from tests.chaos.sandbox import WORK, Cgroup
 from tests.chaos.timeline import JOBS, Explained, Step, Timeline
 from tests.chaos.visitors import Visitors
@@ -33,21 +33,40 @@ TASKS = {
     "shop": "local/shop.py",
     "db": "postgres -D /pg/data",
     "notes": "httpd -f",
+    "ledger": "httpd -p 808",
     "worker": "local/worker.sh",
     "media": "local/media.py",
 }
+#: the same for the two services of the ledger, and their ports.
+FRONT, STORE = "httpd -p 8081", "httpd -p 8082"
+LEDGER_PORTS = (8081, 8082)
+#: the same for the processes that have data.
+_WITH_DATA = {"db": TASKS["db"], "notes": TASKS["notes"], "ledger": STORE}
+#: by its command: what runs on each machine, and must never reach the ledger.
+STRANGERS = {
+    ("/bin/sleep", "1001d"): "a group of another namespace",
+    ("sleep", "1002d"): "a container of the engine",
+}
 #: the jobs whose requests pass through the ingress nodes and the mesh.
-ROUTED = ("shop", "db", "notes", "media")
+ROUTED = ("shop", "db", "notes", "ledger", "media")
 #: the volumes of the database.
 VOLUMES = ("wal", "pg")
 #: how many allocations each service has at rest.
-COUNTS = {"shop": 3, "db": 1, "notes": 2, "worker": 1, "media": 2}
+COUNTS = {"shop": 3, "db": 1, "notes": 2, "ledger": 4, "worker": 1, "media": 2}
 
 _HERE = Path(__file__).parent
 
 
 def postgres_programs() -> Path:
     return max(Path("/usr/lib/postgresql").glob("*/bin"))
+
+
+def _open_firewall(machine: Machine, said: str) -> None:
+    """Run the commands for its firewall that encamp has printed."""
+    program = {"ufw": "ufw", "firewalld": "firewall-cmd"}.get(machine.firewall)
+    if program:
+        for advised in re.findall(rf"(?m)^ +(?:\w+: +)?({program} .*)", said):
+            machine.shell(advised)
 
 
 class Cluster:
@@ -68,24 +87,24 @@ class Cluster:
         self.share = WORK / "share"
         shutil.copytree(_HERE / "stack", self.share)
         cleanup.callback(shutil.rmtree, self.share)
-        self._new_machine = partial(
-            Machine,
-            directory=WORK,
-            cgroup=cgroup,
-            installation=installation,
-            firewall=firewall,
-            engine=engine,
-        )
-        self.machines = [self._new_machine(number) for number in network.MACHINES]
+        self._firewall = firewall
+        self.machines = [self._new_machine(Machine, number) for number in network.MACHINES]
         cleanup.callback(at_once, Machine.remove, self.machines)
         #: whose machine a fault or a drain strikes: a job, or "leader".
         self.target = "db"
         #: the operator types no command on these machines.
         self._struck: set[Machine] = set()
         #: the versions that the operator has deployed.
-        self.versions = {"shop": 1, "notes": 1}
+        self.versions = {"shop": 1, "notes": 1, "ledger": 1}
+        #: without it, as in versions before 0.6.0, the ledger is on one machine.
+        self.has_private_network = False
+        #: by name: those of the machines that a round has removed again.
+        self.journals: dict[str, str] = {}
         self.command = installation.command
         self._cleanup = cleanup
+
+    def _new_machine(self, kind: type[Machine], number: int) -> Machine:
+        return kind(number, WORK, self.cgroup, self.installation, self._firewall, engine=self.engine)
 
     def use_networkd(self) -> None:
         """Before the setup: the machine that gets the database runs systemd-networkd."""
@@ -106,6 +125,7 @@ class Cluster:
         self._fill_share()
         at_once(self._prepare, self.machines)
         self._form()
+        self._enable_private_network()
         self.encamp(
             f"ingress acme -email ops@example.com -accept-terms -directory {network.ACME_DIRECTORY}"
             " -directory-ca acme.pem"
@@ -121,6 +141,8 @@ class Cluster:
             text = f'name = "{volume}"\nnode_id = "{node}"\n' + (self.share / "volume.hcl").read_text()
             (self.share / f"{volume}.volume.hcl").write_text(text)
             self.encamp(f"volume create {volume}.volume.hcl")
+        (self.share / "ledger.volume.hcl").write_text(f'name = "ledger"\nnode_id = "{node}"\n')
+        self.encamp("volume create ledger.volume.hcl")
         files = [
             "shop.nomad.hcl",
             "db.nomad.hcl",
@@ -129,7 +151,9 @@ class Cluster:
             "report.nomad.hcl",
             "media.nomad.hcl",
         ]
-        at_once(self.encamp, [f"job run {file}" for file in files])
+        if self.has_private_network:
+            files.append("stranger.nomad.hcl")
+        at_once(self.encamp, [*(f"job run {file}" for file in files), self.run_ledger()])
         # a new host name has a certificate from this authority until the ordered one arrives
         self.clients.tls.load_verify_locations(cadata=self.encamp("ingress ca"))
         with self.clients.watching():
@@ -141,6 +165,34 @@ class Cluster:
         visitors = Visitors(self.clients, self.machines)
         visitors.open_first_pages()
         self._cleanup.enter_context(visitors)
+
+    def _enable_private_network(self) -> None:
+        try:
+            self._type("cluster network enable -help")
+        except Refusal:
+            return
+        if self._firewall:
+            # it exits with 2 while the port is closed
+            said = self.machines[0].shell(f"{self.command} cluster network enable || true")
+            for machine in self.machines:
+                _open_firewall(machine, said)
+        self.insist("cluster network enable")
+        self.encamp("namespace apply other")
+        at_once(self._start_container, self.machines)
+        self.has_private_network = True
+
+    @staticmethod
+    def _start_container(machine: Machine) -> None:
+        options = "--detach --restart=always --init --name=stranger"
+        machine.run("docker", "run", *options.split(), "notes:glibc", "sleep", "1002d")
+
+    def require_private_network(self) -> None:
+        if not self.has_private_network:
+            raise Skipped("this version has no private network")
+
+    def run_ledger(self) -> str:
+        spread = "-f ledger/spread.yaml" if self.has_private_network else ""
+        return f"job run -var VERSION={self.versions['ledger']} {spread} ledger/compose.yaml"
 
     def _fill_share(self) -> None:
         values = {
@@ -170,13 +222,14 @@ class Cluster:
             machine.run("docker", "import", f"{libc}.tar", f"notes:{libc}")
 
     @contextmanager
-    def spare_machine(self) -> Iterator[Machine]:
+    def spare_machine(self, kind: type[Machine] = Machine) -> Iterator[Machine]:
         """A fourth machine, which is prepared like the others, but is in no cluster."""
-        machine = self._new_machine(len(self.machines) + 1)
+        machine = self._new_machine(kind, len(self.machines) + 1)
         try:
             self._prepare(machine)
             yield machine
         finally:
+            self.journals[machine.name] = machine.journal()
             machine.remove()
 
     def _form(self) -> None:
@@ -185,21 +238,20 @@ class Cluster:
         def encamp(line: str) -> str:
             return first.run(self.command, *line.split(), timeout_s=300)
 
-        self._enrol(first, f"cluster init -advertise {first.private_address}")
+        self.enrol(first, f"cluster init -advertise {first.private_address}")
         join_token = encamp("cluster token -role server -ingress -uses 2").split()[-1]
-        at_once(lambda machine: self._enrol(machine, f"cluster join {join_token}"), others)
+        at_once(lambda machine: self.enrol(machine, f"cluster join {join_token}"), others)
         roots = network.ACME_ROOT.read_text() + encamp("cluster ca")
         token = json.loads(encamp("acl token create -type management -json"))["SecretID"]
         self.clients = Clients(self.machines, roots, token, self._cleanup)
 
-    def _enrol(self, machine: Machine, line: str) -> None:
+    def enrol(self, machine: Machine, line: str) -> None:
         """The operator opens the firewall only with the commands that encamp prints."""
         if machine.firewall:
             said = machine.run(
                 "sh", "-c", '"$@" 2>&1 || true', "sh", self.command, *line.split(), timeout_s=300
             )
-            for advised in re.findall(r"(?m)^ +((?:ufw|firewall-cmd) .*)", said):
-                machine.run(*advised.split())
+            _open_firewall(machine, said)
         machine.run(self.command, *line.split(), timeout_s=300)
 
     # ---- commands ----
@@ -241,18 +293,31 @@ class Cluster:
         return values
 
     def hosts_of(self, job: str) -> list[Machine]:
-        return [machine for machine in self.machines if machine.processes(TASKS[job])]
+        return self.running(TASKS[job])
+
+    def running(self, pattern: str) -> list[Machine]:
+        """The machines that have a process with this text in its command line."""
+        return [machine for machine in self.machines if machine.processes(pattern)]
 
     def host_of(self, job: str) -> Machine:
-        """Waits while the job has no process. Raises: Failure."""
+        """For a job with data, the machine that has it. Waits while it has no process. Raises: Failure."""
 
         def find() -> Machine:
-            hosts = self.hosts_of(job)
+            hosts = self.running(_WITH_DATA.get(job, TASKS[job]))
             if not hosts:
                 raise Failure(f"{job} runs on no machine")
             return hosts[0]
 
         return retry(find, 240)
+
+    def strangers(self) -> dict[str, int]:
+        """The pids of those that run, by a description."""
+        pids = {}
+        for machine in self.machines:
+            for process in machine.processes("sleep 100"):
+                with suppress(psutil.Error, KeyError):
+                    pids[f"{STRANGERS[tuple(process.cmdline())]} on {machine.name}"] = process.pid
+        return pids
 
     def victim(self) -> Machine:
         """Waits while a fault has taken the target away, or changed its address. Raises: Failure."""
@@ -271,7 +336,7 @@ class Cluster:
 
     def bound_to(self, machine: Machine) -> tuple[str, ...]:
         """The jobs that cannot run without this machine's data. One without a process may be anywhere."""
-        return tuple(job for job in ("db", "notes") if self.hosts_of(job) in ([machine], []))
+        return tuple(job for job, pattern in _WITH_DATA.items() if self.running(pattern) in ([machine], []))
 
     def jobs_on(self, machine: Machine) -> tuple[str, ...]:
         """A service without a process may be anywhere, and so may the next report."""

@@ -192,7 +192,7 @@ def overload(cluster: Cluster) -> None:
         return {
             process: f"{pattern!r} on {machine.name}"
             for machine in cluster.machines
-            for pattern in (*patterns, TASKS["db"], TASKS["notes"], TASKS["worker"])
+            for pattern in (*patterns, TASKS["db"], TASKS["notes"], TASKS["ledger"], TASKS["worker"])
             for process in machine.processes(pattern)
         }
 

@@ -13,9 +13,9 @@ import psutil
 
 from tests.chaos import alerts, network, operations
 from tests.chaos.checks import ALERT_S
-from tests.chaos.cluster import COUNTS, ROUTED, TASKS, Cluster
-from tests.chaos.machine import Machine
-from tests.chaos.programs import Failure, Refusal, at_once, pause, retry, run, wait_until
+from tests.chaos.cluster import COUNTS, FRONT, ROUTED, STORE, TASKS, Cluster
+from tests.chaos.machine import FIREWALLS, Machine
+from tests.chaos.programs import Failure, Refusal, Skipped, at_once, pause, retry, run, wait_until
 from tests.chaos.timeline import FAILOVER_S, JOBS, Explained
 from tests.support.disks import Disk
 
@@ -29,6 +29,7 @@ _GRACE_S = 50
 _HUNG_S = 30
 #: for an agent to restore what another program has removed from the network of its tasks.
 _REPAIR_S = 15
+_TUNNEL_PORT = 4651
 
 # ---- processes ----
 
@@ -51,7 +52,8 @@ PROCESSES = {
     "ingress": Process("-m daemon.ingress", ROUTED, ("agent", "ingress")),
     "caddy": Process("caddy run", ROUTED, ("agent", "ingress")),
     "proxy": Process("-m daemon.proxy", ROUTED),
-    "docker": Process("", ("notes",), ("agent", "driver")),
+    "docker": Process("", ("notes", "ledger"), ("agent", "driver")),
+    "tunnel": Process("wireguard-go", ("ledger",), ("network",)),
     "shop": Process(TASKS["shop"], ("shop",), ()),
     "db": Process(TASKS["db"], ("db",), ()),
 }
@@ -59,6 +61,10 @@ PROCESSES = {
 
 def _find(cluster: Cluster, name: str) -> tuple[Machine, psutil.Process]:
     """On the victim if it has such a process, or else on another machine."""
+    if name == "tunnel":
+        cluster.require_private_network()
+        if Path("/sys/module/wireguard").exists():
+            raise Skipped("this kernel has WireGuard, so the tunnel is no process")
     machines = [cluster.victim(), *cluster.machines]
     pattern = PROCESSES[name].pattern or cluster.engine.process
 
@@ -97,10 +103,17 @@ def _alerts_of_process(cluster: Cluster, name: str, machine: Machine) -> tuple[E
     return alerts.of_node(machine.name, *PROCESSES[name].node_alerts) + alerts.of_jobs(*jobs)
 
 
+def _closed_to_newcomers(cluster: Cluster, name: str, machine: Machine) -> tuple[str, ...]:
+    """Without its agent, a node does not learn of new replicas, and so does not let them reach the ledger's store."""
+    is_closed = name == "agent" and cluster.has_private_network and machine.processes(STORE)
+    return ("ledger",) if is_closed else ()
+
+
 def kill(name: str, cluster: Cluster) -> None:
     machine, process = _find(cluster, name)
     explains = _alerts_of_process(cluster, name, machine)
-    with cluster.fault(f"kill-{name}", machine, disturbs=PROCESSES[name].serves, explains=explains):
+    disturbs = PROCESSES[name].serves + _closed_to_newcomers(cluster, name, machine)
+    with cluster.fault(f"kill-{name}", machine, disturbs=disturbs, explains=explains):
         with suppress(psutil.NoSuchProcess):
             process.kill()
         pause(20)
@@ -119,7 +132,7 @@ def suspend(name: str, cluster: Cluster) -> None:
         machine,
         disturbs=PROCESSES[name].serves,
         failover_s=_HUNG_S,
-        interrupts=interrupts,
+        interrupts=interrupts + _closed_to_newcomers(cluster, name, machine),
         instances_elsewhere=elsewhere,
         explains=_alerts_of_process(cluster, name, machine),
     ):
@@ -144,7 +157,7 @@ def drain_beside_hung(cluster: Cluster) -> None:
 
 
 @contextmanager
-def _losing(
+def losing(
     cluster: Cluster, name: str, machine: Machine, further: tuple[Explained, ...] = ()
 ) -> Iterator[None]:
     """The jobs with data on the machine wait for it, and the others fail over.
@@ -160,7 +173,7 @@ def _losing(
 
 
 def _power_cycle(cluster: Cluster, machine: Machine, off_s: float) -> None:
-    with _losing(cluster, "power-loss", machine):
+    with losing(cluster, "power-loss", machine):
         machine.lose_power()
         pause(off_s)
         machine.boot()
@@ -213,7 +226,7 @@ def full_data_disk(cluster: Cluster) -> None:
 def missing_disk(cluster: Cluster) -> None:
     """A machine boots without the disk of its volumes, and later with it."""
     machine = cluster.victim()
-    with _losing(cluster, "missing-disk", machine, alerts.of_node(machine.name, "disk")):
+    with losing(cluster, "missing-disk", machine, alerts.of_node(machine.name, "disk")):
         machine.lose_power()
         machine.boot(has_data_disk=False)
         pause(LONG_S)
@@ -232,7 +245,7 @@ def partition(cluster: Cluster) -> None:
     """A machine reaches no other."""
     machine = cluster.victim()
     ports = f'"{machine.name}-*"'
-    with _losing(cluster, "partition", machine, _FAILING_ROUTES):
+    with losing(cluster, "partition", machine, _FAILING_ROUTES):
         with network.dropping(f"iifname {ports}", f"oifname {ports}"):
             pause(BRIEF_S)
 
@@ -243,11 +256,36 @@ def broken_link(cluster: Cluster) -> None:
     receiver = next(machine for machine in cluster.machines if machine is not sender)
     interrupts = cluster.bound_to(sender) + cluster.bound_to(receiver)
     explains = cluster.alerts_of_losing(sender, receiver) + _FAILING_ROUTES
+    explains += alerts.of_node(sender.name, "network") + alerts.of_node(receiver.name, "network")
     with cluster.fault(
         "broken-link", sender, receiver, interrupts=interrupts, disturbs=JOBS, explains=explains
     ):
         with network.dropping(f'iifname "{sender.name}-*" oifname "{receiver.name}-*"'):
             pause(BRIEF_S)
+
+
+def blocked_tunnel(cluster: Cluster) -> None:
+    """The UDP port of the private network is blocked between the ledger's store and one of its replicas."""
+    cluster.require_private_network()
+    store = cluster.host_of("ledger")
+    replica = next((machine for machine in cluster.running(FRONT) if machine is not store), None)
+    if replica is None:
+        raise Refusal(f"all replicas of the ledger are on {store.name}")
+    about_nodes = alerts.of_node(store.name, "network") + alerts.of_node(replica.name, "network")
+    matches = [
+        f'iifname "{sender.name}-*" oifname "{receiver.name}-*" udp dport {_TUNNEL_PORT}'
+        for sender, receiver in ((store, replica), (replica, store))
+    ]
+    # there is no relay, so that replica fails for as long as the fault lasts
+    with cluster.fault(
+        "blocked-tunnel",
+        interrupts=("ledger",),
+        explains=about_nodes + alerts.of_jobs("ledger"),
+        raises=tuple(alert.pattern for alert in about_nodes),
+    ):
+        cluster.timeline.remark(f"the port is blocked between {store.name} and {replica.name}")
+        with network.dropping(*matches):
+            pause(ALERT_S)
 
 
 def lost_quorum(cluster: Cluster) -> None:
@@ -268,7 +306,7 @@ def changed_address(cluster: Cluster) -> None:
     machine = cluster.victim()
     other = f"{network.SUBNETS['lan']}.99"
 
-    with _losing(
+    with losing(
         cluster, "changed-address", machine, _FAILING_ROUTES + alerts.of_node(machine.name, "network")
     ):
         machine.set_private_address(other)
@@ -296,6 +334,40 @@ _DAMAGES = {
         "iptables -S FORWARD | sed -n '/ encamp /s/^-A/iptables -D/p' | sh -e"
     ),
 }
+#: the same for the private network. `$router` runs a command in the router's network.
+_PRIVATE_DAMAGES = {
+    "the task's private link": "$task ip link delete eth1",
+    "the task's private address": "$task ip -4 address flush dev eth1",
+    "the task's private routes": "$task ip -4 route flush dev eth1",
+    "the task's link to the bridge": "ip link delete $port",
+    "the node's link to the router": "ip link delete vethx-encamp",
+    "the router's rules": "$router nft flush ruleset",
+    "the router's routes": "$router ip -4 route flush table all dev wg-encamp",
+    "the router's IP forwarding": "$router sysctl net.ipv4.ip_forward=0",
+    "the tunnel's carrier": "$router ip link set wg-encamp down",
+    "the tunnel's peers": (
+        "$router wg show wg-encamp peers | xargs -I KEY $router wg set wg-encamp peer KEY remove"
+    ),
+    "the tunnel": "$router ip link delete wg-encamp",
+    "the router": "ip netns delete encamp-private",
+}
+_IN_ROUTER = "router='nsenter --net=/run/netns/encamp-private'"
+
+
+def flush_ruleset(cluster: Cluster) -> None:
+    """A machine loses all its rules. Those of its firewall and its engine return only after the repair is due."""
+    machine = cluster.victim()
+    explains = alerts.of_node(machine.name, "network") + _FAILING_ROUTES
+    with cluster.fault("flush-ruleset", disturbs=ROUTED, failover_s=_REPAIR_S, explains=explains):
+        cluster.timeline.remark(f"{machine.name} loses its rules")
+        machine.shell("iptables-save >/run/rules && nft flush ruleset")
+        pause(_REPAIR_S + 5)
+    # these rules are out of date if an allocation has started meanwhile
+    with cluster.fault("reload-firewall", disturbs=ROUTED, failover_s=_REPAIR_S, explains=explains):
+        machine.shell("iptables-restore </run/rules")
+        if machine.firewall:
+            machine.shell(FIREWALLS[machine.firewall][2])
+        pause(_REPAIR_S + 5)
 
 
 def restart_networkd(cluster: Cluster) -> None:
@@ -308,14 +380,18 @@ def restart_networkd(cluster: Cluster) -> None:
 
 def break_network(cluster: Cluster) -> None:
     """One part after the other is removed from the network of a task, each once the jobs serve again."""
-    job = "notes" if cluster.target == "notes" else "db"
-    for part, command in _DAMAGES.items():
+    job = cluster.target if cluster.target in ("notes", "ledger") else "db"
+    damages = _DAMAGES
+    if job == "ledger":
+        cluster.require_private_network()
+        damages = _PRIVATE_DAMAGES
+    for part, command in damages.items():
         machine = cluster.host_of(job)
         variables = _links_of(machine, job)
         explains = alerts.of_node(machine.name, "network") + _FAILING_ROUTES
         with cluster.fault("break-network", disturbs=ROUTED, failover_s=_REPAIR_S, explains=explains):
             cluster.timeline.remark(f"{machine.name} loses {part}")
-            machine.shell(f"{variables}; {command}")
+            machine.shell(f"{variables} {_IN_ROUTER}; {command}")
             pause(_REPAIR_S + 5)
             # the next fault would excuse the requests that still fail
             if not wait_until(cluster.is_whole, FAILOVER_S):
@@ -324,7 +400,7 @@ def break_network(cluster: Cluster) -> None:
 
 def _links_of(machine: Machine, job: str) -> str:
     """The shell variables of `_DAMAGES`. Raises: Failure."""
-    processes = machine.processes(TASKS[job])
+    processes = machine.processes(STORE if job == "ledger" else TASKS[job])
     if not processes:
         raise Refusal(f"{job} has left {machine.name}")
     in_task = ("nsenter", "--net", f"--target={processes[0].pid}")

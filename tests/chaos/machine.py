@@ -25,10 +25,14 @@ SHARE = "/mnt/share"
 DATA = "/mnt/data"
 #: what the production guide opens to everybody.
 PUBLIC_PORTS = (80, 443, 4646)
-#: a firewall that replaces the rules below -> its files in /etc, and the command that turns it on.
+#: a firewall that replaces the rules below -> its files in /etc, and the commands that turn it on and reload it.
 FIREWALLS = {
-    "ufw": ("ufw default/ufw", "ufw --force enable && systemctl enable ufw"),
-    "firewalld": ("firewalld", "systemctl enable --now firewalld && firewall-cmd --state"),
+    "ufw": ("ufw default/ufw", "ufw --force enable && systemctl enable ufw", "ufw reload"),
+    "firewalld": (
+        "firewalld",
+        "systemctl enable --now firewalld && firewall-cmd --state",
+        "firewall-cmd --reload",
+    ),
 }
 
 _FIREWALL = f"""\
@@ -138,11 +142,17 @@ class Machine:
         sockets = ("systemd-udevd-control.socket", "systemd-udevd-kernel.socket")
         self._enable(*sockets, "systemd-udevd.service", "systemd-networkd.service")
 
+    def plug_in(self) -> None:
+        network.plug_in(self.name, self._number, self.networks)
+
+    def unplug(self) -> None:
+        network.unplug(self.name, self.networks)
+
     # ---- power ----
 
     def boot(self, *, has_data_disk: bool = True) -> None:
         """Returns as soon as systemd runs."""
-        network.plug_in(self.name, self._number, self.networks)
+        self.plug_in()
         in_network = ("nsenter", f"--net=/run/netns/{self.name}")
         if not self.firewall:
             run(*in_network, "iptables-restore", stdin=_FIREWALL)
@@ -192,7 +202,7 @@ class Machine:
         for process in self.processes():
             with suppress(psutil.Error):
                 process.suspend()
-        network.unplug(self.name, self.networks)
+        self.unplug()
         for disk in (self.root_disk, self.data_disk):
             disk.lose_power()
         for process in self.processes():

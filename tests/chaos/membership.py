@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 
-from tests.chaos import audits
+from tests.chaos import audits, operations
 from tests.chaos.cluster import TASKS, Cluster
 from tests.chaos.machine import Machine
-from tests.chaos.programs import Refusal, expect, pause
+from tests.chaos.programs import expect, pause
 
 #: commands whose output must not mention encamp after an uninstallation.
 _INVENTORIES = (
@@ -15,6 +15,9 @@ _INVENTORIES = (
     "systemctl list-unit-files",
     "findmnt --list --output TARGET",
     "ip -brief link",
+    "ip netns list",
+    "ip route show table all",
+    "find /run -path '/run/wireguard/*'",
     "nft list tables",
     "iptables-save",
     "docker ps --all --format '{{.Labels}}'",
@@ -39,15 +42,15 @@ def shrink_and_grow(cluster: Cluster) -> None:
 
 def replace_dead(cluster: Cluster) -> None:
     """A machine without data dies, and is removed. Later it starts again, is erased, and joins."""
-    machine = next((each for each in reversed(cluster.machines) if not cluster.bound_to(each)), None)
-    if machine is None:
-        raise Refusal("every machine has data")
+    taken = (cluster.host_of("db"), cluster.host_of("notes"))
+    machine = next(machine for machine in reversed(cluster.machines) if machine not in taken)
+    operations.keep_ledger_off(cluster, machine)
     with cluster.out_of_dns(machine):
         with cluster.fault(
             "power-loss",
             machine,
             interrupts=("worker", "report"),
-            disturbs=("shop", "db"),
+            disturbs=("shop", "db", "ledger"),
             explains=cluster.alerts_of_losing(machine),
         ):
             machine.lose_power()
@@ -74,7 +77,7 @@ def _uninstall(cluster: Cluster, machine: Machine) -> None:
     machine.run(cluster.command, "uninstall", "-yes", "-purge", "-keep-program")
     left = [
         " ".join(process.cmdline())
-        for pattern in (*TASKS.values(), "encamp", "caddy")
+        for pattern in (*TASKS.values(), "encamp", "caddy", "wireguard-go")
         for process in machine.processes(pattern)
     ]
     for inventory in _INVENTORIES:

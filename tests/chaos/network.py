@@ -23,6 +23,8 @@ HOST_NAMES = (
     "www.example.com",
     "notes.example.com",
     "media.example.com",
+    "ledger.example.com",
+    "home.example.com",
     "guestbook.example.com",
     "staging.example.com",
     "login.preview.example.com",
@@ -73,7 +75,7 @@ def _start_authority() -> None:
     ACME_ROOT.write_text(retry(lambda: run("curl", "-q", "-fsS", "--cacert", ACME_CERTIFICATE, root), 60))
 
 
-def plug_in(machine: str, number: int, networks: Collection[str] = SUBNETS) -> None:
+def plug_in(machine: str, number: int, networks: Collection[str] = SUBNETS, gateway: str = OUTSIDE) -> None:
     """Create the network namespace of a machine, with a link to each of these networks."""
     run("ip", "netns", "add", machine)
     inside = ("ip", "-n", machine)
@@ -85,7 +87,7 @@ def plug_in(machine: str, number: int, networks: Collection[str] = SUBNETS) -> N
         run("ip", "link", "add", port, "master", name, "up", "type", "veth", "peer", name, "netns", machine)
         run(*inside, "link", "set", name, "address", f"02:00:00:00:0{index}:0{number}", "up")
         run(*inside, "address", "add", f"{subnet}.{number}/24", "dev", name)
-    run(*inside, "route", "add", "default", "via", OUTSIDE)
+    run(*inside, "route", "add", "default", "via", gateway)
     if "lan" not in networks:
         run(*inside, "route", "add", "unreachable", f"{SUBNETS['lan']}.0/24")
 

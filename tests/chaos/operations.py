@@ -12,7 +12,7 @@ import psutil
 from tests.chaos import alerts, audits
 from tests.chaos.checks import RESTART_S
 from tests.chaos.clients import SLOW_REQUEST_S
-from tests.chaos.cluster import COUNTS, TASKS, VOLUMES, Cluster
+from tests.chaos.cluster import COUNTS, STORE, TASKS, VOLUMES, Cluster
 from tests.chaos.machine import Machine
 from tests.chaos.programs import Failure, Refusal, expect, pause, retry, wait_until
 from tests.chaos.timeline import Explained
@@ -193,7 +193,7 @@ def rebalance(cluster: Cluster) -> None:
     pause(10)
     wait_until(cluster.is_whole, 120)
     pause(10)
-    with cluster.operation("rebalance", interrupts=("worker",), changes=("shop", "media")):
+    with cluster.operation("rebalance", interrupts=("worker",), changes=("shop", "ledger", "media")):
         before = cluster.processes_of("shop")
         cluster.encamp("operator rebalance -repair -even -yes")
         if len(cluster.timeline.steps) == 2:  # beside other work, there may be nothing that can move
@@ -321,3 +321,31 @@ def private_port(cluster: Cluster) -> None:
     _run_notes(cluster, "private-port", "-f notes/port.yaml")
     audits.ports(cluster)
     edit_compose(cluster)
+
+
+# ---- the spread project ----
+
+
+def deploy_ledger(cluster: Cluster) -> None:
+    """Only the replicas change."""
+    cluster.require_private_network()
+    cluster.versions["ledger"] += 1
+    with cluster.operation("deploy-ledger", changes=("ledger",)):
+        cluster.insist(cluster.run_ledger())
+        _wait_for_version(cluster, "ledger")
+
+
+def move_ledger(cluster: Cluster) -> None:
+    """The store gets another machine and address, which the replicas must find."""
+    cluster.require_private_network()
+    source = cluster.host_of("ledger")
+    with cluster.operation("move-ledger", interrupts=("ledger",)):
+        cluster.encamp("volume move ledger")
+    expect(f"the store to leave {source.name}", lambda: cluster.running(STORE) not in ([], [source]))
+
+
+def keep_ledger_off(cluster: Cluster, machine: Machine) -> None:
+    """Before that machine is lost for good, because the ledger has no backup."""
+    if cluster.host_of("ledger") is machine:
+        move_ledger(cluster)
+        expect("all jobs to serve", cluster.is_whole)

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from tests.chaos import alerts, audits, checks
 from tests.chaos.clients import Repeated
 from tests.chaos.cluster import COUNTS, Cluster
-from tests.chaos.programs import Failure, Refusal, at_once, pause, retry, wait_until
+from tests.chaos.programs import Failure, Refusal, Skipped, at_once, pause, retry, wait_until
 from tests.chaos.rounds import ACTIONS, Round
 from tests.chaos.timeline import JOBS, QUIET_JOB, Timeline
 
@@ -31,7 +31,7 @@ def play(cluster: Cluster, round_: Round) -> Result:
     timeline = cluster.clients.timeline = checks.next_timeline(cluster.timeline)
     cluster.target = round_.target
     allocations = cluster.values_in("notes", "NOMAD_ALLOC_ID")
-    with cluster.clients.watching(), Repeated(partial(audits.single_writer, cluster), 2):
+    with cluster.clients.watching(), Repeated(partial(_audit_meanwhile, cluster), 2):
         with cluster.clients.slow_requests():
             at_once(partial(_act, cluster, round_), round_.actions)
             ended_s = time.monotonic()
@@ -46,10 +46,20 @@ def play(cluster: Cluster, round_: Round) -> Result:
             audits.rows(cluster)
         if cluster.clients.is_served("notes"):
             audits.mounts(cluster, allocations)
+        if cluster.clients.is_served("ledger"):
+            audits.entries(cluster)
+        if is_clean and cluster.has_private_network:
+            audits.segment_probes(cluster)
         audits.ports(cluster)
         audits.probes(cluster)
     timeline.violations += checks.violations(timeline)
     return Result(round_, timeline, timeline.now_s(), is_clean)
+
+
+def _audit_meanwhile(cluster: Cluster) -> None:
+    audits.single_writer(cluster)
+    if cluster.has_private_network:
+        audits.segment(cluster)
 
 
 def _act(cluster: Cluster, round_: Round, name: str) -> None:
@@ -57,6 +67,8 @@ def _act(cluster: Cluster, round_: Round, name: str) -> None:
     pause(sum(ACTIONS[other].head_start_s for other in earlier))
     try:
         ACTIONS[name].run(cluster)
+    except Skipped as reason:
+        print(f"  {name} is skipped: {reason}")
     except Failure as failure:
         cluster.timeline.remark(f"{name} has failed: {failure}")
         if len(round_.actions) == 1 or not isinstance(failure, Refusal):

@@ -29,6 +29,10 @@ class Crash(Failure):
     """A command has ended with a bug's message, or by a signal that no shutdown or power loss sends."""
 
 
+class Skipped(Exception):
+    """An action needs what this computer, or the judged version of encamp, does not have."""
+
+
 def run(*words: str | Path, prefix: Iterable[str] = (), stdin: str = "", timeout_s: float = 120) -> str:
     """The standard output of a program. `prefix`: a wrapper, which errors do not name. Raises: Failure."""
     line = shlex.join(map(str, words))

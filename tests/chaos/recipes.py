@@ -91,6 +91,7 @@ def replace_machine(cluster: Cluster) -> None:
 
 def _leave_only_the_database_on(cluster: Cluster, machine: Machine) -> None:
     """The notes have no backup."""
+    operations.keep_ledger_off(cluster, machine)
     with cluster.operation("move", interrupts=("db", "notes")):
         if cluster.host_of("notes") is machine:
             cluster.encamp("volume move notes-data")

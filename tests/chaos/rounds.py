@@ -9,10 +9,10 @@ from functools import partial
 from itertools import combinations
 from typing import NamedTuple
 
-from tests.chaos import endurance, faults, membership, operations, recipes, shipping, teams
+from tests.chaos import endurance, faults, home, membership, operations, recipes, shipping, spreading, teams
 from tests.chaos.cluster import Cluster
 
-TARGETS = ("db", "notes", "worker", "leader")
+TARGETS = ("db", "notes", "ledger", "worker", "leader")
 
 
 class Action(NamedTuple):
@@ -36,19 +36,22 @@ OPERATIONS = {
     "sick": Action(operations.sick, frozenset({"checks"}), head_start_s=10),
     **_actions("restarts", operations.restart),
     **_actions("nodes", operations.drain, operations.rebalance),
-    **_actions("nodes db notes", operations.evacuate),
+    **_actions("nodes db notes ledger", operations.evacuate),
     **_actions("nodes machines", operations.reboot),
     **_actions("db", operations.move, operations.backup),
     **_actions("room", operations.compete),
     **_actions("room db", operations.crowded_backup, operations.restore),
     **_actions("notes", operations.edit_compose, operations.musl_image, operations.private_port),
+    **_actions("ledger", operations.deploy_ledger),
+    **_actions("room ledger", operations.move_ledger),
 }
 FAULTS = {
     **_actions("machines", faults.power_loss, faults.blackout, faults.full_disk, faults.full_data_disk),
     **_actions("machines", faults.partition, faults.broken_link, faults.lost_quorum, faults.changed_address),
     **_actions("machines", faults.missing_disk, faults.purged_variable, faults.hanging_prestart),
-    **_actions("machines", faults.restart_networkd),
-    **_actions("machines nodes db notes", faults.break_network),
+    **_actions("machines", faults.restart_networkd, faults.flush_ruleset),
+    **_actions("machines nodes ledger", faults.blocked_tunnel),
+    **_actions("machines nodes db notes ledger", faults.break_network),
     **_actions("machines db", faults.power_loss_after_move),
     **_actions("machines nodes shop restarts", faults.drain_beside_hung),
 }
@@ -57,7 +60,7 @@ SIGNALS = {
     for send in (faults.kill, faults.suspend)
     for name in faults.PROCESSES
 }
-_EVERYTHING = "machines nodes shop restarts db notes"
+_EVERYTHING = "machines nodes shop restarts db notes ledger"
 ENDURANCE = {
     **_actions(_EVERYTHING, endurance.cold_starts, endurance.boot_alone, endurance.switch_off),
     **_actions(_EVERYTHING, endurance.hung_engine, membership.shrink_and_grow, membership.replace_dead),
@@ -70,6 +73,7 @@ RECIPES = {
     **_actions(_EVERYTHING, recipes.replace_machine, recipes.remove_machine),
     **_actions(_EVERYTHING, recipes.remove_user, recipes.rehearse, teams.invitation, teams.teams),
     **_actions(_EVERYTHING, shipping.first_deploy, shipping.ship, shipping.ship_and_lose, shipping.week),
+    **_actions(_EVERYTHING, spreading.spread, home.behind_nat),
 }
 ACTIONS = OPERATIONS | FAULTS | SIGNALS | ENDURANCE | RECIPES | _actions("", operations.quiet)
 

@@ -103,6 +103,8 @@ class Run:
         if self._cluster is not None and self.out:
             for machine in self._cluster.machines:
                 self._save(f"{machine.name}.log", machine.journal())
+            for name, journal in self._cluster.journals.items():
+                self._save(f"{name}.log", journal)
         self._cluster = None
 
     def _save(self, name: str, text: str) -> None:

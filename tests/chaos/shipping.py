@@ -19,8 +19,8 @@ from tests.chaos.registry import REGISTRY, registry_for
 from tests.chaos.timeline import JOBS
 from tests.support import images
 
-_JOB = "guestbook"
-_SITE = f"https://{_JOB}.example.com/"
+JOB = "guestbook"
+SITE = f"https://{JOB}.example.com/"
 _POSTGRES = f"{REGISTRY}/postgres:17"
 _PYTHON = f"{REGISTRY}/python:3.13-slim"
 _CHANGES = 10
@@ -28,7 +28,7 @@ _CHANGES = 10
 INSTALLER_FOLDER = "chaos/dist"
 
 
-class _Alice:
+class Alice:
     """The user of the page."""
 
     def __init__(self, cluster: Cluster, laptop: Laptop) -> None:
@@ -55,7 +55,7 @@ class _Alice:
 
     def shell(self, line: str) -> str:
         self.cluster.timeline.remark(f"laptop: {line}")
-        return self.laptop.shell(f"cd {_JOB} && {line}")
+        return self.laptop.shell(f"cd {JOB} && {line}")
 
     def deploy_first(self) -> None:
         self.follow("2. Describe the project")
@@ -67,12 +67,12 @@ class _Alice:
     def edit(self) -> str:
         self._edits += 1
         greeting = f"Change {self._edits}"
-        self.shell(f"""sed -i 's/^GREETING = .*/GREETING = "{greeting}"/' {_JOB}/urls.py""")
+        self.shell(f"""sed -i 's/^GREETING = .*/GREETING = "{greeting}"/' {JOB}/urls.py""")
         return greeting
 
     def require_greeting(self, greeting: str, *machines: Machine) -> None:
         for machine in machines or self.cluster.machines:
-            page = self.cluster.clients.fetch(_SITE, machine)
+            page = self.cluster.clients.fetch(SITE, machine)
             if not page.startswith(f"{greeting},"):
                 raise Failure(f"{machine.name} serves {page!r}, and not {greeting!r}")
 
@@ -91,7 +91,7 @@ class _Alice:
         nightly = "10. Run a command every night"
         service = re.search(r"(?s)```yaml\n(.*?)```", section(read_page("deploy.md", {}), nightly))[1]
         file = self.shell("cat compose.yaml")
-        self.laptop.write(f"{_JOB}/compose.yaml", file.replace("services:\n", f"services:\n{service}"))
+        self.laptop.write(f"{JOB}/compose.yaml", file.replace("services:\n", f"services:\n{service}"))
         self.follow(nightly)
 
     def run_pipelines(self) -> None:
@@ -106,7 +106,7 @@ class _Alice:
         self.require_greeting("Hello")
         for heading in ("A staging copy", "Preview a branch"):
             self._reader.follow(*blocks_in(section(page, heading)))
-        self.shell(f"encamp context use encamp && encamp job stop -purge -volumes -yes {_JOB}-staging")
+        self.shell(f"encamp context use encamp && encamp job stop -purge -volumes -yes {JOB}-staging")
 
     def add_replica(self) -> None:
         self.shell("sed -i 's/^    x-encamp:/    deploy: {replicas: 2}\\n&/' compose.yaml && encamp deploy")
@@ -119,11 +119,11 @@ class _Alice:
             greetings.append(self.edit())
             self.follow("4. Ship a change")
             self.require_greeting(greetings[-1])
-        self.shell(f"echo 'import missing_module' >>{_JOB}/wsgi.py")
+        self.shell(f"echo 'import missing_module' >>{JOB}/wsgi.py")
         with suppress(Refusal):
             self.shell("encamp deploy")
             raise Failure("`encamp deploy` of a release that crashes exited with 0")
-        self.shell(f"sed -i /missing_module/d {_JOB}/wsgi.py")
+        self.shell(f"sed -i /missing_module/d {JOB}/wsgi.py")
         self.require_greeting(greetings[-1])
         greetings.append(self.edit())
         self.follow("4. Ship a change")
@@ -132,7 +132,7 @@ class _Alice:
 
 
 @contextmanager
-def _alice(cluster: Cluster, *, installs: bool) -> Iterator[_Alice]:
+def with_alice(cluster: Cluster, *, installs: bool) -> Iterator[Alice]:
     with Laptop.of(cluster) as laptop, registry_for(*cluster.machines, laptop):
         _import(
             laptop,
@@ -143,7 +143,7 @@ def _alice(cluster: Cluster, *, installs: bool) -> Iterator[_Alice]:
         _import(laptop, _POSTGRES, *images.postgres_image())
         try:
             invite(cluster, "-management")
-            alice = _Alice(cluster, laptop)
+            alice = Alice(cluster, laptop)
             alice.install(for_real=installs)
             yield alice
         finally:
@@ -159,10 +159,10 @@ def _import(laptop: Laptop, name: str, archive: bytes, changes: list[str]) -> No
 
 def _clean_up(cluster: Cluster) -> None:
     for job in cluster.read("job status"):
-        if job["ID"] in (_JOB, f"{_JOB}-staging"):
+        if job["ID"] in (JOB, f"{JOB}-staging"):
             cluster.insist(f"job stop -yes -purge {job['ID']}")
     for volume in cluster.read("volume list"):
-        if volume["Name"].startswith(_JOB):
+        if volume["Name"].startswith(JOB):
             cluster.insist(f"volume delete {volume['ID']}")
     for token in cluster.read("acl token list"):
         if token["Name"] in (USER, "ci", "reviewer"):
@@ -182,11 +182,11 @@ def _no_failed_request(cluster: Cluster) -> Iterator[None]:
             if is_over.wait(0.2):
                 return
             try:
-                cluster.clients.fetch(_SITE, machine)
+                cluster.clients.fetch(SITE, machine)
                 served += 1
             except Failure as failure:
-                cluster.timeline.remark(f"{_JOB}: {failure}")
-                cluster.timeline.report(1, "planned-outage", _JOB, str(failure))
+                cluster.timeline.remark(f"{JOB}: {failure}")
+                cluster.timeline.report(1, "planned-outage", JOB, str(failure))
 
     visitor = threading.Thread(target=visit)
     visitor.start()
@@ -195,19 +195,19 @@ def _no_failed_request(cluster: Cluster) -> Iterator[None]:
     finally:
         is_over.set()
         visitor.join()
-        print(f"  {_JOB} has served {served} requests")
+        print(f"  {JOB} has served {served} requests")
 
 
 def first_deploy(cluster: Cluster) -> None:
     """The beginning of the page, which is short enough for CI."""
-    with cluster.operation("first-deploy"), _alice(cluster, installs=False) as alice:
+    with cluster.operation("first-deploy"), with_alice(cluster, installs=False) as alice:
         alice.deploy_first()
 
 
 def ship(cluster: Cluster) -> None:
     with (
-        cluster.operation("ship", explains=alerts.of_failed_work(_JOB)),
-        _alice(cluster, installs=True) as alice,
+        cluster.operation("ship", explains=alerts.of_failed_work(JOB)),
+        with_alice(cluster, installs=True) as alice,
     ):
         alice.deploy_first()
         with _no_failed_request(cluster):
@@ -218,18 +218,18 @@ def ship(cluster: Cluster) -> None:
 
 
 def week(cluster: Cluster) -> None:
-    explains = (*alerts.of_failed_work(_JOB), alerts.Explained("*", alerts.JOB_LAG_S, f"{_JOB}*"))
-    with cluster.operation("week", explains=explains), _alice(cluster, installs=False) as alice:
+    explains = (*alerts.of_failed_work(JOB), alerts.Explained("*", alerts.JOB_LAG_S, f"{JOB}*"))
+    with cluster.operation("week", explains=explains), with_alice(cluster, installs=False) as alice:
         alice.deploy_first()
         alice.live_a_week()
         alice.run_pipelines()
         _forward_through_changes(cluster, alice)
         alice.follow("11. Delete everything")
-        if left := [volume["Name"] for volume in cluster.read("volume list") if _JOB in volume["Name"]]:
+        if left := [volume["Name"] for volume in cluster.read("volume list") if JOB in volume["Name"]]:
             raise Failure(f"these volumes are left: {left}")
 
 
-def _forward_through_changes(cluster: Cluster, alice: _Alice) -> None:
+def _forward_through_changes(cluster: Cluster, alice: Alice) -> None:
     def query() -> None:
         if (
             alice.shell(
@@ -239,10 +239,10 @@ def _forward_through_changes(cluster: Cluster, alice: _Alice) -> None:
         ):
             raise Failure("psql has got another result")
 
-    alice.shell(f"setsid -f encamp forward {_JOB}/db 15432:5432 >../forward.log 2>&1 </dev/null")
+    alice.shell(f"setsid -f encamp forward {JOB}/db 15432:5432 >../forward.log 2>&1 </dev/null")
     retry(query, 30)
     for number in range(_CHANGES):
-        alice.shell(f"encamp env set {_JOB}/db ROUND={number}")
+        alice.shell(f"encamp env set {JOB}/db ROUND={number}")
         query()
     for machine in cluster.machines:
         if machine.processes("guestbook.wsgi"):
@@ -262,11 +262,11 @@ def _forward_through_changes(cluster: Cluster, alice: _Alice) -> None:
 
 def ship_and_lose(cluster: Cluster) -> None:
     """An uploaded image starts on a node that never had it, without the laptop and a server; and from the backups."""
-    with cluster.operation("ship-and-lose"), _alice(cluster, installs=False) as alice:
+    with cluster.operation("ship-and-lose"), with_alice(cluster, installs=False) as alice:
         alice.laptop.write(
-            f"{_JOB}/Dockerfile", f'FROM {_PYTHON}\nCMD ["python", "-m", "http.server", "4321"]\n'
+            f"{JOB}/Dockerfile", f'FROM {_PYTHON}\nCMD ["python", "-m", "http.server", "4321"]\n'
         )
-        alice.laptop.write(f"{_JOB}/compose.yaml", "services: {web: {build: ., init: true}}\n")
+        alice.laptop.write(f"{JOB}/compose.yaml", "services: {web: {build: ., init: true}}\n")
         alice.shell("encamp deploy")
         alice.laptop.lose_power()
 
@@ -274,7 +274,7 @@ def ship_and_lose(cluster: Cluster) -> None:
             return [machine for machine in machines if machine.processes("http.server 4321")]
 
         (first,) = hosts(*cluster.machines)
-        explains = cluster.alerts_of_losing(first) + alerts.of_jobs(_JOB)
+        explains = cluster.alerts_of_losing(first) + alerts.of_jobs(JOB)
         with (
             cluster.out_of_dns(first),
             cluster.fault("power-loss", first, interrupts=JOBS, explains=explains),
@@ -306,7 +306,7 @@ def _recover_elsewhere(cluster: Cluster, hosts) -> None:
     recipe = section(
         read_page("operations.md", {"/mnt/backups/encamp": "/mnt/share/backups"}), "Rehearse a recovery"
     )
-    restore_state = blocks_in(recipe.replace("-job db state.snap", f"-job {_JOB} state.snap"))[0]
+    restore_state = blocks_in(recipe.replace("-job db state.snap", f"-job {JOB} state.snap"))[0]
     with cluster.spare_machine() as spare:
         Reader(cluster, spare).follow(restore_state)
         expect("the image to run in the recovered cluster", lambda: hosts(spare))

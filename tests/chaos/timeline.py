@@ -11,7 +11,7 @@ from itertools import groupby
 from tests.support.known_failures import Violation
 
 #: the jobs that have a steady client.
-JOBS = ("shop", "db", "notes", "worker", "report")
+JOBS = ("shop", "db", "notes", "ledger", "worker", "report")
 #: the job behind the quiet route, whose visitors stay for minutes.
 QUIET_JOB = "media"
 #: to notice a lost machine or a crash, wait for the restart delay, and start a task.
@@ -44,6 +44,8 @@ class Step:
     disturbs: tuple[str, ...] = ()
     failover_s: float = FAILOVER_S
     explains: tuple[Explained, ...] = ()
+    #: patterns of ids: an alert that matches one of them must be open in time, although no job need be down.
+    raises: tuple[str, ...] = ()
     #: further jobs that an operation works on, without interrupting them. A fault beside it can make that work fail.
     changes: tuple[str, ...] = ()
     #: if the fault silences a node whose tasks keep running: how many of the shop's instances are elsewhere.

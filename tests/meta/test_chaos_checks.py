@@ -101,6 +101,20 @@ def test_a_job_that_is_down_is_not_listed_as_healthy(time_s, expected):
     assert found([POWER_LOSS], range(11, 100), health=health) == expected
 
 
+@pytest.mark.parametrize(
+    ("id_", "time_s", "expected"),
+    [
+        ("node/m2/network", 100, []),
+        ("node/m2/network", 140, ["unreported-fault"]),
+        ("node/m2/disk", 100, ["unreported-fault"]),
+    ],
+)
+def test_a_fault_that_must_be_reported_needs_its_alert_in_time(id_, time_s, expected):
+    explains = alerts.of_node("m2", "network", "disk")
+    step = Step("blocked-tunnel", 10, 130, is_fault=True, explains=explains, raises=("node/m2/network",))
+    assert found([step], messages=[Message(time_s, id_, "", "firing")]) == expected
+
+
 def test_an_alert_needs_a_cause():
     assert found([BACKUP], range(11, 20), messages=[alert(90)]) == ["false-alarm"]
     assert found([Step("failing-version", 10, 60, explains=alerts.of_jobs("db"))], messages=[alert(90)]) == []
