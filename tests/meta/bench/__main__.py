@@ -13,6 +13,7 @@ WORKLOADS = (
     "everyday",
     "deploy",
     "access",
+    "network",
     "beside",
     "groups",
     "node",

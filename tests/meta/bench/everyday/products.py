@@ -40,7 +40,7 @@ class Service(NamedTuple):
     machine: str = ""
 
 
-def fill_in(name, **values):
+def fill_in(name, /, **values):
     (SHARE / name).write_text(Template((FILES / name).read_text()).safe_substitute(values))
 
 
@@ -90,7 +90,7 @@ class _WithJobFiles(_Product):
 
 class Encamp(_WithJobFiles):
     program = Path(sys.executable).with_name("encamp")
-    workloads = (*_Product.workloads, "compose", "change", "upload", "reach")
+    workloads = (*_Product.workloads, "compose", "change", "upload", "reach", "private_network")
 
     def __init__(self, machines, spare_machine):
         super().__init__(machines, partial(self._invited, spare_machine))
