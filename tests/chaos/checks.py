@@ -16,6 +16,8 @@ RESTART_S = 45
 RECOVERY_S = 90
 #: the notifier's default `after`, and as long again to notice the outage and to send the message.
 ALERT_S = 120
+#: a silent pair of nodes counts as broken after 15 s, and is then reported like any problem of a machine.
+NODE_ALERT_S = 15 + alerts.MACHINE_LAG_S
 #: an outage that is shorter justifies no alert, and may be over before the job's health shows it.
 NOTICEABLE_S = 45
 #: failed requests that are closer together belong to one incident.
@@ -126,10 +128,10 @@ def _unreported(timeline: Timeline, outage: Outage) -> Iterator[Violation]:
 def _unreported_fault(timeline: Timeline, step: Step) -> Iterator[Violation]:
     if not step.raises:
         return
-    due_s = step.start_s + ALERT_S
+    due_s = step.start_s + NODE_ALERT_S
     received = [message for message in timeline.messages if message.time_s <= due_s]
     if not any(fnmatchcase(alert.id, pattern) for alert in open_alerts(received) for pattern in step.raises):
-        message = f"no alert {' or '.join(step.raises)} was open after {ALERT_S} s"
+        message = f"no alert {' or '.join(step.raises)} was open after {NODE_ALERT_S} s"
         yield timeline.violation(2, "unreported-fault", step.name, due_s, message)
 
 

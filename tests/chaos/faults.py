@@ -12,7 +12,7 @@ from typing import NamedTuple
 import psutil
 
 from tests.chaos import alerts, network, operations
-from tests.chaos.checks import ALERT_S
+from tests.chaos.checks import ALERT_S, NODE_ALERT_S
 from tests.chaos.cluster import COUNTS, FRONT, ROUTED, STORE, TASKS, Cluster
 from tests.chaos.machine import FIREWALLS, Machine
 from tests.chaos.programs import Failure, Refusal, Skipped, at_once, pause, retry, run, wait_until
@@ -276,16 +276,17 @@ def blocked_tunnel(cluster: Cluster) -> None:
         f'iifname "{sender.name}-*" oifname "{receiver.name}-*" udp dport {_TUNNEL_PORT}'
         for sender, receiver in ((store, replica), (replica, store))
     ]
+    ids = tuple(alert.pattern for alert in about_nodes)
     # there is no relay, so that replica fails for as long as the fault lasts
     with cluster.fault(
         "blocked-tunnel",
         interrupts=("ledger",),
         explains=about_nodes + alerts.of_jobs("ledger"),
-        raises=tuple(alert.pattern for alert in about_nodes),
+        raises=ids,
     ):
         cluster.timeline.remark(f"the port is blocked between {store.name} and {replica.name}")
         with network.dropping(*matches):
-            pause(ALERT_S)
+            wait_until(lambda: any(message.id in ids for message in cluster.timeline.messages), NODE_ALERT_S)
 
 
 def lost_quorum(cluster: Cluster) -> None:

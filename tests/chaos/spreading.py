@@ -82,7 +82,7 @@ def _spread_out(cluster: Cluster, alice: Alice) -> None:
     alice.laptop.write(f"{JOB}/compose.yaml", addition + file)
     alice.laptop.write(f"{JOB}/media.yaml", _SHARED_MEDIA)
     _require_in_plan(alice, "-f media.yaml compose.yaml", _TOGETHER)
-    _require_in_plan(alice, "compose.yaml", shown)
+    _require_in_plan(alice, ".", shown)
     alice.shell("encamp deploy")
     expect("a replica on each of two machines", lambda: len(cluster.running(_WEB)) == 2)
 

@@ -105,13 +105,13 @@ def test_a_job_that_is_down_is_not_listed_as_healthy(time_s, expected):
     ("id_", "time_s", "expected"),
     [
         ("node/m2/network", 100, []),
-        ("node/m2/network", 140, ["unreported-fault"]),
+        ("node/m2/network", 180, ["unreported-fault"]),
         ("node/m2/disk", 100, ["unreported-fault"]),
     ],
 )
 def test_a_fault_that_must_be_reported_needs_its_alert_in_time(id_, time_s, expected):
     explains = alerts.of_node("m2", "network", "disk")
-    step = Step("blocked-tunnel", 10, 130, is_fault=True, explains=explains, raises=("node/m2/network",))
+    step = Step("blocked-tunnel", 10, 175, is_fault=True, explains=explains, raises=("node/m2/network",))
     assert found([step], messages=[Message(time_s, id_, "", "firing")]) == expected
 
 
