@@ -152,6 +152,8 @@ def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic], de
         running = 0 if job is None else edition_of(job)
         number = named or running or _for_new_project(project, deployed, default, found)
         _require_support(project, deployed, number, running)
+        if not named:
+            _refuse_unasked_ports(project, deployed, number)
         if not named and running == USUAL < default:
             found.append(_older_than_asked(project, default))
         is_first = not running or (number == 1) != (running == 1)
@@ -180,6 +182,21 @@ def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic], de
         place = project.whole.keys.get("services", project.whole.range)
         found.append(warning(message, place, suggestion=f"{advice}; that replaces all its containers"))
     return chosen
+
+
+def _refuse_unasked_ports(project: Project, deployed: Deployed, number: int) -> None:
+    """Whoever adds `spread` in a cluster with the private network expects that one. Raises: DiagnosticError."""
+    is_spread_already = deployed.job is not None and not deployed.job.colocate
+    if (
+        deployed.has_private_network
+        and layout_of(project, number) is Layout.NODE_PORTS
+        and not is_spread_already
+    ):
+        forms.refuse(
+            project.section("x-encamp")["spread"],
+            f"in edition {number}, spread would publish the ports of all services, and not use the private network",
+            f"add `edition: {RELEASES_EDITION}` beside it, or `edition: {number}` to publish them",
+        )
 
 
 def _older_than_asked(project: Project, default: int) -> Diagnostic:

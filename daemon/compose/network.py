@@ -14,6 +14,7 @@ from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import DiagnosticError
 from daemon.jobspec.rules.group import ALIAS
 from daemon.jobspec.source import Range
+from daemon.model.editions import RELEASES_EDITION
 from daemon.model.resources import PRIVATE_MODE
 
 
@@ -69,7 +70,11 @@ class Network:
                         entry, {"target": port, "published": str(port), "protocol": protocol or "tcp"}
                     )
                 if len(self._ports) > before:
-                    service.warn(entry, f"with spread, other machines can reach the port {span} of the node")
+                    service.warn(
+                        entry,
+                        f"with spread, other machines can reach the port {span} of the node, despite its firewall",
+                        f"in edition {RELEASES_EDITION}, spread uses the private network and publishes nothing",
+                    )
 
     @property
     def first_port(self) -> str | None:

@@ -42,6 +42,25 @@ def require_network_and_data(submission: Submission) -> None:
         raise InvalidInput(f"job {submission.job.id!r} was not changed: {'; '.join(problems)}")
 
 
+def warn_of_reopened_ports(submission: Submission) -> Iterator[str]:
+    """A version from before the private network may publish what that network hides."""
+    current = submission.current
+    if current is not None and current.uses_private_network:
+        for group_name, number in sorted(_static_ports(submission.job) - _static_ports(current)):
+            yield f'this version publishes the port {number} of "{group_name}" to other machines again'
+
+
+def _static_ports(job: Job) -> set[tuple[str, int]]:
+    """Each with its group."""
+    return {
+        (group.name, port.value)
+        for group in job.task_groups
+        for network in group.networks
+        for port in network.reserved_ports
+        if not port.loopback
+    }
+
+
 def warn_of_split_segments(submission: Submission) -> Iterator[str]:
     """A segment of the private network is not connected to one of the same name on a bridge."""
     job, state = submission.job, submission.state

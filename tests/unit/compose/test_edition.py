@@ -11,6 +11,7 @@ from daemon.model.levels import newest_level
 from tests.support.compose_projects import PROJECTS, one, read
 
 OLD, NEW = Job(id="a"), Job(id="a", meta={META: "2"})
+TOGETHER = Job(id="a", meta={META: "2"}, colocate=True)
 THIRD = Job(id="a", meta={META: "3"})
 
 
@@ -31,6 +32,15 @@ THIRD = Job(id="a", meta={META: "3"})
         (Deployed(None, 6, common_level=6, has_private_network=True), "spread: true", "3", "the exit code 0"),
         (Deployed(None, 6, common_level=6, has_private_network=True), "", "2", "even after the exit code 0"),
         (Deployed(NEW, 6, common_level=6, has_private_network=True), "spread: true", "2", ""),
+        (Deployed(TOGETHER, 6, has_private_network=True), "spread: true", None, "add `edition: 3`"),
+        (Deployed(TOGETHER, 6, has_private_network=True), "spread: true, edition: 2", "2", ""),
+        (Deployed(TOGETHER, 6), "spread: true", "2", ""),
+        (
+            Deployed(None, 6, common_level=5, has_private_network=True),
+            "spread: true",
+            None,
+            "add `edition: 3`",
+        ),
         (Deployed(NEW, 6, common_level=6), "edition: 3", "3", ""),
         (Deployed(NEW, 6, common_level=5), "edition: 3", None, "finish the upgrade"),
         (Deployed(THIRD, 6, common_level=5), "", "3", ""),

@@ -195,6 +195,13 @@ async def test_a_project_with_backups_spreads_and_gathers_again_around_its_data(
     assert {alloc.job_version for alloc in cluster.kit.live("shop")} == {3}
 
 
+async def test_a_revert_says_which_ports_it_publishes_again(cluster):
+    await cluster.deploy(web(replicas=1, keys='ports: ["5432:5432"]'))
+    await cluster.deploy(web(replicas=1))
+    answer = await cluster.call(api.JOB_REVERT, job_id="shop", job_version=0)
+    assert 'publishes the port 5432 of "web"' in str(answer.warnings)
+
+
 async def test_only_an_image_with_a_volume_gets_one_for_backups_and_runs_there(cluster):
     await cluster.deploy(DB, web(), "cache: {image: keeping, restart: always}", top="spread: true" + BACKUP)
     homes = cluster.volumes()
