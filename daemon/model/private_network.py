@@ -78,6 +78,8 @@ class Attachment(Wire, frozen=True, kw_only=True):
     is_listed: bool = True
     node_id: str = ""
     namespace: str = ""
+    #: that of the allocation, which its replacement has too.
+    name: str = ""
     #: for a run, that of its parent.
     job_id: str = ""
     #: name -> its aliases there.

@@ -87,6 +87,7 @@ def _completed(
         is_listed=reported.is_listed,
         node_id=node_id,
         namespace=alloc.namespace,
+        name=alloc.name,
         job_id=job.owner_id,
         segments=aliases_by_segment(group.networks[0]),
         overlaps=alloc.overlaps,

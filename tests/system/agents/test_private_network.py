@@ -1,9 +1,10 @@
 """The private network between real agents, each on a machine of its own."""
 
+import errno
 import signal
 import socket
 import subprocess
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import psutil
@@ -185,6 +186,37 @@ def test_it_returns_without_servers_after_a_boot_and_drops_a_revoked_node(connec
         first.as_root("operator", "keys", "revoke", key)
         wait_for("it to be dropped", lambda: len(peers_of(second)) == 1)
         assert not gets_through(web.namespace, db)
+
+
+def test_a_client_that_has_resolved_a_name_once_follows_it_to_other_nodes(connected):
+    first, second, third = connected
+    proxy = group("proxy", third)
+    shop = run_job(first, "shop", group("api", second, 'aliases = ["api"]'), proxy)
+    client = shop["proxy"].namespace
+    (address,) = shop["proxy"].resolve("api")
+    with socket_in(client, UDP) as lasting:
+        lasting.connect((address, PORT))
+        lasting.settimeout(0.5)
+
+        def over_the_same_socket():
+            with suppress(OSError):
+                lasting.send(b"?")
+                return lasting.recv(100).decode()
+
+        for machine in (second, first, third):
+            api = run_job(first, "shop", group("api", machine, 'aliases = ["api"]'), proxy)["api"]
+            wait_for("the replacement", lambda: ask(client, address, TCP) == over_the_same_socket() == api.id)  # noqa: B023
+    stranger = run_job(first, "other", group("g", third, segment("other")))["g"]
+    assert not gets_through(stranger.namespace, api, address)
+
+    run_job(first, "shop", proxy)
+
+    def is_refused():
+        with socket_in(client, TCP) as connection:
+            connection.settimeout(0.3)
+            return connection.connect_ex((address, PORT)) == errno.ECONNREFUSED
+
+    wait_for("a refusal", is_refused)
 
 
 @pytest.mark.long

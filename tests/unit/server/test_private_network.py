@@ -65,7 +65,7 @@ class Member:
     def forwards(self, source, destination):
         """By the text of its rules for segments."""
         core = self.core
-        rules = router_rules(core.place, Names("encamp"), core.confirmed, core.remote, {})
+        rules = router_rules(core.place, Names("encamp"), core.confirmed, core.remote, {}, {})
         accepted = re.findall(r"admit ip saddr \{ (.*?) \} ip daddr \{ (.*?) \}", rules)
         return any(
             source in sources.split(", ") and destination in targets.split(", ")

@@ -27,6 +27,7 @@ from daemon.node.network.private.aliases import Nodes
 from daemon.node.network.private.layout import Place, peer_ranges
 from daemon.node.network.private.pairs import Pair, Path
 from daemon.node.network.private.peers import TunnelPeer
+from daemon.node.network.private.successors import redirects, with_owners
 
 
 class PrivateLease(Wire, frozen=True, kw_only=True):
@@ -50,6 +51,8 @@ class Stored(Wire, frozen=True, kw_only=True):
     #: free address -> the name of its last owner.
     released: dict[str, str] = {}
     last_address: str = ""
+    #: see successors.py.
+    owners: dict[str, str] = {}
     #: by the public key of each peer.
     paths: dict[str, Path] = {}
 
@@ -115,7 +118,8 @@ class MemberCore:
         if self._own_in(roster) is None:
             return
         place_before, has_new_roster = self.place, roster is not self._stored.roster
-        self._stored = replace(self._stored, roster=roster, directory=directory)
+        owners = with_owners(self._stored.owners, directory.attachments)
+        self._stored = replace(self._stored, roster=roster, directory=directory, owners=owners)
         if has_new_roster:
             self._follow_peers(now_s)
         if self.place != place_before:
@@ -198,6 +202,13 @@ class MemberCore:
         return [
             attachment for attachment in self.directory.attachments if attachment.node_id != self._node_id
         ]
+
+    def redirects(self, now_s: float) -> dict[str, str]:
+        """For each address that leads nowhere any more: that of its successor, or ""."""
+        down = (PairState.BROKEN, PairState.PEER_DOWN)
+        unreachable = {pair.peer.node_id for pair in self.pairs.values() if pair.state(now_s) in down}
+        remote = (attachment for attachment in self.remote if attachment.node_id not in unreachable)
+        return redirects(self._stored.owners, [*self.confirmed, *remote], self.nodes.lost)
 
     def tunnel_peers(self, place: Place) -> dict[str, TunnelPeer]:
         return {

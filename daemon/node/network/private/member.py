@@ -268,9 +268,11 @@ class PrivateNetwork:
         allocs = (runner.placed for runner in self._living())
         ports = local.service_ports(allocs, self._node.main_address(), addresses)
         mtus = {pair.peer.slot: pair.path.mtu for pair in core.pairs.values()}
+        redirects = core.redirects(self._now_s())
         return RouterPlan(
             place=place,
-            rules=router_rules(place, self._router.names, core.confirmed, core.remote, ports),
+            rules=router_rules(place, self._router.names, core.confirmed, core.remote, ports, redirects),
+            redirects=redirects,
             links={alloc_id: self._link(alloc_id, lease.address) for alloc_id, lease in core.leases.items()},
             tunnel=TunnelPlan(self._key, core.tunnel_peers(place), mtus),
         )

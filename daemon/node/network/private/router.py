@@ -50,6 +50,8 @@ class TunnelPlan(NamedTuple):
 class RouterPlan(NamedTuple):
     place: Place
     rules: str
+    #: those that the rules have.
+    redirects: Mapping[str, str]
     #: by allocation id.
     links: Mapping[str, Link]
     tunnel: TunnelPlan
@@ -88,9 +90,19 @@ class Router:
         if before is not None and before.place != plan.place:
             self._attempt("", self.remove)
             self._applied, before = plan, None
+        former_redirects = before.redirects if before is not None else plan.redirects
         if repairs or "" in self.problems:
             before = None
         self._attempt("", lambda: self._apply(plan, before))
+        self._forget_flows({address for address, _ in plan.redirects.items() ^ former_redirects.items()})
+
+    def _forget_flows(self, addresses: set[str]) -> None:
+        """The kernel remembers where a flow of UDP leads, for as long as its client sends."""
+        inside = programs.entering(self.names.namespace)
+        for address in sorted(addresses) if programs.is_installed("conntrack") else ():
+            # it fails where there is no such flow
+            with suppress(NetworkProblem):
+                programs.run(*inside, "conntrack", "--delete", "--proto", "udp", "--orig-dst", address)
 
     def _attempt(self, part: str, step: Callable[[], None]) -> None:
         try:

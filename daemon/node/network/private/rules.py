@@ -25,13 +25,17 @@ def router_rules(
     local: Collection[Attachment],
     remote: Collection[Attachment],
     service_ports: Mapping[int, str],
+    redirects: Mapping[str, str],
 ) -> str:
-    """`local`: this node's confirmed allocations. `service_ports`: the address of each port of routes and the mesh."""
+    """`local`: this node's confirmed allocations.
+
+    `service_ports`: the address of each port of routes and the mesh. `redirects`: as in successors.py.
+    """
     tunnel, nodes = f'"{names.tunnel}"', place.settings.part(0)
     admit = [
         'iifname "lo" accept',
         f"iifname {tunnel} ip daddr {place.router} ip protocol icmp accept",
-        f"iifname {tunnel} ct status dnat {_FORWARD}",
+        f"iifname {tunnel} ip saddr {nodes} ct status dnat ct direction original {_FORWARD}",
         f'iifname "{TO_NODE}" ct status dnat ct direction reply {_FORWARD}',
         f'iifname "{TO_NODE}" ip saddr {place.node} ip daddr {nodes} {_FORWARD}',
         f"iifname {tunnel} ip daddr {place.node} ct direction reply {_FORWARD}",
@@ -41,8 +45,9 @@ def router_rules(
     if local:
         sources = _set(f'"{link_name(attachment.alloc_id)}" . {attachment.address}' for attachment in local)
         admit.append(f"iifname != {tunnel} iifname . ip saddr != {sources} drop")
+        admit.append(f"ip daddr {place.router} ct status dnat accept")
         admit += [f"ip saddr {members} ip daddr {members} {_FORWARD}" for members in _segments(local, remote)]
-    translate = []
+    translate = _redirections(place, redirects) if local else []
     if service_ports:
         targets = _set(f"{port} : {address}" for port, address in sorted(service_ports.items()))
         translate.append(
@@ -54,6 +59,17 @@ def router_rules(
         ("admit", "type filter hook prerouting priority 0; policy drop", admit),
         ("clamp", "type filter hook forward priority 0", ["tcp flags syn tcp option maxseg size set rt mtu"]),
     )
+
+
+def _redirections(place: Place, redirects: Mapping[str, str]) -> list[str]:
+    """The segments judge the new destination. The router refuses a connection, because nothing listens there."""
+    rules = []
+    of_allocs = f"ip saddr {place.subnet}"
+    if moved := [f"{address} : {successor}" for address, successor in sorted(redirects.items()) if successor]:
+        rules.append(f"{of_allocs} dnat to ip daddr map {_set(moved)}")
+    if gone := sorted(address for address, successor in redirects.items() if not successor):
+        rules.append(f"{of_allocs} ip daddr {_set(gone)} meta l4proto tcp dnat to {place.router}")
+    return rules
 
 
 def _segments(local: Collection[Attachment], remote: Collection[Attachment]) -> list[str]:

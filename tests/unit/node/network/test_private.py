@@ -25,6 +25,7 @@ from daemon.node.network.private.local import own_endpoints
 from daemon.node.network.private.pairs import Pair, Path
 from daemon.node.network.private.peers import read_dump
 from daemon.node.network.private.status import advertisement
+from daemon.node.network.private.successors import redirects, with_owners
 from tests.support.banks import examples
 from tests.support.serverkit import make_job
 
@@ -80,7 +81,7 @@ def test_a_lost_peer_is_no_broken_pair_and_has_time_when_it_is_back():
 
 def attachment(address, *, job_id="shop", segment="back", **fields):
     usual = {"alloc_id": address, "node_id": "n1", "namespace": "default", "segments": {segment: ("db",)}}
-    return Attachment(address=address, job_id=job_id, **(usual | fields))
+    return Attachment(address=address, job_id=job_id, **({"name": "shop.db[0]"} | usual | fields))
 
 
 @pytest.mark.parametrize(
@@ -101,6 +102,27 @@ def test_where_an_alias_leads(attachments, expected):
     job = make_job("shop", group={"networks": (Network(mode="private", segments=(Segment(name="back"),)),)})
     nodes = Nodes(silent=frozenset({"silent"}), lost=frozenset({"lost"}))
     assert addresses_by_alias(job, job.task_groups[0], attachments, nodes).get("db") == expected
+
+
+@pytest.mark.parametrize(
+    ("now", "expected"),
+    [
+        ([attachment("a")], {}),
+        ([], {"a": ""}),
+        ([attachment("b")], {"a": "b"}),
+        ([attachment("b", name="shop.db[1]")], {"a": ""}),
+        ([attachment("b", namespace="team")], {"a": ""}),
+        ([attachment("a"), attachment("b", overlaps="a")], {}),
+        ([attachment("a", is_listed=False)], {}),
+        ([attachment("a", is_listed=False), attachment("b", overlaps="a")], {"a": "b"}),
+        ([attachment("b"), attachment("c", overlaps="b")], {"a": "b"}),
+        ([attachment("b"), attachment("c", node_id="lost")], {"a": "b"}),
+        ([attachment("a", name="shop.run[0]", segments={"back": ()}), attachment("b")], {}),
+    ],
+)
+def test_where_an_address_leads_that_a_client_has_kept(now, expected):
+    owners = with_owners(with_owners({}, [attachment("a")]), now)
+    assert redirects(owners, now, {"lost"}) == expected
 
 
 def test_without_segments_only_the_own_job_has_an_alias_and_no_public_name_takes_its_place():

@@ -1,0 +1,55 @@
+"""Leads the address of an allocation that is gone to its replacement. Pure.
+
+Theory: clients such as nginx resolve a name only once, and a replacement on another node has another address. So a
+node remembers whose each address was, and translates it for its own allocations. An address without a successor
+refuses connections, so that a client tries its next one at once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from itertools import islice
+
+from daemon.model.private_network import Attachment
+
+_OWNERS_MAX = 4096
+
+
+def _owner(attachment: Attachment) -> str:
+    return f"{attachment.namespace}/{attachment.name}"
+
+
+def with_owners(owners: Mapping[str, str], attachments: Collection[Attachment]) -> dict[str, str]:
+    """The last owner of each address that an alias has led to. Those that were seen last come last."""
+    present = {attachment.address for attachment in attachments}
+    former = {address: owner for address, owner in owners.items() if address not in present}
+    named = {
+        attachment.address: _owner(attachment)
+        for attachment in attachments
+        if any(attachment.segments.values())
+    }
+    excess = max(0, len(former) - _OWNERS_MAX)
+    return dict(islice(former.items(), excess, None)) | named
+
+
+def redirects(
+    owners: Mapping[str, str], reachable: Collection[Attachment], lost: Collection[str]
+) -> dict[str, str]:
+    """Address -> that of its successor, or "" if it has none. `lost`: the nodes whose work is being replaced."""
+    holders = {attachment.address: attachment for attachment in reachable}
+    listed = {attachment.alloc_id: attachment for attachment in reachable if attachment.is_listed}
+
+    def preference(attachment: Attachment) -> tuple[bool, bool]:
+        return attachment.node_id not in lost, attachment.overlaps not in listed
+
+    successors = {
+        _owner(attachment): attachment.address for attachment in sorted(listed.values(), key=preference)
+    }
+    redirected = {}
+    for address, owner in owners.items():
+        holder = holders.get(address)
+        if holder is None:
+            redirected[address] = successors.get(owner, "")
+        elif not holder.is_listed and owner in successors:
+            redirected[address] = successors[owner]
+    return redirected
