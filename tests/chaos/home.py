@@ -149,15 +149,15 @@ def _transfer(cluster: Cluster) -> None:
 def _require_lower_mtu(cluster: Cluster, machine: Machine) -> None:
     cluster.timeline.remark(cluster.encamp("cluster network status"))
     nodes = cluster.read("cluster network status")["Nodes"]
-    if [node["Name"] for node in nodes if node["IsBehindNat"]] != [machine.name]:
+    if [node["Name"] for node in nodes if node["IsBehindNAT"]] != [machine.name]:
         raise Failure(f"the status does not call only {machine.name} a node behind NAT: {nodes}")
     for node in nodes:
         for pair in node["Pairs"]:
             crosses_path = machine.name in (node["Name"], pair["PeerName"])
-            is_lowered = 0 < pair["Mtu"] <= _PATH_MTU - _HEADERS
+            is_lowered = 0 < pair["MTU"] <= _PATH_MTU - _HEADERS
             if is_lowered != crosses_path:
                 raise Failure(
-                    f"the status has the MTU {pair['Mtu']} from {node['Name']} to {pair['PeerName']}"
+                    f"the status has the MTU {pair['MTU']} from {node['Name']} to {pair['PeerName']}"
                 )
 
 

@@ -115,12 +115,12 @@ def guest(tmp_path_factory):
 
 def assert_connected_by_the_kernel(guest):
     guest.wait("encamp cluster network status")
-    nodes = json.loads(guest.run("encamp cluster network status -json"))["Nodes"]
+    nodes = json.loads(guest.run("encamp cluster network status -json 2>/dev/null"))["Nodes"]
     assert [(node["Name"], node["Implementation"]) for node in nodes] == [
         ("guest", "kernel"),
         ("other", "kernel"),
     ]
-    assert [(pair["State"], pair["Mtu"]) for node in nodes for pair in node["Pairs"]] == [
+    assert [(pair["State"], pair["MTU"]) for node in nodes for pair in node["Pairs"]] == [
         ("connected", 1420)
     ] * 2
     assert "wg-encamp" in guest.run("ip -n encamp-private link show type wireguard")
