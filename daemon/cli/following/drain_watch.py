@@ -158,15 +158,18 @@ class DrainWatch:
             names = ", ".join(each.name for each in replaced[:5])
             lines.append(Line(f"Waiting for a healthy replacement (start-first): {names}"))
             stuck = [each for each in stuck if each not in replaced]
-        if stuck and not node.drain_strategy.move_volumes:
+        if stuck:
             places = Counter(
                 job_name(alloc.job_id, alloc.namespace, is_qualified=alloc.namespace != "default")
                 for alloc in stuck
             )
             named = ", ".join(f'{count} of "{job}"' for job, count in places.most_common(5))
+            named += f" (`encamp job why {shlex.quote(next(iter(places)))}` says why)"
+            if node.drain_strategy.move_volumes:
+                return [*lines, Line(f"Waiting for a volume to move, or for another node: {named}")]
             lines.append(
                 Line(
-                    f"No other node can run {named} (`encamp job why {shlex.quote(next(iter(places)))}` says why): "
+                    f"No other node can run {named}: "
                     "such allocations keep running here until they can be placed"
                     + (", or until the deadline" if node.drain_strategy.force_deadline_ns else "")
                     + ". Volumes move only with -move-volumes"

@@ -70,6 +70,14 @@ def test_what_has_nowhere_to_go_is_said_soon() -> None:
     assert texts(watch, NODE, MARKED, after_s=6) == []
 
 
+def test_a_drain_that_moves_volumes_also_names_what_stays() -> None:
+    node = Node(id=NODE.id, drain_strategy=msgspec.structs.replace(DRAIN, move_volumes=True))
+    watch = DrainWatch()
+    texts(watch, node, MARKED)
+    _, line = texts(watch, node, MARKED, after_s=5)
+    assert '1 of "web"' in line and "encamp job why web" in line
+
+
 def test_a_change_of_the_drain_is_said_and_a_canceled_one_waits_for_nothing_it_left_alone() -> None:
     watch = DrainWatch()
     texts(watch, NODE, ALLOC)
