@@ -2,7 +2,8 @@
 
 Theory: each round has a small probe and one of full size. If only the small one returns, a survey sends all sizes. A
 new pair begins with a low MTU, so no connection hangs before the first survey. A silent peer is tried at each of its
-addresses in turn.
+addresses in turn. It may then respond at a worse one than before, so one that has left its first address is tried
+there again a few times.
 """
 
 from __future__ import annotations
@@ -25,6 +26,8 @@ _BROKEN_S, _BROKEN_ROUNDS = 15.0, 3
 _SILENT_ROUNDS = 2
 #: WireGuard repeats its handshake every five seconds.
 _TRY_S = 6.0
+#: a return to the first address can fail by chance, because WireGuard follows the packets that are still under way.
+_RETURNS, _RETURN_S = 8, 12.0
 
 
 class Path(Wire, frozen=True, kw_only=True):
@@ -50,6 +53,9 @@ class Pair:
         self._survey_s = now_s
         self._tries = 0
         self._try_s = now_s + _TRY_S
+        self._returns_left = 0
+        self._return_s = now_s
+        self._is_returning = False
 
     def follow(self, peer: Peer, now_s: float) -> None:
         """A peer that is back has time to connect."""
@@ -111,11 +117,27 @@ class Pair:
 
     def see(self, endpoint: str) -> None:
         """Take the endpoint that WireGuard has. It is only a guess unless the peer responds."""
-        if self.is_responding and endpoint:
-            self.path = Path(endpoint=endpoint, mtu=self.path.mtu)
+        if not self.is_responding or not endpoint:
+            return
+        if self._is_first(endpoint):
+            self._returns_left = 0
+        elif self._is_first(self.path.endpoint) and not self.peer.is_behind_nat:
+            self._returns_left = _RETURNS
+        self.path = Path(endpoint=endpoint, mtu=self.path.mtu)
+
+    def _is_first(self, endpoint: str) -> bool:
+        return host_of(endpoint) in map(host_of, self.peer.endpoints[:1])
 
     def next_endpoint(self, now_s: float) -> str:
         """Another address to try now; "": none."""
+        was_returning, self._is_returning = self._is_returning, False
+        if was_returning and not self.is_responding:
+            return self.path.endpoint
+        if self._returns_left and self.is_responding and now_s >= self._return_s:
+            self._returns_left -= 1
+            self._return_s = now_s + _RETURN_S
+            self._is_returning = True
+            return next(iter(self.peer.endpoints), "")
         endpoints = self.endpoints
         if not endpoints or not self.is_silent or now_s < self._try_s:
             return ""
@@ -125,7 +147,7 @@ class Pair:
 
     def is_detour(self, now_s: float) -> bool:
         """Whether routes and the mesh take the tunnel: the peer responds elsewhere than at the address of its ports."""
-        if not self.path.endpoint or host_of(self.path.endpoint) in map(host_of, self.peer.endpoints[:1]):
+        if not self.path.endpoint or self._is_first(self.path.endpoint):
             return False
         # that address may still work, unless it belongs to another network
         return self.peer.is_behind_nat or self.state(now_s) in (PairState.CONNECTED, PairState.CONNECTING)
