@@ -11,6 +11,7 @@ import click
 
 from daemon.api import volume_data as api
 from daemon.api.backups import BACKUP_PASSWORD, REPOSITORY_LIST
+from daemon.api.private_network import ASKING_NODES_S, NETWORK_STATUS
 from daemon.api.volumes import VOLUME_GET, VOLUME_SUMMARIES, VolumeSummary
 from daemon.cli import complete
 from daemon.cli.following.volume_follow import follow
@@ -19,7 +20,8 @@ from daemon.cli.session import Session
 from daemon.cli.text import clean, iso, pairs
 from daemon.cli.views import volumes as view
 from daemon.cli.with_session import with_session
-from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
+from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, PermissionDenied
+from daemon.model.private_network import PairState
 from daemon.model.volume import ANONYMOUS_SUFFIX, DELETING, DynamicVolume
 
 #: how long a new leader may wait for nodes before it marks them as down.
@@ -341,8 +343,23 @@ def _await_node_statuses(session: Session, namespace: str) -> None:
             time.sleep(1)
 
 
-def _why_not_restored(lost: VolumeSummary, summaries: Iterable[VolumeSummary]) -> str:
-    """Why the backup of a lost volume may not be the best data that is left; or ""."""
+def _nodes_in_tunnels(session: Session) -> set[str]:
+    """The ids of the nodes that respond to another one in the private network."""
+    try:
+        nodes = session.call(NETWORK_STATUS, timeout_s=ASKING_NODES_S).nodes
+    except EncampError:
+        # older servers, or a token that may not read nodes
+        return set()
+    return {pair.peer_id for node in nodes for pair in node.pairs if pair.state is PairState.CONNECTED}
+
+
+def _why_not_restored(lost: VolumeSummary, summaries: Iterable[VolumeSummary], running: set[str]) -> str:
+    """Why the backup of a lost volume may not be the best data that is left; or "". `running`: ids of nodes."""
+    if lost.volume.node_id in running:
+        return (
+            f"its node {clean(lost.node_name)} is running: it responds in the private network, but reaches no "
+            "server. Its data is still there; see `encamp help private-network`"
+        )
     if lost.is_shut_down:
         return (
             f"its node {clean(lost.node_name)} was drained or shut down, and may only be rebooting. If it will not "
@@ -366,8 +383,9 @@ def _reasons_to_skip(
 ) -> dict[tuple[str, str, str], str]:
     """By the key of a lost volume. The volumes of one backup are skipped together."""
     reasons = {}
+    running = _nodes_in_tunnels(session)
     for each in lost:
-        why = _why_not_restored(each, summaries)
+        why = _why_not_restored(each, summaries, running)
         if not why:
             continue
         reasons[each.volume.key] = why

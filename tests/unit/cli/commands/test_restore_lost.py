@@ -4,7 +4,9 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.api.private_network import NETWORK_STATUS, NetworkNodeStatus, NetworkStatusResponse
 from daemon.model.errors import NotFound
+from daemon.model.private_network import PairState, PairStatus
 from daemon.model.volume import RESTORE, BackupPolicy, DynamicVolume, VolumeOperation
 
 VOLUME = DynamicVolume(id="a" * 36, name="pg", node_id="n", backup=BackupPolicy(target="offsite"))
@@ -28,6 +30,21 @@ def test_the_volume_of_a_rebooting_node_is_left_alone(agent, encamp, at_first, a
     agent.on(api.VOLUME_GET, lambda request: api.VolumeResponse(volume=VOLUME))
     result = encamp("volume", "restore", "-lost", "-force")
     assert result.code == 1 and why in result.err
+    assert not agent.called(api.VOLUME_RESTORE)
+
+
+@pytest.mark.parametrize("backup", [VOLUME.backup, None])
+def test_a_node_that_responds_in_its_tunnels_keeps_its_data(agent, encamp, backup):
+    summary = replace(LOST, volume=replace(VOLUME, backup=backup))
+    peer = NetworkNodeStatus(
+        node_id="o", name="m2", pairs=(PairStatus(peer_id="n", state=PairState.CONNECTED),)
+    )
+    agent.on(api.VOLUME_SUMMARIES, lambda request: api.VolumeSummariesResponse(summaries=(summary,)))
+    agent.on(api.REPOSITORY_LIST, lambda request: api.RepositoryListResponse())
+    agent.on(api.VOLUME_GET, lambda request: api.VolumeResponse(volume=VOLUME))
+    agent.on(NETWORK_STATUS, NetworkStatusResponse(is_enabled=True, nodes=(peer,)))
+    result = encamp("volume", "restore", "-lost", "-force")
+    assert result.code == 1 and "m1 is running" in result.err and "delete" not in result.err
     assert not agent.called(api.VOLUME_RESTORE)
 
 
