@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from daemon.model.errors import InvalidInput
 from daemon.model.job import COMPOSE_META, Job
+from daemon.model.node import PRIVATE_NETWORK_BLOCKED
 from daemon.model.shared_volumes import common_volumes
 from daemon.model.volume import data_nodes
 from daemon.server.submission import Submission
@@ -59,6 +60,18 @@ def _static_ports(job: Job) -> set[tuple[str, int]]:
         for port in network.reserved_ports
         if not port.loopback
     }
+
+
+def warn_of_broken_pairs(submission: Submission) -> Iterator[str]:
+    """Nobody knows which side of a pair is at fault, so the scheduler avoids neither."""
+    state = submission.state
+    if not submission.job.uses_private_network:
+        return
+    nodes = (state.node(member.peer.node_id) for member in state.private_network.members())
+    for node in nodes:
+        if node is not None and not node.lost and (cause := node.attributes.get(PRIVATE_NETWORK_BLOCKED)):
+            yield f"new instances may be cut off from the others: on node {node.name}, {cause}"
+            return
 
 
 def warn_of_split_segments(submission: Submission) -> Iterator[str]:

@@ -116,6 +116,7 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Warn(consul_advice.warn_of_missing_consul),
     Warn(address_advice.warn_of_closed_networks),
     Warn(network_steps.warn_of_reopened_ports, (Purpose.REVERT,)),
+    Warn(network_steps.warn_of_broken_pairs),
     Warn(network_steps.warn_of_split_segments),
     Warn(network_steps.warn_of_replicas_with_one_volume, (Purpose.REGISTER,)),
     Warn(variables.warn_of_unreadable_variables),

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.levels import ATTRIBUTE, LEVEL
-from daemon.model.node import NodeNetwork
+from daemon.model.node import PRIVATE_NETWORK_BLOCKED, NodeNetwork
 from daemon.model.policies import Constraint
 from daemon.model.private_network import Attachment, Directory, Roster
 from daemon.model.resources import Network, Segment
@@ -65,7 +65,7 @@ class Member:
     def forwards(self, source, destination):
         """By the text of its rules for segments."""
         core = self.core
-        rules = router_rules(core.place, Names("encamp"), core.confirmed, core.remote, {}, {})
+        rules = router_rules(core.place, Names("encamp"), core.confirmed, core.remote, {}, core.redirects(0))
         accepted = re.findall(r"admit ip saddr \{ (.*?) \} ip daddr \{ (.*?) \}", rules)
         return any(
             source in sources.split(", ") and destination in targets.split(", ")
@@ -201,6 +201,18 @@ async def test_a_node_gets_only_its_own_addresses_and_allocations_and_hears_only
         await third.report(public_key=first.key)
     with pytest.raises(Conflict, match="overtaken"):
         await third.report(known_index=1)
+
+
+async def test_a_job_for_the_network_is_warned_of_a_broken_pair(kit):
+    member, _ = await joined(kit, 2)
+    private = make_job("web", group={"networks": (Network(mode="private"),)})
+    assert "cut off" not in str((await kit.run(private)).warnings)
+    attributes = member.node.attributes | {PRIVATE_NETWORK_BLOCKED: "it does not reach n2"}
+    await kit.call(
+        api.NODE_REGISTER, api.NodeRegisterRequest(node=replace(member.node, attributes=attributes))
+    )
+    assert "on node n1, it does not reach n2" in str((await kit.run(private)).warnings)
+    assert "cut off" not in str((await kit.run(make_job("other"))).warnings)
 
 
 async def test_a_forgotten_node_keeps_its_network_and_gets_its_addresses_back(kit):
