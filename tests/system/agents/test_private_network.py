@@ -220,6 +220,23 @@ def test_a_client_that_has_resolved_a_name_once_follows_it_to_other_nodes(connec
 
 
 @pytest.mark.long
+def test_a_connection_to_an_instance_that_is_lost_with_its_machine_is_reset(connected):
+    first, second, third = connected
+    proxy = group("proxy", first)
+    shop = run_job(first, "shop", group("api", second, 'aliases = ["api"]'), proxy)
+    (address,) = shop["proxy"].resolve("api")
+    with socket_in(shop["proxy"].namespace, TCP) as connection:
+        connection.settimeout(60)
+        connection.connect((address, PORT))
+        with suspended(second):
+            wireguard_go(second)[0].kill()
+            run_job(first, "shop", group("api", third, 'aliases = ["api"]'), proxy)
+            with pytest.raises(ConnectionResetError):
+                connection.send(b"?")
+                connection.recv(100)
+
+
+@pytest.mark.long
 def test_a_tunnel_that_hangs_is_replaced(connected):
     first, second, third = connected
     shop = run_job(first, "shop", group("db", second), group("web", third))

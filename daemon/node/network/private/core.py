@@ -27,7 +27,7 @@ from daemon.node.network.private.aliases import Nodes
 from daemon.node.network.private.layout import Place, peer_ranges
 from daemon.node.network.private.pairs import Pair, Path
 from daemon.node.network.private.peers import TunnelPeer
-from daemon.node.network.private.successors import redirects, with_owners
+from daemon.node.network.private.successors import Redirects, redirects, with_owners
 
 
 class PrivateLease(Wire, frozen=True, kw_only=True):
@@ -203,12 +203,10 @@ class MemberCore:
             attachment for attachment in self.directory.attachments if attachment.node_id != self._node_id
         ]
 
-    def redirects(self, now_s: float) -> dict[str, str]:
-        """For each address that leads nowhere any more: that of its successor, or ""."""
+    def redirects(self, now_s: float) -> Redirects:
         down = (PairState.BROKEN, PairState.PEER_DOWN)
         unreachable = {pair.peer.node_id for pair in self.pairs.values() if pair.state(now_s) in down}
-        remote = (attachment for attachment in self.remote if attachment.node_id not in unreachable)
-        return redirects(self._stored.owners, [*self.confirmed, *remote], self.nodes.lost)
+        return redirects(self._stored.owners, [*self.confirmed, *self.remote], unreachable, self.nodes.lost)
 
     def tunnel_peers(self, place: Place) -> dict[str, TunnelPeer]:
         return {

@@ -272,7 +272,7 @@ class PrivateNetwork:
         return RouterPlan(
             place=place,
             rules=router_rules(place, self._router.names, core.confirmed, core.remote, ports, redirects),
-            redirects=redirects,
+            redirects=redirects.successors,
             links={alloc_id: self._link(alloc_id, lease.address) for alloc_id, lease in core.leases.items()},
             tunnel=TunnelPlan(self._key, core.tunnel_peers(place), mtus),
         )

@@ -14,6 +14,7 @@ from collections.abc import Collection, Iterable, Mapping
 from daemon.model.private_network import Attachment
 from daemon.node.network import plan
 from daemon.node.network.private.layout import MARK, TO_NODE, Names, Place, link_name
+from daemon.node.network.private.successors import Redirects
 
 _TABLE = "encamp-private"
 _FORWARD = f"meta mark set {MARK} accept"
@@ -25,11 +26,11 @@ def router_rules(
     local: Collection[Attachment],
     remote: Collection[Attachment],
     service_ports: Mapping[int, str],
-    redirects: Mapping[str, str],
+    redirects: Redirects,
 ) -> str:
     """`local`: this node's confirmed allocations.
 
-    `service_ports`: the address of each port of routes and the mesh. `redirects`: as in successors.py.
+    `service_ports`: the address of each port of routes and the mesh.
     """
     tunnel, nodes = f'"{names.tunnel}"', place.settings.part(0)
     admit = [
@@ -47,7 +48,13 @@ def router_rules(
         admit.append(f"iifname != {tunnel} iifname . ip saddr != {sources} drop")
         admit.append(f"ip daddr {place.router} ct status dnat accept")
         admit += [f"ip saddr {members} ip daddr {members} {_FORWARD}" for members in _segments(local, remote)]
-    translate = _redirections(place, redirects) if local else []
+    forward = ["tcp flags syn tcp option maxseg size set rt mtu"]
+    if local and redirects.ended:
+        # only older connections still have such a destination. Before Linux 5.9, prerouting cannot reject
+        to_ended = f"iifname != {tunnel} ip daddr {_set(sorted(redirects.ended))} meta l4proto tcp"
+        admit.append(f"{to_ended} {_FORWARD}")
+        forward.append(f"{to_ended} reject with tcp reset")
+    translate = _redirections(place, redirects.successors) if local else []
     if service_ports:
         targets = _set(f"{port} : {address}" for port, address in sorted(service_ports.items()))
         translate.append(
@@ -57,7 +64,7 @@ def router_rules(
         "ip",
         ("translate", "type nat hook prerouting priority -100", translate),
         ("admit", "type filter hook prerouting priority 0; policy drop", admit),
-        ("clamp", "type filter hook forward priority 0", ["tcp flags syn tcp option maxseg size set rt mtu"]),
+        ("pass", "type filter hook forward priority 0", forward),
     )
 
 

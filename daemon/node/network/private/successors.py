@@ -2,17 +2,26 @@
 
 Theory: clients such as nginx resolve a name only once, and a replacement on another node has another address. So a
 node remembers whose each address was, and translates it for its own allocations. An address without a successor
-refuses connections, so that a client tries its next one at once.
+refuses connections, so that a client tries its next one at once. Connections to an allocation that has ended with its
+machine are reset.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from itertools import islice
+from typing import NamedTuple
 
 from daemon.model.private_network import Attachment
 
 _OWNERS_MAX = 4096
+
+
+class Redirects(NamedTuple):
+    #: address -> that of its successor, or "" if it has none.
+    successors: Mapping[str, str]
+    #: those of them at which no connection will continue.
+    ended: frozenset[str]
 
 
 def _owner(attachment: Attachment) -> str:
@@ -33,9 +42,13 @@ def with_owners(owners: Mapping[str, str], attachments: Collection[Attachment]) 
 
 
 def redirects(
-    owners: Mapping[str, str], reachable: Collection[Attachment], lost: Collection[str]
-) -> dict[str, str]:
-    """Address -> that of its successor, or "" if it has none. `lost`: the nodes whose work is being replaced."""
+    owners: Mapping[str, str],
+    attachments: Collection[Attachment],
+    unreachable: Collection[str],
+    lost: Collection[str],
+) -> Redirects:
+    """`unreachable`: the nodes without a tunnel. `lost`: those whose work is being replaced."""
+    reachable = [attachment for attachment in attachments if attachment.node_id not in unreachable]
     holders = {attachment.address: attachment for attachment in reachable}
     listed = {attachment.alloc_id: attachment for attachment in reachable if attachment.is_listed}
 
@@ -52,4 +65,11 @@ def redirects(
             redirected[address] = successors.get(owner, "")
         elif not holder.is_listed and owner in successors:
             redirected[address] = successors[owner]
-    return redirected
+    # an allocation that is only cut off, and not replaced, may return with its connections
+    in_use = {attachment.address for attachment in attachments}
+    ended = (
+        address
+        for address, successor in redirected.items()
+        if address not in holders and (successor or address not in in_use)
+    )
+    return Redirects(redirected, frozenset(ended))

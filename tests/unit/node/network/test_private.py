@@ -45,7 +45,7 @@ class Way:
             self.now_s += 2
             sizes = self.pair.probe_sizes(is_survey=self.pair.needs_survey(self.now_s))
             self.pair.hear(
-                sizes, {size: 0.001 for size in sizes if size <= mtu and self.used == at}, self.now_s
+                sizes, {size: 0.001 for size in sizes if size <= mtu and self.used in at.split()}, self.now_s
             )
             self.pair.see(self.used)
             self.used = self.pair.next_endpoint(self.now_s) or self.used
@@ -66,6 +66,25 @@ def test_a_peer_is_found_at_its_second_address_and_routes_follow_only_while_that
     assert way.run(10, at="")[0] is PairState.CONNECTED
     assert way.run(8, at="")[0] is PairState.BROKEN and not way.pair.is_detour(way.now_s)
     assert way.run(14)[0] is PairState.CONNECTED and not way.pair.is_detour(way.now_s)
+
+
+@pytest.mark.parametrize("silence_s", range(16, 40, 2))
+def test_after_a_silence_a_peer_is_used_at_its_first_address_again(silence_s):
+    way = Way()
+    way.run(10)
+    way.run(silence_s, at="")
+    way.run(10, at=f"{LAN} {WAN}")
+    assert way.used == LAN and not way.pair.is_detour(way.now_s)
+
+
+def test_a_first_address_that_stays_silent_is_given_up():
+    way = Way()
+    way.run(10)
+    way.run(30, at=WAN)
+    assert {way.run(2, at=WAN)[0] for _ in range(60)} == {PairState.CONNECTED}
+    for _ in range(60):
+        way.run(2, at=WAN)
+        assert way.used == WAN and way.pair.is_detour(way.now_s)
 
 
 def test_a_lost_peer_is_no_broken_pair_and_has_time_when_it_is_back():
@@ -122,7 +141,21 @@ def test_where_an_alias_leads(attachments, expected):
 )
 def test_where_an_address_leads_that_a_client_has_kept(now, expected):
     owners = with_owners(with_owners({}, [attachment("a")]), now)
-    assert redirects(owners, now, {"lost"}) == expected
+    assert redirects(owners, now, (), {"lost"}).successors == expected
+
+
+@pytest.mark.parametrize(
+    ("now", "is_reset"),
+    [
+        ([], True),
+        ([attachment("a", node_id="cut")], False),
+        ([attachment("a", node_id="cut"), attachment("b")], True),
+        ([attachment("a", is_listed=False), attachment("b", overlaps="a")], False),
+    ],
+)
+def test_connections_are_reset_only_if_they_cannot_continue(now, is_reset):
+    owners = with_owners(with_owners({}, [attachment("a")]), now)
+    assert ("a" in redirects(owners, now, {"cut"}, {"cut"}).ended) == is_reset
 
 
 def test_without_segments_only_the_own_job_has_an_alias_and_no_public_name_takes_its_place():
