@@ -15,7 +15,11 @@ def test_only_a_stopped_project_repeats_its_migration(is_stopped):
     web, migration = TaskGroup(name="web", tasks=tasks), TaskGroup(name="migration", tasks=tasks, once=True)
     job = Job(id="shop", task_groups=(web, migration))
     response = SimpleNamespace(
-        job=replace(job, stop=is_stopped), feature_level=5, has_private_ports=False, common_level=5
+        job=replace(job, stop=is_stopped),
+        feature_level=5,
+        has_private_ports=False,
+        has_private_network=False,
+        common_level=5,
     )
     session = SimpleNamespace(call=lambda *_, **__: response, pages=lambda *_, **__: [])
     groups = pull_first(session, job).task_groups
