@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from daemon.model.errors import InvalidInput
 from daemon.model.job import COMPOSE_META, Job
 from daemon.model.node import PRIVATE_NETWORK_BLOCKED
-from daemon.model.shared_volumes import common_volumes
+from daemon.model.shared_volumes import circle_of, common_volumes
 from daemon.model.volume import data_nodes
 from daemon.server.submission import Submission
 
@@ -99,6 +99,20 @@ def _segments(job: Job) -> set[tuple[str, bool]]:
         for network in group.networks
         for segment in network.segments
     }
+
+
+def warn_of_separate_backups(submission: Submission) -> Iterator[str]:
+    """A colocated project is backed up in one pause, and its user expects no less after adding `spread`."""
+    job = submission.job
+    if COMPOSE_META not in job.meta or not job.uses_private_network:
+        return
+    names = sorted(volume.name for volume in submission.state.volumes.of_job(job) if volume.backup)
+    together = circle_of(job, names[0]).volumes if names else frozenset()
+    if others := [name for name in names if name not in together]:
+        yield (
+            f'with spread, the volumes "{names[0]}" and "{others[0]}" are backed up at different moments. If they '
+            "must match, mount both in one service, which keeps them on one node"
+        )
 
 
 def warn_of_replicas_with_one_volume(submission: Submission) -> Iterator[str]:

@@ -118,6 +118,7 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Warn(network_steps.warn_of_reopened_ports, (Purpose.REVERT,)),
     Warn(network_steps.warn_of_broken_pairs),
     Warn(network_steps.warn_of_split_segments),
+    Warn(network_steps.warn_of_separate_backups, (Purpose.REGISTER,)),
     Warn(network_steps.warn_of_replicas_with_one_volume, (Purpose.REGISTER,)),
     Warn(variables.warn_of_unreadable_variables),
     Warn(volumes.warn_of_mount_rights, (Purpose.PLAN,)),

@@ -260,6 +260,20 @@ async def test_a_network_that_a_colocated_project_has_too_is_warned_of(cluster):
     )
 
 
+@pytest.mark.parametrize(
+    ("mounts", "top", "is_warned"),
+    [
+        ('"media:/m"', "spread: true" + BACKUP, True),
+        ('"media:/m", "data:/d"', "spread: true" + BACKUP, False),
+        ('"media:/m"', "spread: false" + BACKUP, False),
+        ('"media:/m"', "spread: true", False),
+    ],
+)
+async def test_volumes_that_are_backed_up_at_different_moments_are_named(cluster, mounts, top, is_warned):
+    answer = await cluster.deploy(DB, web(replicas=1, keys=f"volumes: [{mounts}]"), top=top)
+    assert ('"shop-data" and "shop-media" are backed up at different' in str(answer.warnings)) == is_warned
+
+
 async def test_a_node_outside_the_network_is_explained(empty):
     await empty.add("n1", {PRIVATE_NETWORK_PROBLEM: "wg is missing"}, modes=("host", "bridge"))
     await empty.deploy(web())
