@@ -38,6 +38,9 @@ COMMANDS = {
     **dict.fromkeys(("nodes", "node ls", "node list"), _NODES),
     "drain": "`encamp node drain -enable NODE` empties a machine",
     "cordon": "`encamp node eligibility -disable NODE` keeps new work off a machine",
+    **dict.fromkeys(
+        ("network", "networks", "wg"), "`encamp cluster network status` shows the private network"
+    ),
     "images": "`encamp image list` lists the uploaded images",
     "push": "`encamp image push IMAGE` uploads an image, and `encamp deploy` does so by itself",
 }

@@ -23,6 +23,7 @@ PATHS = {entry.path for entry in TABLE} | set(ALIASES)
         ("get pods", "encamp job status"),
         ("secret create", "encamp env set"),
         ("port-forward web 80", "encamp forward"),
+        ("network ls", "encamp cluster network status"),
         ("run --rm web sh", "encamp once"),
         ("job status -n shop", "-namespace NAME"),
         ("logs -n shop web", "-namespace NAME"),
