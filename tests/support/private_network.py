@@ -8,6 +8,7 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from ipaddress import ip_address
 from pathlib import Path
 from typing import NamedTuple
 
@@ -109,11 +110,17 @@ class Instance(NamedTuple):
     namespace: Path
 
     def resolve(self, name):
+        return sorted(record.address for record in self._records(name, "A"))
+
+    def names_of(self, address):
+        return [str(record.target) for record in self._records(ip_address(address).reverse_pointer, "PTR")]
+
+    def _records(self, name, kind):
         with socket_in(self.namespace, socket.SOCK_DGRAM) as client:
             client.settimeout(10)
-            client.sendto(dns.message.make_query(name, "A").to_wire(), (_NAME_SERVER, 53))
+            client.sendto(dns.message.make_query(name, kind).to_wire(), (_NAME_SERVER, 53))
             response = dns.message.from_wire(client.recv(4096))
-        return sorted(record.address for records in response.answer for record in records)
+        return [record for records in response.answer for record in records]
 
     def reaches(self, other, size=1):
         """Over TCP and UDP."""

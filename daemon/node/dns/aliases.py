@@ -128,6 +128,15 @@ class Aliases:
         return list({each.address for each in substituted(tuple(usable), substitutes)})
 
 
+def alias_at(known: Sequence[JobAliases], address: str) -> str:
+    """The name for a reverse lookup: the shortest one that leads this client to the address; "": none does."""
+    addresses_by_name: dict[str, tuple[str, ...]] = {}
+    for job in reversed(known):
+        addresses_by_name |= job.names
+    names = sorted(name for name, addresses in addresses_by_name.items() if address in addresses)
+    return min(names, key=len, default="")
+
+
 def _with_servers(client: str, placed: Placed) -> JobAliases:
     assert placed.network is not None
     return JobAliases(

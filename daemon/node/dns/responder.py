@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any
 
 from daemon.aio.scope import Scope
 from daemon.model.service import ServiceInstance
-from daemon.node.dns.aliases import Aliases
+from daemon.node.dns.aliases import Aliases, alias_at
 from daemon.node.dns.lookup import TTL_S, Expiry, Lookup
 from daemon.node.dns.upstream import Upstream, read_message, write_message
 from daemon.node.network.sockets import bound
@@ -267,6 +267,8 @@ class Responder:
         network = ""
         if self._aliases is not None and client:
             known = self._aliases.of_jobs(client)
+            if (address := question.reversed_address) and (alias := alias_at(known, address)):
+                return question.pointer(alias)
             own = await self._aliases.find(known, question.name, port.substitutes)
             if own is not None:
                 self.is_used.set()
