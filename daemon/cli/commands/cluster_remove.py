@@ -160,8 +160,15 @@ def _unplaceable_jobs(session: Session, plan: RemovalPlan) -> Iterator[tuple[str
         except (Conflict, InvalidInput) as error:
             session.console.warn(clean(f'cannot check whether the job "{job_id}" can move: {error}'))
             continue
-        if answer.failed_tg_allocs:
+        if answer.failed_tg_allocs.keys() & _groups_on(session, plan.node_id, job):
             yield namespace, job_id
+
+
+def _groups_on(session: Session, node_id: str, job: Job) -> set[str]:
+    """The groups that would have to move. Another one may lack its node already."""
+    pages = session.pages(api.ALLOC_LIST, job=job.id, namespace=job.namespace)
+    allocs = (alloc for page in pages for alloc in page.allocations)
+    return {alloc.task_group for alloc in allocs if alloc.node_id == node_id and not alloc.terminal}
 
 
 def _elsewhere(job: Job, node_id: str) -> Job:

@@ -251,6 +251,18 @@ def test_a_service_without_another_place_stops_only_if_that_is_allowed(machines)
     assert list(nodes(server)) == ["m1"]
 
 
+def test_a_group_that_has_no_place_anyway_does_not_keep_a_node(machines):
+    server, node, *_ = machines
+    form(server, node, role="node")
+    task = 'task "t" {\ndriver = "exec"\nconfig {\ncommand = "/bin/sleep"\nargs = ["1000"]\n}\n}'
+    at_home = 'constraint {\nattribute = "${node.unique.name}"\nvalue = "home"\n}'
+    job = f'job "split" {{\ngroup "web" {{\n{task}\n}}\ngroup "library" {{\n{at_home}\n{task}\n}}\n}}'
+    server.as_root("node", "eligibility", "-disable", "m1")
+    server.as_root("job", "run", "-", stdin=job, code=2)
+    server.as_root("node", "eligibility", "-enable", "m1")
+    assert "no place" not in server.as_root("cluster", "remove", "-dry-run", "m2")
+
+
 @pytest.mark.parametrize("kind", ['type = "system"', 'type = "batch"\nperiodic { crons = ["0 4 1 1 *"] }'])
 def test_a_job_of_another_kind_that_only_this_node_can_run_keeps_it(machines, kind):
     server, node, *_ = machines
