@@ -25,6 +25,7 @@ from daemon.model.errors import EncampError
 from daemon.model.evaluation import Evaluation
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
+from daemon.server.controllers.deployments.lost_nodes import with_deadlines_after_outages
 from daemon.server.controllers.deployments.migrations import (
     with_migrations_deadlines,
     without_unlimited_migrations,
@@ -209,6 +210,8 @@ class DeploymentController(Controller):
         job = state.job_version(row.namespace, row.job_id, row.job_version) if is_due(row, now_ns) else None
         if job is not None and job.has_migrations:
             row = with_migrations_deadlines(state, row, job, now_ns)
+        if job is not None and row.has_probation:
+            row = with_deadlines_after_outages(state, row)
         return self._with_handovers(row)
 
     def _with_handovers(self, row: Deployment) -> Deployment:
