@@ -43,6 +43,7 @@ from daemon.scheduler.ids import Ids
 from daemon.server.controllers.volumes.placement import (
     VolumesByNode,
     is_current,
+    is_remote,
     lacks_identity,
     out_of_reach,
     too_old,
@@ -427,7 +428,9 @@ class Planner:
         counts: Counter[str] = Counter()
         with self._without_reserved(slots):
             find_obstacles = self._obstacle_finder(slots)
-            ranked = sorted(nodes, key=lambda node: (_crowding(first, others.of(node.id)), node.id))
+            ranked = sorted(
+                nodes, key=lambda node: (is_remote(node), _crowding(first, others.of(node.id)), node.id)
+            )
             for node in _after_failed_target(ranked, first):
                 why = refusal(node, find_obstacles)
                 if not why:

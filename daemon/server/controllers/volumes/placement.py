@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound
-from daemon.model.node import BEHIND_NAT, Node
+from daemon.model.node import BEHIND_NAT, PRIVATE_NETWORK_PROBLEM, Node
 from daemon.model.resources import PRIVATE_MODE
 from daemon.model.scopes import DEFAULT
 from daemon.model.volume import (
@@ -79,7 +79,7 @@ def placed(
             "several nodes could have the project's folder; name one with `x-encamp: {node: NAME}`"
         )
     more = Counter(volume.node_id for volume in planned)
-    node = min(good, key=lambda node: (len(others.of(node.id)) + more[node.id], node.id))
+    node = min(good, key=lambda node: (is_remote(node), len(others.of(node.id)) + more[node.id], node.id))
     record = replace(
         wanted, node_id=node.id, node_pool=node.node_pool, state=PENDING, revision=1, modify_index=0
     )
@@ -88,6 +88,11 @@ def placed(
             f"node {node.name} cannot create a volume from a snapshot or an archive; upgrade its agent"
         )
     return replace(record, adoption=Adoption.ANY) if lacks_identity(state, record) else record
+
+
+def is_remote(node: Node) -> bool:
+    """Whether others may not reach it. Data stays where it is put, so such a node gets it last."""
+    return BEHIND_NAT in node.attributes or PRIVATE_NETWORK_PROBLEM in node.attributes
 
 
 def _why_not_private(node: Node, wanted: DynamicVolume) -> str:
