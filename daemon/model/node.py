@@ -31,6 +31,8 @@ PRIVATE_NETWORK_BLOCKED, UNREACHABLE_PEERS = (
     "unique.network.private.blocked",
     "unique.network.private.unreachable",
 )
+#: the ids of all running members that it does not reach, whether or not it needs them.
+BROKEN_PEERS = "unique.network.private.broken"
 #: the attribute of a member of that network that accepts no connections.
 BEHIND_NAT = "network.private.behind-nat"
 #: the attribute of a node that maps ports only at their own addresses.

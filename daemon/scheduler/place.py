@@ -34,6 +34,7 @@ from daemon.scheduler.fit.feasible import (
     suited,
 )
 from daemon.scheduler.fit.ports import port_ask
+from daemon.scheduler.fit.tunnels import best_connected, broken_peers
 from daemon.scheduler.fit.unit_ask import unit_ask
 from daemon.scheduler.fit.volumes import GroupVolumes
 from daemon.scheduler.ids import Ids
@@ -181,6 +182,8 @@ class Placer:
             shared.append(colocation(self.plan, group, lambda each, only: self.view(each, only).ranker))
         elif self.plan.input.home is not None:
             shared.append(beside_parent(self.plan, self.plan.input.home))
+        if group.uses_private_network:
+            shared += self._around_broken_pairs(group, decision)
         view = self.view(group, besides=shared)
         at = self.at(group, view.ranker, build_metric(view))
         if self.volumes.needs_checks_per_alloc(group):
@@ -209,6 +212,20 @@ class Placer:
             if is_all and self.preemption is None and not self.plan.input.allocs and not group.has_storage:
                 self._in_vain = group, placed
         return placed
+
+    def _around_broken_pairs(self, group: TaskGroup, decision: GroupDecision) -> list[Check]:
+        """Instances with data of their own have no choice, and neither has a run beside its parent."""
+        plan, working = self.plan, self.plan.working
+        broken = broken_peers(plan.fleet)
+        if not broken or self.volumes.needs_checks_per_alloc(group) or plan.input.home is not None:
+            return []
+        ranker = self.view(group).ranker
+        room = ranker.left.copy()
+        for request in (*decision.destructive, *decision.replacements):
+            if request.tied and (row := working.row(request.previous.node_id)) >= 0:
+                room[row] += 1
+        job_rows = {working.row(alloc.node_id) for alloc in plan.input.allocs if not alloc.terminal}
+        return [best_connected(broken, job_rows, ranker.mask, room, decision.placements)]
 
     def _reuse_last_failure(self, group: TaskGroup, decision: GroupDecision) -> Placed | None:
         """Reuse the result of the last group, if this one asks for the same under another name.

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from daemon.model.errors import InvalidInput
 from daemon.model.job import COMPOSE_META, Job
-from daemon.model.node import PRIVATE_NETWORK_BLOCKED
+from daemon.model.node import BEHIND_NAT, BROKEN_PEERS, PRIVATE_NETWORK_BLOCKED
 from daemon.model.shared_volumes import circle_of, common_volumes
 from daemon.model.volume import data_nodes
 from daemon.server.submission import Submission
@@ -63,14 +63,25 @@ def _static_ports(job: Job) -> set[tuple[str, int]]:
 
 
 def warn_of_broken_pairs(submission: Submission) -> Iterator[str]:
-    """Nobody knows which side of a pair is at fault, so the scheduler avoids neither."""
+    """The scheduler avoids such pairs only while it has a choice."""
     state = submission.state
     if not submission.job.uses_private_network:
         return
     nodes = (state.node(member.peer.node_id) for member in state.private_network.members())
-    for node in nodes:
-        if node is not None and not node.lost and (cause := node.attributes.get(PRIVATE_NETWORK_BLOCKED)):
+    running = [node for node in nodes if node is not None and not node.lost]
+    for node in running:
+        if cause := node.attributes.get(PRIVATE_NETWORK_BLOCKED):
             yield f"new instances may be cut off from the others: on node {node.name}, {cause}"
+            return
+    # two nodes behind NAT have no path for good, and get no work by chance
+    names = {node.id: node.name for node in running if BEHIND_NAT not in node.attributes}
+    for node in running:
+        peer_ids = node.attributes.get(BROKEN_PEERS, "").split(",")
+        if node.id in names and (peer_name := next(filter(None, map(names.get, peer_ids)), "")):
+            yield (
+                f"{node.name} and {peer_name} do not reach each other in the private network, so replicas may "
+                "share a node, or be cut off; see `encamp cluster network status`"
+            )
             return
 
 

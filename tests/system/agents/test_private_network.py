@@ -1,6 +1,7 @@
 """The private network between real agents, each on a machine of its own."""
 
 import errno
+import json
 import signal
 import socket
 import subprocess
@@ -111,6 +112,7 @@ def test_it_is_turned_on_in_a_running_cluster_keeps_segments_apart_and_is_turned
     team = run_job(first, "shop", *rivals, namespace="team")
 
     assert web.resolve("db") == shop["near"].resolve("db") == [db.address]
+    assert web.names_of(db.address) == ["db."]
     assert team["near"].resolve("db") == [team["far"].address] and not shop["other"].resolve("db")
     assert web.reaches(db, size=1 << 20) and db.reaches(web) and shop["near"].reaches(db)
     for kind in (TCP, UDP):
@@ -237,6 +239,31 @@ def test_a_connection_to_an_instance_that_is_lost_with_its_machine_is_reset(conn
 
 
 @pytest.mark.long
+@pytest.mark.long
+def test_new_allocations_avoid_a_node_whose_port_is_closed(connected):
+    first, _, third = connected
+    third.shell("iptables", "-I", "INPUT", "-p", "udp", "--dport", "4651", "-j", "DROP")
+    job = 'job "shop" {\ngroup "web" {\ncount = 3\nnetwork { mode = "private" }\n'
+    job += 'task "t" {\ndriver = "exec"\nconfig {\ncommand = "/bin/sleep"\nargs = ["1000"]\n}\n}\n}\n}'
+
+    def plan():
+        said = first.as_root("job", "plan", "-", stdin=job, code=None)
+        return (
+            said
+            if "do not reach each other" in said and "m3" not in said.partition("Placement:")[2][:200]
+            else ""
+        )
+
+    wait_for("a plan without the node", plan, 60)
+    first.as_root("job", "run", "-detach", "-", stdin=job)
+
+    def node_names():
+        allocs = json.loads(first.as_root("job", "allocs", "-json", "shop"))
+        return len(allocs) == 3 and {alloc["NodeName"] for alloc in allocs}
+
+    assert wait_for("the placement", node_names) == {"m1", "m2"}
+
+
 def test_a_tunnel_that_hangs_is_replaced(connected):
     first, second, third = connected
     shop = run_job(first, "shop", group("db", second), group("web", third))

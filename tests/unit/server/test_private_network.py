@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.levels import ATTRIBUTE, LEVEL
-from daemon.model.node import PRIVATE_NETWORK_BLOCKED, NodeNetwork
+from daemon.model.node import BROKEN_PEERS, PRIVATE_NETWORK_BLOCKED, NodeNetwork
 from daemon.model.policies import Constraint
 from daemon.model.private_network import Attachment, Directory, Roster
 from daemon.model.resources import Network, Segment
@@ -213,6 +213,16 @@ async def test_a_job_for_the_network_is_warned_of_a_broken_pair(kit):
     )
     assert "on node n1, it does not reach n2" in str((await kit.run(private)).warnings)
     assert "cut off" not in str((await kit.run(make_job("other"))).warnings)
+
+
+async def test_a_broken_pair_that_carries_no_work_yet_is_warned_of_too(kit):
+    first, second = await joined(kit, 2)
+    attributes = first.node.attributes | {BROKEN_PEERS: second.node.id}
+    await kit.call(
+        api.NODE_REGISTER, api.NodeRegisterRequest(node=replace(first.node, attributes=attributes))
+    )
+    private = make_job("web", group={"networks": (Network(mode="private"),)})
+    assert "n1 and n2 do not reach each other" in str((await kit.run(private)).warnings)
 
 
 async def test_a_forgotten_node_keeps_its_network_and_gets_its_addresses_back(kit):

@@ -1,6 +1,7 @@
 """Where a server places a Compose project with `spread: true`, in virtual time, with nodes that the test plays."""
 
 import asyncio
+import uuid
 
 import pytest
 from msgspec.structs import replace
@@ -12,15 +13,15 @@ from daemon.compose.edition import Deployed
 from daemon.config.settings import ServerSettings
 from daemon.jobspec.diagnostics import render
 from daemon.model.backup import RESTIC_ATTRIBUTE, BackupTarget
-from daemon.model.enums import ClientStatus
+from daemon.model.enums import ClientStatus, NodeStatus, Trigger
 from daemon.model.errors import InvalidInput
 from daemon.model.levels import ATTRIBUTE, LEVEL
-from daemon.model.node import BEHIND_NAT, PRIVATE_NETWORK_PROBLEM, DriverInfo, NodeNetwork
+from daemon.model.node import BEHIND_NAT, BROKEN_PEERS, PRIVATE_NETWORK_PROBLEM, DriverInfo, NodeNetwork
 from daemon.model.pins import ImagePin
 from daemon.model.private_network import NetworkSettings
-from daemon.model.volume import Step, VolumeOutcome, plugin_attribute
+from daemon.model.volume import USUAL_CAPABILITIES, DynamicVolume, Step, VolumeOutcome, plugin_attribute
 from daemon.server.config import ServerConfig
-from daemon.state.commands import NetworkDisable, NetworkEnable
+from daemon.state.commands import NetworkDisable, NetworkEnable, NodeStatusUpdate
 from tests.support.compose_projects import read
 from tests.support.serverkit import Kit, make_job, make_node
 
@@ -345,3 +346,98 @@ class TestBackupsBesideScheduledRuns:
         await cluster.call(api.VOLUME_CANCEL, id="shop-data")
         await asyncio.sleep(5)
         assert len(cluster.state.runs_of("default", "shop")) == 1
+
+
+async def break_pairs(cluster, *pairs):
+    ids = {node.name: node.id for node in cluster.kit.nodes.values()}
+    for name in {name for pair in pairs for name in pair}:
+        peers = [ids[other] for pair in pairs if name in pair for other in pair if other != name]
+        node = cluster.kit.nodes[ids[name]]
+        attributes = node.attributes | {BROKEN_PEERS: ",".join(peers)}
+        await cluster.call(api.NODE_REGISTER, node=replace(node, attributes=attributes))
+
+
+CUT_OFF = [("n1", "n3"), ("n2", "n3")]
+
+
+async def test_a_release_avoids_a_node_that_reaches_no_other(cluster):
+    await break_pairs(cluster, *CUT_OFF)
+    await cluster.deploy(web(replicas=3))
+    assert set(cluster.nodes("web")) == {"n1", "n2"}
+    await cluster.deploy(web("newer", replicas=4))
+    assert set(cluster.nodes("web")) == {"n1", "n2"} and len(cluster.nodes("web")) == 4
+
+
+async def test_a_drain_avoids_a_node_that_reaches_no_other(empty):
+    for name in ("n1", "n2"):
+        await empty.add(name)
+    await empty.deploy(web())
+    await empty.add("n3")
+    await break_pairs(empty, *CUT_OFF)
+    await empty.drain("n2")
+    assert empty.nodes("web") == ["n1", "n1"]
+
+
+async def test_new_replicas_go_where_they_reach_the_database(empty):
+    await empty.add("n3")
+    await empty.deploy(DB)
+    for name in ("n1", "n2"):
+        await empty.add(name)
+    await break_pairs(empty, *CUT_OFF)
+    await empty.deploy(DB, web())
+    assert empty.nodes("web") == ["n3", "n3"]
+
+
+async def test_a_node_with_a_broken_pair_is_used_if_the_others_have_no_room(cluster):
+    await break_pairs(cluster, *CUT_OFF)
+    await cluster.deploy("web: {image: web, restart: always, ports: ['80:80'], deploy: {replicas: 3}}")
+    assert cluster.nodes("web") == ["n1", "n2", "n3"]
+
+
+async def test_a_broken_pair_with_a_node_that_the_job_cannot_use_does_not_matter(cluster):
+    await cluster.add("home", node_pool="home")
+    await break_pairs(cluster, ("n3", "home"))
+    await cluster.deploy(web(replicas=3))
+    assert cluster.nodes("web") == ["n1", "n2", "n3"]
+
+
+@pytest.mark.parametrize("attribute", [BEHIND_NAT, PRIVATE_NETWORK_PROBLEM])
+async def test_the_data_of_a_project_on_one_node_goes_home_only_by_choice(empty, attribute):
+    await empty.add("rented")
+    await empty.add("home", {attribute: "true"})
+    for name in ("one", "two", "three"):
+        volume = DynamicVolume(id=str(uuid.uuid4()), name=name, node_id="", plugin_id="mkdir", revision=1)
+        await empty.call(api.VOLUME_PUT, volume=replace(volume, capabilities=USUAL_CAPABILITIES), is_new=True)
+    assert set(empty.volumes().values()) == {"rented"}
+
+
+async def test_a_release_stays_while_the_node_of_one_service_is_down_and_reaches_it_later(cluster):
+    def library(image):
+        placement = "{placement: {constraints: [node.hostname == home]}}"
+        return f"lib: {{image: {image}, restart: always, deploy: {placement}}}"
+
+    def images():
+        versions = (
+            (alloc.task_group, cluster.state.job_version("default", "shop", alloc.job_version))
+            for alloc in cluster.kit.live("shop")
+        )
+        return {job.group(name).tasks[0].config["image"] for name, job in versions}
+
+    home = await cluster.add("home", {"unique.hostname": "home"})
+    await cluster.deploy(web(), library("lib"))
+    await cluster.settle(60)
+    context = cluster.kit.server.context
+    evaluation = context.evaluation(cluster.state.job("default", "shop"), Trigger.NODE_UPDATE)
+    await context.propose(
+        NodeStatusUpdate(time_ns=1, node_ids=(home.id,), status=NodeStatus.DOWN, evaluations=(evaluation,))
+    )
+    await cluster.settle(30)
+    await cluster.deploy(web("web2"), library("lib2"))
+    await asyncio.sleep(900)
+    await cluster.settle()
+    assert images() == {"web2"}
+    await cluster.kit.beat(home)
+    await cluster.settle()
+    assert images() == {"web2", "lib2"}
+    await cluster.settle(60)
+    assert images() == {"web2", "lib2"} and cluster.state.job("default", "shop").version == 1

@@ -231,9 +231,9 @@ class MemberCore:
                 needed.add(pair.peer.node_id)
         return needed
 
-    def broken_peers(self, needed: Collection[str], now_s: float) -> list[Peer]:
+    def broken_peers(self, now_s: float) -> list[Peer]:
         broken = (pair.peer for pair in self.pairs.values() if pair.state(now_s) is PairState.BROKEN)
-        return sorted((peer for peer in broken if peer.node_id in needed), key=lambda peer: peer.name)
+        return sorted(broken, key=lambda peer: peer.name)
 
     # what the servers lack
 

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from daemon.model.base import NS_PER_S
 from daemon.model.node import (
     BEHIND_NAT,
+    BROKEN_PEERS,
     PRIVATE_NETWORK_BLOCKED,
     PRIVATE_NETWORK_PROBLEM,
     UNREACHABLE_PEERS,
@@ -58,7 +59,11 @@ def advertisement(
         return Advertisement(attributes)
     if own.is_behind_nat:
         attributes[BEHIND_NAT] = "true"
-    broken = core.broken_peers(core.peers_with_work(of_routes, now_s), now_s)
+    all_broken = core.broken_peers(now_s)
+    if all_broken:
+        attributes[BROKEN_PEERS] = ",".join(sorted(peer.node_id for peer in all_broken))
+    needed = core.peers_with_work(of_routes, now_s)
+    broken = [peer for peer in all_broken if peer.node_id in needed]
     if broken:
         attributes[UNREACHABLE_PEERS] = ",".join(sorted(peer.node_id for peer in broken))
     if problem and (broken or core.has_allocs):
