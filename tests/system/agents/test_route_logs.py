@@ -43,10 +43,16 @@ def test_each_team_sees_the_requests_of_its_own_paths_on_all_nodes(machines):
         Browser(desk, node).wait()
         Browser(desk, node, "reports.example.com").wait(200, "/report")
 
+    def await_log(path):
+        # Caddy logs a request after its response, so the next one could overtake it
+        wait_for(path, lambda: any(request["Path"].startswith(path) for request in logged(desk, HOST)))
+
     Browser(desk, first).once("/cart?token=SECRET", Cookie="id=SECRET", Authorization="Bearer SECRET")
+    await_log("/cart")
     Browser(desk, second).once("/api/orders", b"SECRET")
+    await_log("/api/orders")
     Browser(desk, second).once("/a%20b%0A%1B%5B2J%FF/%7Benv.HOME%7D;jsessionid=SECRET")
-    wait_for("the last request", lambda: logged(desk, HOST)[-1]["Path"].startswith("/a%20"))
+    await_log("/a%20")
     seen = {request["Path"]: request for request in logged(desk, HOST)}
     assert list(seen) == ["/", "/cart", "/api/orders", "/a%20b%0A%1B%5B2J%EF%BF%BD/%7Benv.HOME%7D"]
     expected = {"Node": "m1", "Client": desk.ip, "Method": "GET", "Status": 200, "Namespace": "shop"}
