@@ -88,6 +88,8 @@ class DriverHost:
         """Cancel what runs on the loop and end the thread. Takes a limited time."""
         self._stopping = True
         if not self._thread.is_alive():
+            # it may never have been started
+            self._loop.close()
             return
         self._loop.call_soon_threadsafe(self._loop.stop)
         await asyncio.to_thread(self._thread.join, 2 * _STOP_S)

@@ -20,6 +20,7 @@ from daemon.model.policies import SECOND, DisconnectStrategy, Lifecycle, Restart
 from daemon.model.tasks import EventType
 from daemon.node import allocations
 from daemon.node.client_stop import passed_s
+from daemon.node.drivers.host import DriverHost
 from daemon.node.drivers.remote import RemoteDriver
 from daemon.node.gc import DiskUse, Ended, collectable, reason
 from daemon.node.runner import task_runner
@@ -483,3 +484,9 @@ async def test_a_node_that_runs_more_than_its_limit_keeps_the_latest_ended_alloc
             await until(lambda: agent.runners[ended[-1]].done.is_set() and agent._reporter.is_told(ended[-1]))
         await agent._collector.collect_needed()
         assert set(agent.runners) == {*live, *ended[1:]}
+
+
+async def test_a_driver_host_that_was_never_started_closes_its_loop():
+    host = DriverHost()
+    await host.stop()
+    assert host.loop.is_closed()
