@@ -11,7 +11,7 @@ from daemon.api.operation import Kind, Operation
 from daemon.model.backup import SNAPSHOTS_LISTED, RepositoryAccess
 from daemon.model.base import Wire
 from daemon.model.snapshots import Snapshot
-from daemon.model.volume import PAUSES_SINCE, DynamicVolume, Step
+from daemon.model.volume import PATHS_SINCE, PAUSES_SINCE, DynamicVolume, Step
 from plugins.images import PinnedImage
 
 #: the limits of one request for the contents of files.
@@ -45,7 +45,7 @@ class VolumeRestoreRequest(VolumeMoveRequest, frozen=True, kw_only=True):
 
     newer: ClassVar[dict[str, int]] = dict.fromkeys(
         ("with_companions", "cluster", "skip_space_check", "excluded"), PAUSES_SINCE
-    )
+    ) | {"in_place": PATHS_SINCE}
 
     snapshot: str = ""
     force: bool = False
@@ -56,6 +56,8 @@ class VolumeRestoreRequest(VolumeMoveRequest, frozen=True, kw_only=True):
     #: the writer of the snapshot, where several clusters have written.
     cluster: Annotated[str, Meta(max_length=64)] = ""
     skip_space_check: bool = False
+    #: registered directories get their data back at their paths.
+    in_place: bool = False
 
 
 class VolumeExportRequest(VolumeWrite, frozen=True, kw_only=True):
@@ -168,6 +170,8 @@ class StepGrant(Answer, frozen=True, kw_only=True):
     access: RepositoryAccess | None = None
     orders: tuple[RepositoryOrder, ...] = ()
     tasks: tuple[ArrivingTask, ...] = ()
+    #: by the storage id of each directory that is swapped: the subpaths that services write; "": all.
+    written: dict[str, tuple[str, ...]] = {}
 
 
 class UnlistedVolumeRequest(Write, frozen=True, kw_only=True):

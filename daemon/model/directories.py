@@ -5,11 +5,17 @@ renumbered devices, and need no file in the volume. Where they are not stable, i
 a network share from its bare mount point.
 """
 
+from fnmatch import fnmatchcase
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from daemon.model.volume import Adoption, DynamicVolume, VolumeOutcome
+
+#: a copy outside of the agent's directory has this in its name, followed by the beginning of its id.
+COPY_MARK = ".encamp-"
+#: a volume that is a whole file system has the copies of its restores inside.
+INNER_COPY_GLOB = COPY_MARK + 8 * "[0-9a-f]"
 
 
 class Directory(NamedTuple):
@@ -17,6 +23,10 @@ class Directory(NamedTuple):
 
     identity: str
     is_empty: bool
+
+
+def is_inner_copy(name: str) -> bool:
+    return fnmatchcase(name, INNER_COPY_GLOB)
 
 
 def is_stable(identity: str) -> bool:

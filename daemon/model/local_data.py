@@ -53,6 +53,12 @@ def written_host_paths(task: Task) -> list[str]:
     return [source for source in writable if not OF_THE_SYSTEM.fullmatch(source)]
 
 
+def data_paths(group: TaskGroup) -> list[tuple[str, bool]]:
+    """The absolute host paths of its containers that may hold data, and whether each is read-only."""
+    mounts = (mount for task in group.tasks for mount in _mounts(task))
+    return [mount for mount in mounts if mount[0].startswith("/") and not OF_THE_SYSTEM.fullmatch(mount[0])]
+
+
 def config_without_writing(task: Task, sources: Collection[str]) -> dict[str, Any]:
     """Its `config` without the writable mounts of these host paths and engine's volumes."""
     config = dict(task.config)

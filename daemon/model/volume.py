@@ -50,6 +50,8 @@ LISTING = "listing"
 PAUSES_SINCE = 5
 #: the feature level at which a failed operation records whether it was interrupted.
 INTERRUPTIONS_SINCE = 6
+#: the feature level of users by path, of restores in place, and of copies that stay on their file system.
+PATHS_SINCE = 6
 
 
 def plugin_attribute(plugin_id: str) -> str:
@@ -79,10 +81,26 @@ class Step(StrEnum):
     #: the node pauses the users, reads the volumes, and resumes the users without asking a server.
     PAUSED_BACKUP = "paused-backup"
     LIST = "list"
+    #: exchange the files of a registered directory for the restored ones.
+    SWAP = "swap"
 
     @property
     def uses_restic(self) -> bool:
-        return self not in (Step.COPY, Step.SYNC, Step.WAIT, Step.STOP)
+        return self not in (Step.COPY, Step.SYNC, Step.WAIT, Step.STOP, Step.SWAP)
+
+
+class Role(StrEnum):
+    """What a record stands for. Tasks mount only an active volume."""
+
+    ACTIVE = "active"
+    #: it waits for an import or a restore.
+    UNFILLED = "unfilled"
+    #: a copy that a move or restore fills.
+    INCOMING = "incoming"
+    #: the earlier data of a volume.
+    SUPERSEDED = "superseded"
+    #: a copy that a restored state cannot explain, and that may have the newest data.
+    FOUND = "found"
 
 
 class Adoption(StrEnum):
@@ -111,7 +129,7 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
     newer: ClassVar[dict[str, int]] = dict.fromkeys(
         ("is_scheduled", "pauses", "performer", "cluster", "skips_space_check", "warning", "previous"),
         PAUSES_SINCE,
-    ) | {"is_interrupted": INTERRUPTIONS_SINCE}
+    ) | {"is_interrupted": INTERRUPTIONS_SINCE, "is_forced": PATHS_SINCE, "in_place": PATHS_SINCE}
 
     id: str
     kind: str
@@ -138,6 +156,10 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
     #: the writer whose snapshots are restored.
     cluster: str = ""
     skips_space_check: bool = False
+    #: a restore whose volumes were on an unreachable node.
+    is_forced: bool = False
+    #: this record's data returns to the path of its registered directory.
+    in_place: bool = False
     warning: str = ""
     #: the operation before it, whose caller may not have seen its end yet.
     previous: OperationResult | None = None
@@ -184,6 +206,7 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
             OPERATIONS_SINCE,
         )
         | dict.fromkeys(("identity", "adoption", "is_unfilled", "mounted_at", "moved_ns"), PAUSES_SINCE)
+        | dict.fromkeys(("beside", "restored_in_place"), PATHS_SINCE)
     )
 
     id: str
@@ -227,6 +250,10 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
     is_unfilled: bool = False
     #: `PROJECT SERVICE PATH` for each mount for which a Compose project has created it.
     mounted_at: tuple[str, ...] = ()
+    #: for the copy of a restore: the directory on whose file system it is created, if that is possible.
+    beside: str = ""
+    #: the id of the last restore in place that has succeeded. Its node undoes the swap of any other.
+    restored_in_place: str = ""
 
     @property
     def key(self) -> tuple[str, str, str]:
@@ -263,23 +290,25 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
         return f"{self.host_path} on node {self.node_id[:8]}"
 
     @property
-    def is_found(self) -> bool:
-        """True for a copy that a restored state cannot explain, and that may have the newest data."""
-        return bool(self.copy_of) and not (self.superseded_by or self.step) and self.state != DELETING
+    def role(self) -> Role:
+        if not self.copy_of:
+            return Role.UNFILLED if self.is_unfilled else Role.ACTIVE
+        if self.superseded_by:
+            return Role.SUPERSEDED
+        # the copy of a failed operation is being deleted
+        return Role.INCOMING if self.step or self.state == DELETING else Role.FOUND
 
     @property
     def is_offline(self) -> bool:
         """True while an operation needs the volume without users."""
-        return self.step in (Step.STOP, Step.SYNC, Step.OFFLINE_BACKUP)
+        return self.step in (Step.STOP, Step.SYNC, Step.SWAP, Step.OFFLINE_BACKUP)
 
     @property
     def status(self) -> str:
         """Its state for people and for placements, which need READY."""
-        if self.is_found:
-            return "found"
         if self.copy_of and self.state != DELETING:
-            return "superseded" if self.superseded_by else "incoming"
-        if self.is_unfilled and self.state == READY:
+            return self.role.value
+        if self.role is Role.UNFILLED and self.state == READY:
             return UNFILLED
         return "offline" if self.is_offline else self.state
 

@@ -340,6 +340,7 @@ class NodeAgent:
             self._allocations.users_of,
             self._allocations,
             lambda name: self._drivers.get(name),
+            lambda: self._allocations.runners.values(),
         )
         self._volumes = VolumeManager(site, self._store, self._machine.volumes)
         self._csi = CSIManager(

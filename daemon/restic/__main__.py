@@ -1,7 +1,7 @@
 """Starts restic with a low priority, so that it ends with the agent: `FOLDER PROGRAM ARGUMENTS...`.
 
-restic opens files by their paths. While it reads FOLDER, a task could replace a directory by a link, and so get the
-node's files into its backup. Therefore restic sees FOLDER through a mount that follows no links.
+restic opens files by their paths. While it works in FOLDER, a task could replace a directory by a link, and so get the
+node's files into its backup, or its own onto the node. So restic sees FOLDER through a mount that follows no links.
 Source: mount(2), MS_NOSYMFOLLOW (Linux 5.10).
 """
 

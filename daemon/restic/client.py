@@ -29,6 +29,7 @@ from msgspec.structs import replace
 from daemon.aio.scope import Scope
 from daemon.model.backup import SNAPSHOTS_LISTED, RepositoryAccess
 from daemon.model.base import NS_PER_S
+from daemon.model.directories import INNER_COPY_GLOB
 from daemon.model.errors import Conflict
 from daemon.model.snapshots import UNNAMED, Snapshot
 from plugins import syscalls
@@ -80,6 +81,8 @@ class _Run:
 
     #: the directory that it backs up.
     folder: str = ""
+    #: a directory that it writes to, and tasks too.
+    shared: str = ""
     stdin: IO[bytes] | None = None
     stdout: IO[bytes] | None = None
     stall_s: float = 0.0
@@ -212,6 +215,7 @@ class Restic:
     async def _back_up(self, run: _Run, parent: str, *options: str) -> Snapshot:
         # without either option, restic would choose a parent, which may be another cluster's
         base = f"--parent={parent}" if parent else "--force"
+        options += (f"--exclude={INNER_COPY_GLOB}",)
         summary = await self._run(run, "backup", base, *options, "--", os.path.basename(run.folder))
         return _summarized(Snapshot(id=summary["snapshot_id"][:8], time_ns=0), summary)
 
@@ -254,15 +258,18 @@ class Restic:
         patterns = (f"--include={path_end}" for path_end in path_ends)
         await self._run(_Run(), "restore", "--no-lock", "--target", folder, *patterns, snapshot)
 
-    async def restore(self, snapshot: str, folder: str, progress: Progress) -> None:
-        """Write a snapshot into an empty directory. It takes no lock, so the storage may be read-only."""
+    async def restore(self, snapshot: str, folder: str, progress: Progress, shared: str = "") -> None:
+        """Write a snapshot into an empty directory. It takes no lock, so the storage may be read-only.
+
+        `shared`: a directory above it that tasks can write to.
+        """
         words = "restore", "--no-lock", "--target", folder, snapshot
         try:
-            await self._run(_Run(progress=progress), *words, "--sparse")
+            await self._run(_Run(progress=progress, shared=shared), *words, "--sparse")
         except ResticError as error:
             if "unknown flag" not in error.message:
                 raise
-            await self._run(_Run(), *words)
+            await self._run(_Run(shared=shared), *words)
 
     async def dump(self, snapshot: str, name: str, file: IO[bytes]) -> None:
         """Write one file of a snapshot."""
@@ -304,7 +311,9 @@ class Restic:
         pipe = asyncio.subprocess.PIPE
         try:
             process = await asyncio.create_subprocess_exec(
-                *python_command("daemon.restic", run.folder, program, "--json", *self._options, *words),
+                *python_command(
+                    "daemon.restic", run.folder or run.shared, program, "--json", *self._options, *words
+                ),
                 env=environment,
                 stdin=run.stdin or asyncio.subprocess.DEVNULL,
                 stdout=run.stdout or pipe,

@@ -9,9 +9,11 @@ from daemon.model.alloc import Allocation
 from daemon.model.backup import BackupRepository
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup, VolumeRequest
+from daemon.model.path_mounts import is_reached_by_path, written_by_path, written_subpaths
 from daemon.model.snapshots import BackupWriter
 from daemon.model.volume import (
     DELETING,
+    PATHS_SINCE,
     PAUSES_SINCE,
     SINGLE_WRITER,
     Binding,
@@ -54,12 +56,59 @@ class Volumes:
     def bound_jobs(self, volume: DynamicVolume) -> list[str]:
         """The ids of the jobs that have their data in it."""
         rows = (row for row in self._tables.bindings.values() if row.namespace == volume.namespace)
-        return sorted(row.job_id for row in rows if any(each.is_to(volume) for each in row.bindings))
+        bound = {row.job_id for row in rows if any(each.is_to(volume) for each in row.bindings)}
+        return sorted(bound.union(self.path_writers(volume)))
+
+    def _has_path_users(self, volume: DynamicVolume) -> bool:
+        return self._tables.feature_level >= PATHS_SINCE and is_reached_by_path(volume)
+
+    def path_users(self, volume: DynamicVolume) -> list[Allocation]:
+        """The allocations that mount a registered directory writable by its path, until they have ended on the node."""
+        if not self._has_path_users(volume):
+            return []
+        users = []
+        for alloc in self._tables.allocs.by_node(volume.node_id):
+            if alloc.client_terminal or alloc.namespace != volume.namespace:
+                continue
+            group = self.group_of(alloc)
+            if group is not None and written_by_path(group, volume):
+                users.append(alloc)
+        return users
+
+    def path_writers(self, volume: DynamicVolume) -> list[str]:
+        """The ids of their jobs, and of those that would do so when they start again on the volume's node."""
+        if not self._has_path_users(volume):
+            return []
+        job_ids = {alloc.job_id for alloc in self.path_users(volume)}
+        for job in self._tables.jobs.values():
+            if job.namespace != volume.namespace:
+                continue
+            if not any(written_by_path(group, volume) for group in job.task_groups):
+                continue
+            node_ids = {binding.node_id for binding in self.bindings(*job.key)}
+            node_ids.update(alloc.node_id for alloc in self._newest_allocs(job.key))
+            if volume.node_id in node_ids:
+                job_ids.add(job.id)
+        return sorted(job_ids)
+
+    def written_by_path(self, job: Job, group: TaskGroup, node_id: str) -> list[DynamicVolume]:
+        """The registered directories of a node that a group would write there by their paths."""
+        on_node = (row for row in self._tables.volumes.values() if row.node_id == node_id)
+        own = (row for row in on_node if row.namespace == job.namespace and self._has_path_users(row))
+        return [row for row in own if written_by_path(group, row)]
+
+    def written_subpaths(self, volume: DynamicVolume) -> set[str]:
+        """What the jobs that have their data in a volume write there; "": all of it."""
+        job_ids = {*self.bound_jobs(volume), *(writer.job_id for writer in self.writers(volume))}
+        jobs = filter(None, (self._tables.jobs.get((volume.namespace, job_id)) for job_id in job_ids))
+        return {path for job in jobs for group in job.task_groups for path in written_subpaths(group, volume)}
 
     def is_left_by(self, volume: DynamicVolume, job_id: str) -> bool:
         """Whether the job exists, and neither its current version nor one of its allocations asks for the volume."""
         job = self._tables.jobs.get((volume.namespace, job_id))
         if job is None or any(alloc.job_id == job_id for alloc, _ in self.uses(volume)):
+            return False
+        if job_id in self.path_writers(volume):
             return False
         requests = (request for group in job.task_groups for request in requests_of(job.id, group))
         # the volumes of a request with `per_alloc` are named STEM[INDEX]
@@ -103,6 +152,7 @@ class Volumes:
     def users(self, volumes: Sequence[DynamicVolume], *, leaving: bool) -> list[Allocation]:
         """The allocations that must stop. If the volumes are `leaving` their node, colocated jobs stop whole."""
         users = {alloc.id: alloc for volume in volumes for alloc, _ in self.uses(volume)}
+        users |= {alloc.id: alloc for volume in volumes for alloc in self.path_users(volume)}
         if leaving:
             users |= {alloc.id: alloc for volume in volumes for alloc in self._colocated_with(volume)}
         return [users[alloc_id] for alloc_id in sorted(users)]

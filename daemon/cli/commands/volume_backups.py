@@ -93,7 +93,8 @@ def confirm(session: Session, volume: str) -> None:
 
 @command(
     "restore",
-    example="encamp volume restore -job db\nencamp volume restore -snapshot 4f1c09ab -node m2 -force pg\n"
+    example="encamp volume restore -job db\nencamp volume restore -in-place -job photos\n"
+    "encamp volume restore -snapshot 4f1c09ab -node m2 -force pg\n"
     "encamp volume restore -lost -force",
 )
 @_volume_argument
@@ -114,6 +115,11 @@ def confirm(session: Session, volume: str) -> None:
     multiple=True,
     metavar="VOLUME",
     help="With -job: a volume that keeps its data, such as one that is newer than the backup. Can be repeated.",
+)
+@option(
+    "-in-place",
+    is_flag=True,
+    help="Put the data of registered directories and project folders back at its paths.",
 )
 @option("-snapshot", default=None, metavar="ID", help="The snapshot to restore. Default: the newest.")
 @option(
@@ -138,7 +144,7 @@ def confirm(session: Session, volume: str) -> None:
 def restore(
     session: Session, /, volume: str, job: str, lost: bool, with_linked: bool, detach: bool, **options: Any
 ) -> None:
-    """Restore backups into new directories, and restart the jobs with them.
+    """Restore backups into new directories or in place, and restart the jobs with them.
 
     With -job or -lost, the volumes of an application come from one backup, and change in one switch. The replaced data
     stays until you delete it.

@@ -12,7 +12,7 @@ from daemon.model.backup import BackupRepository
 from daemon.model.base import to_plain
 from daemon.model.directories import is_stable
 from daemon.model.snapshots import BackupWriter, Snapshot, by_writer
-from daemon.model.volume import BACKUP, UNFILLED, DynamicVolume, Step
+from daemon.model.volume import BACKUP, UNFILLED, DynamicVolume, Role, Step
 
 _HEADER = ("ID", "Name", "Namespace", "Plugin ID", "Node ID", "Node Pool", "State")
 STEPS = {
@@ -26,6 +26,7 @@ STEPS = {
     Step.OFFLINE_BACKUP: "storing a snapshot",
     Step.UPLOAD: "uploading the files while the tasks run",
     Step.PAUSED_BACKUP: "pausing the tasks, and storing a snapshot",
+    Step.SWAP: "putting the restored files in place",
     Step.LIST: "listing the snapshots",
     Step.PRUNE: "checking the repository, and removing old snapshots",
 }
@@ -85,7 +86,7 @@ def _data(found: VolumeResponse, now_ns: int) -> Iterator[tuple[str, str]]:
     yield "Warning", weak_identity(volume)
     if volume.state == UNFILLED:
         yield "Next Step", "fill it with `encamp volume import` or `restore`, or use it empty with `accept`"
-    if volume.is_found:
+    if volume.role is Role.FOUND:
         yield (
             "Next Step",
             f"it may have newer data than {volume.copy_of}; use `encamp volume export`, `accept` or `delete`",

@@ -45,7 +45,7 @@ def export(path: str, inner: str = "") -> Generator[bytes]:
     """The archive of a volume, or of one of its directories. Raises: OSError, ValueError, Damaged."""
     first_names: dict[str, str] = {}  # by inode; further names of a file become hard links to the first
     with (
-        Folder.at(path) as volume,
+        files.open_root(path) as volume,
         files.parent_of(volume, _names(inner.lstrip("/"))) as (above, last),
         above.folder(last) as root,
         closing(files.walk(root)) as entries,

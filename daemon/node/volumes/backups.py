@@ -17,7 +17,10 @@ from daemon.aio.threads import in_thread
 from daemon.api.volume_data import RepositoryOrder
 from daemon.model.backup import not_removed
 from daemon.model.base import NS_PER_S
+from daemon.model.directories import is_inner_copy
 from daemon.model.errors import Conflict
+from daemon.model.local_data import data_paths
+from daemon.model.path_mounts import written_subpaths
 from daemon.model.snapshots import PAUSED, RAN_BEFORE, Snapshot
 from daemon.model.volume import DynamicVolume, Step, VolumeOperation
 from daemon.node.volumes import directories
@@ -153,20 +156,31 @@ class Backups:
 
     def _written_subpaths(self, record: DynamicVolume) -> set[str]:
         """The subpaths of the volume that tasks mount writable."""
-        subpaths = set()
-        for user in self._site.users(record):
-            group = user.placed.group
-            for task in group.tasks:
-                for mount in task.volume_mounts:
-                    if not mount.read_only and group.volumes[mount.volume].source == record.name:
-                        subpaths.add(mount.subpath)
-        return subpaths - {""}
+        groups = (user.placed.group for user in self._site.users(record))
+        return {subpath for group in groups for subpath in written_subpaths(group, record)} - {""}
+
+    async def _writers_through_links(self, namespace: str, directory: str) -> list[str]:
+        """A sentence for each job that writes to a directory without being known as its user."""
+        job_ids = {
+            path: user.placed.job.id
+            for user in self._site.allocations()
+            if user.placed.job.namespace == namespace and not user.done.is_set()
+            for path, is_read_only in data_paths(user.placed.group)
+            if not is_read_only
+        }
+        linked = await asyncio.to_thread(directories.linked_into, directory, job_ids) if job_ids else {}
+        return [
+            f'job "{job_ids[path]}" writes to the volume through the link {path}, so it is not paused, and would '
+            f"not see a restore; mount {real} instead"
+            for path, real in sorted(linked.items())
+        ]
 
     async def _prepare(self, member: _Member) -> None:
         """Create the repository if it is missing. An existing one is checked before tasks are paused for it."""
         path = await self._path(member)
         if subpaths := self._written_subpaths(member.record):
             self._warn_of_snapshot(await asyncio.to_thread(_links_out_of, path, subpaths))
+        self._warn_of_snapshot(await self._writers_through_links(member.record.namespace, path))
         if await member.restic.prepare():
             self.listings[member.record.storage_id] = ()
         elif Step.PAUSED_BACKUP in self._operation.steps:
@@ -292,9 +306,17 @@ class Backups:
         for member in self._members.values():
             if member.order.may_be_empty and not member.order.snapshot:
                 continue
+            record = member.record
+            if record.beside and (
+                writers := await self._writers_through_links(record.namespace, record.beside)
+            ):
+                raise Conflict(writers[0])
             path = await self._path(member)
             snapshot = member.order.snapshot or await self._newest(member)
-            sources[path] = snapshot, await in_thread(directories.clear, path)
+            sources[path] = (
+                snapshot,
+                await in_thread(directories.clear, path, is_registered=not record.plugin_id),
+            )
             if self._operation.performer and not self._operation.skips_space_check:
                 needs[path] = await member.restic.restore_size(snapshot)
         await in_thread(directories.require_room, needs)
@@ -304,12 +326,22 @@ class Backups:
             if path not in sources:
                 return
             snapshot, target = sources[path]
-            await member.restic.restore(snapshot, target, partial(self._note_progress, member))
+            # tasks can reach a copy that is inside their volume
+            shared = member.record.beside if is_inner_copy(os.path.basename(path)) else ""
+            await member.restic.restore(snapshot, target, partial(self._note_progress, member), shared)
+
+        async def unwrap(member: _Member) -> None:
+            path = await self._path(member)
+            record = member.record
+            is_swapped = record.operation is not None and record.operation.in_place and record.beside
+            if path not in sources or is_swapped:
+                return
             await in_thread(directories.unwrap, path)
-            if folder := self._volumes.project_folder(member.record):
+            if folder := self._volumes.project_folder(record):
                 await in_thread(directories.retarget_links, folder, path)
 
         await self._for_each_volume(restore)
+        await self._for_each_volume(unwrap)
 
     async def _newest(self, member: _Member) -> str:
         """The id of the newest snapshot. Older servers leave the choice to the node."""

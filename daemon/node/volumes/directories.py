@@ -6,11 +6,11 @@ import errno
 import os
 import stat
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from daemon.model.directories import Directory
+from daemon.model.directories import Directory, is_inner_copy
 from daemon.model.errors import Conflict
 from daemon.model.wording import size
 from daemon.node.volumes import files
@@ -19,7 +19,6 @@ from plugins.folder import Folder
 
 #: these keep inode numbers and birth times on the disk.
 _STABLE = ("ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "bcachefs")
-_RESTORING = ".encamp-restore"
 #: a restore leaves a twentieth of the free space to the jobs that are running, but no more than this.
 _SPARE_BYTES = 256 << 20
 
@@ -34,7 +33,8 @@ def look_at(path: str) -> Directory:
             identity += f":{os.fstat(root.fd).st_ino}:{birth_ns}"
     try:
         with os.scandir(path) as entries:
-            is_empty = all(entry.name in (files.LOST_AND_FOUND, files.IMPORTING) for entry in entries)
+            names = (entry.name for entry in entries if not is_inner_copy(entry.name))
+            is_empty = all(name in (files.LOST_AND_FOUND, files.IMPORTING) for name in names)
             return Directory(identity, is_empty)
     except PermissionError:
         return Directory(identity, is_empty=False)
@@ -121,25 +121,36 @@ def require_room(needs: Mapping[str, tuple[int, int]]) -> None:
             )
 
 
-def clear(path: str) -> str:
-    """Remove what an interrupted attempt has restored. Returns the directory to restore into."""
-    with Folder.at(path) as root:
-        for name in root.names():
+def clear(path: str, *, is_registered: bool) -> str:
+    """Remove what an interrupted attempt has restored. Returns the directory to restore into.
+
+    Raises Conflict if a registered directory has other files, because those may be the user's.
+    """
+    with files.open_root(path) as root:
+        names = set(root.names())
+        if is_registered:
+            names.discard(files.LOST_AND_FOUND)
+            if others := sorted(names - {files.RESTORING}):
+                raise Conflict(f"{path} is not empty on this node: it has {others[0]!r}; move that away")
+        for name in names:
             root.remove(name)
-        root.make(_RESTORING, 0o700).close()
-    return f"{path}/{_RESTORING}"
+        root.make(files.RESTORING, 0o700).close()
+    return f"{path}/{files.RESTORING}"
 
 
 def unwrap(path: str) -> None:
     """Move the restored files up into the volume. A snapshot has the volume's directory as its only entry."""
-    with Folder.at(path) as root, root.folder(_RESTORING) as restored:
-        names = restored.names()
-        if len(names) != 1:
-            raise ValueError("the snapshot is not the backup of a volume")
+    with Folder.at(path) as root, root.folder(files.RESTORING) as restored:
         unique = os.urandom(16).hex()
-        os.rename(names[0], unique, src_dir_fd=restored.fd, dst_dir_fd=root.fd)
-        root.remove(_RESTORING)
+        os.rename(files.snapshot_root(restored), unique, src_dir_fd=restored.fd, dst_dir_fd=root.fd)
+        root.remove(files.RESTORING)
         files.lift(root, unique)
+
+
+def linked_into(directory: str, paths: Iterable[str]) -> dict[str, str]:
+    """Those of the paths that lead into a directory only through a link, each with its real path."""
+    real_paths = {path: os.path.realpath(path) for path in paths if not Path(path).is_relative_to(directory)}
+    return {path: real for path, real in real_paths.items() if Path(real).is_relative_to(directory)}
 
 
 def retarget_links(folder: str, root: str) -> None:

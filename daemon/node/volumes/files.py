@@ -10,6 +10,7 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 
 from daemon.api.volume_data import FileEntry
+from daemon.model.directories import is_inner_copy
 from plugins import mounts
 from plugins.folder import Folder, by_descriptor
 
@@ -22,6 +23,8 @@ DEPTH_MAX = 128
 LOST_AND_FOUND = "lost+found"
 #: the directory of an import, before and after its commit.
 IMPORTING, IMPORTED = ".encamp-importing", ".encamp-imported"
+#: the directory into which restic restores.
+RESTORING = ".encamp-restore"
 #: labels belong to the policy of one machine.
 _LOCAL_XATTR = b"security.selinux"
 _VANISHED = (FileNotFoundError, NotADirectoryError)
@@ -279,6 +282,35 @@ def write_at(fd: int, data: bytes, offset: int) -> None:
         offset += written
 
 
+def open_root(path: str) -> Folder:
+    """Open the directory of a volume. A task could replace an inner copy by a link. Raises: OSError."""
+    above, name = os.path.split(path)
+    if not is_inner_copy(name):
+        return Folder.at(path)
+    with Folder.at(above) as parent:
+        return parent.folder(name)
+
+
+def snapshot_root(restored: Folder) -> str:
+    """The name of a snapshot's only entry, which is the volume's directory. Raises: ValueError."""
+    names = restored.names()
+    if len(names) != 1:
+        raise ValueError("the snapshot is not the backup of a volume")
+    return names[0]
+
+
+def move(source: Folder, target: Folder, name: str) -> None:
+    """Move an entry to another directory of the same file system."""
+    mode = source.look(name).st_mode
+    # only root can move a directory that it may not write to
+    is_locked = os.geteuid() != 0 and stat.S_ISDIR(mode) and not mode & stat.S_IWUSR
+    if is_locked:
+        os.chmod(name, mode | stat.S_IWUSR, dir_fd=source.fd)
+    os.rename(name, name, src_dir_fd=source.fd, dst_dir_fd=target.fd)
+    if is_locked:
+        os.chmod(name, mode, dir_fd=target.fd)
+
+
 def is_empty(root: Folder) -> bool:
     return not set(root.names()) - {LOST_AND_FOUND}
 
@@ -288,14 +320,7 @@ def lift(root: Folder, name: str) -> None:
     entry = describe(root, name, ())
     with root.folder(name) as inner:
         for child in inner.names():
-            mode = inner.look(child).st_mode
-            # only root can move a directory that it may not write to
-            is_locked = os.geteuid() != 0 and stat.S_ISDIR(mode) and not mode & stat.S_IWUSR
-            if is_locked:
-                os.chmod(child, mode | stat.S_IWUSR, dir_fd=inner.fd)
-            os.rename(child, child, src_dir_fd=inner.fd, dst_dir_fd=root.fd)
-            if is_locked:
-                os.chmod(child, mode, dir_fd=root.fd)
+            move(inner, root, child)
     set_metadata(root, ".", entry)
     os.rmdir(name, dir_fd=root.fd)
     os.utime(root.fd, ns=(entry.mtime_ns, entry.mtime_ns))
@@ -305,8 +330,8 @@ def lift(root: Folder, name: str) -> None:
 def settle_import(path: str) -> None:
     """Undo an import that was not committed, or finish one that was."""
     if os.path.lexists(f"{path}/{IMPORTING}"):
-        with Folder.at(path) as root:
+        with open_root(path) as root:
             root.remove(IMPORTING)
     if os.path.lexists(f"{path}/{IMPORTED}"):
-        with Folder.at(path) as root:
+        with open_root(path) as root:
             lift(root, IMPORTED)

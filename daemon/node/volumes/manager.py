@@ -44,6 +44,7 @@ from daemon.model.errors import (
 )
 from daemon.model.job import TaskGroup
 from daemon.model.node import HostVolume, Node
+from daemon.model.path_mounts import reads_by_path, written_by_path
 from daemon.model.volume import (
     ANONYMOUS_SUFFIX,
     DELETING,
@@ -52,6 +53,7 @@ from daemon.model.volume import (
     READY,
     RESTORE,
     DynamicVolume,
+    Role,
     Step,
     VolumeOutcome,
     anonymous_name,
@@ -61,6 +63,7 @@ from daemon.model.volume import (
 )
 from daemon.node.disk.volumes import CreatedVolume
 from daemon.node.store import NodeStore
+from daemon.node.volumes.in_place import InPlace
 from daemon.node.volumes.pause import Pause
 from daemon.node.volumes.plugins import VolumePlugins, VolumeProblem
 from daemon.node.volumes.site import Site
@@ -94,6 +97,9 @@ class _Volume:
     pause: Pause | None = None
     #: the id of the move or restore that the pause belongs to.
     offline_for: str = ""
+    #: the directory may have the journal of a restore in place; and why that cannot be finished or undone.
+    may_be_swapped: bool = True
+    swap_problem: str = ""
     changed: Signal = field(default_factory=Signal)
     tried: asyncio.Event = field(default_factory=asyncio.Event)
     #: held during an import.
@@ -135,6 +141,7 @@ class VolumeManager:
         self._server = site.server
         self._store = store
         self._plugins = plugins
+        self._in_place = InPlace(plugins)
         self._attributes: dict[str, str] = {}
         #: the anonymous volumes that are being registered.
         self._adding: set[str] = set()
@@ -209,9 +216,11 @@ class VolumeManager:
             name = volume.record.name
             kind = CreatedVolume if volume.record.plugin_id == MKDIR else HostVolume
             try:
-                usable[name] = kind(name=name, path=await self._usable_path(volume))
+                path = await self._usable_path(volume)
             except Conflict as error:
                 raise DriverError(error.message, recoverable=True) from None
+            if _requests(alloc, group, volume.record):
+                usable[name] = kind(name=name, path=path)
             was_just_filled = volume.outcome and volume.outcome.is_filled
             if volume.record.is_unfilled and not was_just_filled:
                 raise DriverError(f"host volume {name!r} is still to be filled", recoverable=True)
@@ -260,6 +269,8 @@ class VolumeManager:
                 )
                 outcome = VolumeOutcome(revision=made.revision, error=why)
             outcome = replace(outcome, is_filled=outcome.is_filled or volume.was_imported)
+        if made is not None and volume.swap_problem:
+            outcome = VolumeOutcome(revision=made.revision, error=volume.swap_problem)
         # the result is discarded if the plugin has run again during the look at the directory
         if made is volume.made and outcome != volume.outcome:
             volume.outcome = outcome
@@ -299,11 +310,34 @@ class VolumeManager:
         await self._store.put_volume(storage_id, self._to_store(volume, record))
         return warnings
 
-    async def _end_offline(self, volume: _Volume) -> None:
-        """End the pause of a move or restore, once the record no longer keeps the volume offline for it."""
+    async def swap(self, storage_id: str, written: Collection[str], *, is_trial: bool) -> tuple[str, ...]:
+        """Exchange the files of a directory for those in its copy, or only check that. Returns warnings.
+
+        Raises: Unavailable, Conflict, OSError, ValueError.
+        """
+        volume = self._known(storage_id)
         record = volume.record
+        copy = next(
+            other
+            for other in self._volumes.values()
+            if other.record.role is Role.INCOMING and other.record.step and other.record.is_copy_of(record)
+        )
+        copy_path = await self._usable_path(copy)
+        volume.may_be_swapped = True
+        return await self._in_place.swap(record, copy_path, written, is_trial=is_trial)
+
+    async def _settle_swap(self, volume: _Volume, record: DynamicVolume) -> None:
+        """Keep or undo a swap whose restore has ended."""
+        if not volume.may_be_swapped:
+            return
+        ongoing_id = record.operation.id if record.operation and record.step and volume.is_listed else ""
+        volume.swap_problem = await self._in_place.settle(record, ongoing_id)
+        volume.may_be_swapped = bool(volume.swap_problem or ongoing_id)
+
+    async def _end_offline(self, volume: _Volume, record: DynamicVolume) -> None:
+        """End the pause of a move or restore, once the record no longer keeps the volume offline for it."""
         pause = volume.pause
-        if not volume.offline_for or pause is None:
+        if not volume.offline_for or pause is None or volume.swap_problem:
             return
         is_same_operation = record.operation is not None and record.operation.id == volume.offline_for
         if volume.is_listed and record.is_offline and is_same_operation:
@@ -414,7 +448,9 @@ class VolumeManager:
         is_unchanged = operation_id == volume.operation_id and step == volume.step
         if volume.work is not None and not is_unchanged:
             await volume.work.close()
-        await self._end_offline(volume)
+        # both get the same record, because a newer one may arrive at any `await`
+        await self._settle_swap(volume, record)
+        await self._end_offline(volume, record)
         if is_unchanged:
             return
         if operation_id != volume.operation_id:
@@ -522,6 +558,8 @@ class VolumeManager:
                 outcome = replace(outcome, host_path=path, capacity_bytes=size)
             elif volume.exports:
                 raise VolumeProblem("an export is in progress")
+            elif record.beside and await self._in_place.needs(volume.path):
+                raise VolumeProblem("the restore in place has not been undone yet")
             elif users := self._site.users(record):
                 # the servers miss a running allocation if its job was purged, or if they consider it lost
                 raise VolumeProblem(f"allocation {users[0].placed.alloc.id[:8]} has not terminated yet")
@@ -558,7 +596,17 @@ class VolumeManager:
 
 
 def asks_for(alloc: Allocation, group: TaskGroup, volume: DynamicVolume) -> bool:
-    """Whether an allocation of this node requests that volume, and not a CSI volume of the same name."""
+    """Whether an allocation of this node uses that volume. One that reads a part by its path must see a swap."""
+    if _requests(alloc, group, volume):
+        return True
+    if alloc.namespace != volume.namespace:
+        return False
+    is_swapped = volume.step is not None and volume.operation is not None and volume.operation.in_place
+    return bool(written_by_path(group, volume)) or (is_swapped and reads_by_path(group, volume))
+
+
+def _requests(alloc: Allocation, group: TaskGroup, volume: DynamicVolume) -> bool:
+    """Whether it requests that volume, and not a CSI volume of the same name."""
     is_csi = volume.name in alloc.allocated_resources.shared.csi_volumes
     names = (
         source_of(request, alloc.index)

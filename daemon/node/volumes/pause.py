@@ -8,7 +8,7 @@ only in memory, and the next agent starts the tasks. A move or restore therefore
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from typing import Protocol
 
@@ -160,3 +160,5 @@ class Volumes(Protocol):
     def new_pause(self, records: Sequence[DynamicVolume]) -> Pause: ...
 
     async def take_offline(self, storage_id: str) -> list[str]: ...
+
+    async def swap(self, storage_id: str, written: Collection[str], *, is_trial: bool) -> tuple[str, ...]: ...

@@ -21,13 +21,14 @@ import msgspec
 
 from daemon.aio.threads import in_thread
 from daemon.model.backup import RESTIC_ATTRIBUTE
-from daemon.model.directories import Directory
+from daemon.model.directories import COPY_MARK, Directory, is_inner_copy
 from daemon.model.volume import (
     FOLDER_SUFFIX,
     MKDIR,
     PENDING,
     Adoption,
     DynamicVolume,
+    Role,
     outdated,
     plugin_attribute,
 )
@@ -45,6 +46,7 @@ WORK_S = 60.0
 _AT_ONCE = 4
 _ANSWER_BYTES_MAX = 65536
 _ERROR_MAX = 500
+_JOURNAL_SUFFIX = ".swap"
 
 
 class VolumeProblem(Exception):
@@ -141,7 +143,7 @@ class VolumePlugins:
 
     async def _create(self, volume: DynamicVolume) -> tuple[str, int]:
         if not volume.plugin_id:
-            await asyncio.to_thread(self._check_registered, volume)
+            await in_thread(self._check_registered, volume)
             return volume.host_path, volume.capacity_bytes
         await in_thread(self._make_root)
         if volume.plugin_id == MKDIR:
@@ -156,7 +158,9 @@ class VolumePlugins:
     async def delete(self, volume: DynamicVolume) -> None:
         """Remove a volume with its data, unless it was registered. Raises: VolumeProblem, OSError."""
         if volume.plugin_id == MKDIR:
-            await in_thread(remove_tree, self._path(volume))
+            await in_thread(self._remove, volume)
+        elif not volume.plugin_id and volume.role is Role.INCOMING:
+            await in_thread(_remove_unfinished_restore, volume.host_path)
         elif volume.plugin_id and volume.host_path:
             # Only a volume with a path is deleted. Without one, `create` has failed, perhaps because somebody else's
             # data has that name.
@@ -166,6 +170,23 @@ class VolumePlugins:
                 {**self._plugin_variables(volume), "CREATED_PATH": volume.host_path},
                 WORK_S,
             )
+
+    def _remove(self, volume: DynamicVolume) -> None:
+        path = self._path(volume)
+        if not is_inner_copy(path.name):
+            remove_tree(path)
+        elif os.path.lexists(path):
+            # a task could replace it by a link, below which nothing may be unmounted
+            with Folder.at(path.parent) as parent:
+                parent.remove(path.name)
+
+    def journal_of(self, volume: DynamicVolume) -> Path:
+        """The file that exists while a restore in place may have to be undone."""
+        return self._volumes_dir / f"{volume.storage_id}{_JOURNAL_SUFFIX}"
+
+    def journals(self) -> list[Path]:
+        """Those that exist. Blocking."""
+        return list(self._volumes_dir.glob(f"*{_JOURNAL_SUFFIX}"))
 
     def _check_registered(self, volume: DynamicVolume) -> None:
         """Check that a registered path is a real directory below an allowed root. Raises: VolumeProblem."""
@@ -179,6 +200,9 @@ class VolumePlugins:
         if not any(Path(path).is_relative_to(os.path.realpath(root)) for root in roots):
             known = ", ".join(self._roots) or "none"
             raise VolumeProblem(f"{path} is not below client.host_volume_roots of the node's agent ({known})")
+        is_to_be_restored = volume.operation is not None and volume.operation.in_place
+        if is_to_be_restored and volume.role is Role.INCOMING and os.path.realpath(path) == path:
+            os.makedirs(path, 0o755, exist_ok=True)
         if not os.path.isdir(path):
             raise VolumeProblem(f"the node has no directory {path}")
         if (real := os.path.realpath(path)) != path:
@@ -191,9 +215,22 @@ class VolumePlugins:
                 parent.make(self._volumes_dir.name, 0o711).close()
 
     def _path(self, volume: DynamicVolume) -> Path:
-        """Where mkdir has made it, or makes it."""
-        parent = Path(volume.host_path).parent if volume.host_path else self._volumes_dir.resolve()
-        return parent / volume.storage_id
+        """Where mkdir has made it, or makes it. Blocking."""
+        mark = COPY_MARK + volume.storage_id[:8]
+        if volume.host_path:
+            made = Path(volume.host_path)
+            return made if made.name.endswith(mark) else made.parent / volume.storage_id
+        usual = self._volumes_dir.resolve() / volume.storage_id
+        original = Path(volume.beside)
+        if not volume.beside or original.parent == usual.parent:
+            return usual
+        is_mount_point = original in mounts.mounts_below(original)
+        is_in_place = volume.operation is not None and volume.operation.in_place
+        if is_in_place and is_mount_point:
+            return original / mark
+        if is_in_place or (not is_mount_point and os.access(original.parent, os.W_OK)):
+            return original.with_name(original.name.partition(COPY_MARK)[0] + mark)
+        return usual
 
     def _mkdir(self, volume: DynamicVolume) -> str:
         path = self._path(volume)
@@ -257,6 +294,15 @@ class VolumePlugins:
                 return _parse_output(
                     name, operation, code, _tail(out, _ANSWER_BYTES_MAX), _tail(errors, _ERROR_MAX)
                 )
+
+
+def _remove_unfinished_restore(path: str) -> None:
+    """The rest of a registered directory is the user's."""
+    from daemon.node.volumes.files import RESTORING
+
+    if os.path.lexists(f"{path}/{RESTORING}"):
+        with Folder.at(path) as root:
+            root.remove(RESTORING)
 
 
 def _tail(file: IO[bytes], length: int) -> str:

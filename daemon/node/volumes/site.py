@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import count
 from typing import Any, Protocol
@@ -77,6 +77,8 @@ class Site:
     order: Order
     #: Raises: DriverError.
     driver: Callable[[str], RemoteDriver]
+    #: all allocations of this node.
+    allocations: Callable[[], Iterable[User]]
     pause_numbers: Iterator[int] = field(default_factory=count)
     #: few pages are on their way here at a time, so that the responses to heartbeats do not wait behind many.
     pages: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(3))

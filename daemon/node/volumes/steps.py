@@ -125,6 +125,12 @@ class Steps:
         await self._preflight(step, grant)
         if step.uses_restic:
             await self._run_restic(step, grant)
+            for storage_id, written in grant.written.items() if step is Step.RESTORE else ():
+                await self._volumes.swap(storage_id, written, is_trial=True)
+        elif step is Step.SWAP:
+            if written := grant.written.get(self._record.storage_id, ()):
+                warnings = list(await self._volumes.swap(self._record.storage_id, written, is_trial=False))
+                self._report = replace(self._report, warning="; ".join(warnings)[:2000])
         elif step is Step.STOP and self._operation.pauses:
             warnings = await self._volumes.take_offline(self._record.storage_id)
             self._report = replace(self._report, warning="; ".join(warnings)[:2000])

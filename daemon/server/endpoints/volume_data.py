@@ -27,6 +27,7 @@ from daemon.model.volume import (
     USUAL_CAPABILITIES,
     Adoption,
     DynamicVolume,
+    Role,
     anonymous_name,
 )
 from daemon.rpc.dispatch import Call, handles
@@ -116,7 +117,7 @@ class VolumeDataEndpoints:
         """Let jobs use a directory as it is. Raises: NotFound, InvalidInput, Conflict."""
         state = self._context.state
         volume = self._volume(request)
-        if volume.is_found and volume.state == READY:
+        if volume.role is Role.FOUND and volume.state == READY:
             return Empty(index=await self._leader().volumes.switch(accepted_with(state, volume)))
         require_idle(state, volume, needs_data=False)
         if why := out_of_reach(state, volume):
@@ -125,7 +126,7 @@ class VolumeDataEndpoints:
             raise Conflict(
                 f'volume "{volume.name}" has no identity before its node and all servers are upgraded'
             )
-        for alloc, _ in state.volumes.uses(volume):
+        for alloc in state.volumes.users([volume], leaving=False):
             if any(task.state == "running" for task in alloc.task_states.values()):
                 raise Conflict(
                     f'job "{alloc.job_id}" still writes to the directory that volume "{volume.name}" had when it '

@@ -10,7 +10,7 @@ from daemon.api import catalog as api
 from daemon.api.base import Empty
 from daemon.model.backup import DAY_NS
 from daemon.model.errors import Conflict, NotFound, Unavailable
-from daemon.model.volume import READY, RESTORE, DynamicVolume, Step
+from daemon.model.volume import READY, RESTORE, DynamicVolume, Step, VolumeOperation
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
@@ -65,8 +65,9 @@ class VolumeStepEndpoints:
         tasks: tuple[api.ArrivingTask, ...] = ()
         if request.step in (Step.COPY, Step.RESTORE):
             tasks = arriving_tasks(state, state.volumes.in_operation(request.operation_id), self._logins)
+        written = self._to_swap(record.operation)
         if not request.step.uses_restic:
-            return api.StepGrant(index=state.index, tasks=tasks)
+            return api.StepGrant(index=state.index, tasks=tasks, written=written)
         members = Members(state, record)
         if not record.operation.performer:
             # an operation without a performer has only this one volume
@@ -77,7 +78,17 @@ class VolumeStepEndpoints:
         orders = tuple(
             members.order(each, access(members.repository(each)), today) for each in members.records
         )
-        return api.StepGrant(index=state.index, orders=orders, tasks=tasks)
+        return api.StepGrant(index=state.index, orders=orders, tasks=tasks, written=written)
+
+    def _to_swap(self, operation: VolumeOperation) -> dict[str, tuple[str, ...]]:
+        """A directory that no known job writes is restored whole."""
+        volumes = self._context.state.volumes
+        records = volumes.in_operation(operation.id) if Step.SWAP in operation.steps else ()
+        return {
+            record.storage_id: tuple(sorted(volumes.written_subpaths(record) or {""}))
+            for record in records
+            if record.operation is not None and record.operation.in_place and not record.copy_of
+        }
 
     @handles(api.NODE_REPORT_STEP)
     async def report_step(self, request: api.StepReport, call: Call) -> Empty:

@@ -93,6 +93,8 @@ class VolumeEndpoints:
             copy_of="",
             superseded_by="",
             moved_ns=0,
+            beside="",
+            restored_in_place="",
             identity="",
             mounted_at=tuple(place[:1000] for place in request.volume.mounted_at[:MOUNTED_AT_MAX]),
             adoption=Adoption.NONE,
@@ -294,7 +296,7 @@ class VolumeEndpoints:
                 backed_up_with=tuple(each.name for each in backed_up_together(state, volume)[1:]),
                 index=volume.modify_index,
                 volume=self._shown(volume),
-                allocations=tuple({alloc.id: alloc for alloc, _ in state.volumes.uses(volume)}.values()),
+                allocations=tuple(state.volumes.users([volume], leaving=False)),
                 claims=tuple(state.volumes.claims_on(volume)),
             )
 

@@ -4,7 +4,8 @@ Theory: every record that takes part in an operation carries it: the volumes, an
 step ends when all records that perform it have reported. From the step `stop` on, no placement gets the volumes. The
 node pauses their users; on an older node, the entry that begins that step ends them. The entry that ends the last step
 is the switch: each copy takes the name and id of its volume, the old directory is superseded, and users that must
-follow it to another node end. A failure before that entry removes only the copies.
+follow it to another node end. A failure before that entry removes only the copies. A registered directory that is
+restored in place keeps its record, and its copy is superseded instead.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from msgspec.structs import replace
 from daemon.model.alloc import Allocation
 from daemon.model.enums import JobType
 from daemon.model.errors import Conflict
+from daemon.model.path_mounts import has_all_paths_in
 from daemon.model.stops import StopReason
 from daemon.model.volume import (
     BACKUP,
@@ -24,6 +26,7 @@ from daemon.model.volume import (
     PAUSES_SINCE,
     READY,
     RESTORE,
+    Adoption,
     DynamicVolume,
     OperationResult,
     Step,
@@ -221,8 +224,13 @@ def _switch(draft: Draft, records: list[DynamicVolume]) -> None:
     for record in records:
         draft.remove(table, record.key)
     copies = [record for record in records if record.copy_of]
+    in_place = [copy for copy in copies if copy.operation is not None and copy.operation.in_place]
+    _move_path_bindings(draft, [(by_name[copy.copy_of], copy) for copy in in_place])
     for copy in copies:
         old = by_name[copy.copy_of]
+        if copy in in_place and copy.node_id == old.node_id:
+            _keep_swapped(draft, old, copy)
+            continue
         # above both, so that a late report about one directory is never taken for the other
         revision = max(old.revision, copy.revision) + 1
         current = replace(
@@ -252,6 +260,41 @@ def _switch(draft: Draft, records: list[DynamicVolume]) -> None:
         for record in (current, superseded):
             draft.put(table, replace(record, revision=revision, modify_index=draft.index))
         _move_bindings(draft, old, copy.node_id)
+
+
+def _keep_swapped(draft: Draft, volume: DynamicVolume, copy: DynamicVolume) -> None:
+    """The volume's directory has the restored files now, and the copy has the previous ones."""
+    assert volume.operation is not None
+    # the directory may be on a new disk
+    current = replace(volume, restored_in_place=volume.operation.id, adoption=Adoption.ANY, is_unfilled=False)
+    superseded = replace(
+        copy, name=f"{volume.name}.replaced-{copy.id[:8]}", superseded_by=volume.place, operation=None
+    )
+    for record in (current, superseded):
+        draft.put(
+            draft.tables.volumes, replace(record, revision=record.revision + 1, modify_index=draft.index)
+        )
+
+
+def _move_path_bindings(draft: Draft, restored: Sequence[tuple[DynamicVolume, DynamicVolume]]) -> None:
+    """Let a group follow its host paths to another node, if all of them are in these volumes and their copies."""
+    if not restored:
+        return
+    old, copy = restored[0]
+    directories = [volume.host_path for volume, _ in restored]
+    for row in list(draft.tables.bindings.values()):
+        job = draft.tables.jobs.get((row.namespace, row.job_id))
+        if job is None or row.namespace != old.namespace:
+            continue
+        following = {group.name for group in job.task_groups if has_all_paths_in(group, directories)}
+        bindings = tuple(
+            replace(binding, node_id=copy.node_id)
+            if not binding.volume and binding.node_id == old.node_id and binding.group in following
+            else binding
+            for binding in row.bindings
+        )
+        if bindings != row.bindings:
+            draft.put(draft.tables.bindings, replace(row, bindings=bindings))
 
 
 def _move_bindings(draft: Draft, volume: DynamicVolume, node_id: str) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
+from daemon.model.local_data import data_paths
 from daemon.model.registry_login import takes_login
 from daemon.model.seeds import lasting_copies
 from daemon.node.runner.hooks.base import TaskContext
@@ -31,7 +32,7 @@ TASK_HOOKS = [
     HookEntry(".api_socket:ApiSocketHook", lambda c: c.deps.serve_api),
     HookEntry(".uploaded_image:UploadedImageHook", lambda c: c.task.image_pin and c.task.image_pin.upload),
     HookEntry(".resources:DeviceHook", lambda c: c.resources.devices),
-    HookEntry(".resources:VolumeHook", lambda c: c.placed().group.volumes),
+    HookEntry(".resources:VolumeHook", lambda c: c.placed().group.volumes or data_paths(c.placed().group)),
     HookEntry(".anonymous_volumes:AnonymousVolumeHook", lambda c: c.task.driver in ("docker", "podman")),
     HookEntry(".csi:CSIVolumeHook", lambda c: c.placed().alloc.allocated_resources.shared.csi_volumes),
     HookEntry(".csi:CSIPluginHook", lambda c: c.task.csi_plugin_config is not None),

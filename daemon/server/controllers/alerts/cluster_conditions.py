@@ -19,7 +19,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.enums import NodeEventKind
 from daemon.model.node import VOLUME_PROBLEM, Node
 from daemon.model.server import ServerHealth
-from daemon.model.volume import UNAVAILABLE, DynamicVolume, Step
+from daemon.model.volume import UNAVAILABLE, DynamicVolume, Role, Step
 from daemon.model.wording import iso, span
 from daemon.state.state import State
 
@@ -216,7 +216,7 @@ def of_unresponsive(name: str, node_id: str, why: str) -> Iterator[Alert]:
 def of_volumes(state: State, now_ns: int) -> Iterator[Alert]:
     """The alerts about unusable volumes, and operations that do not end. A lost node has an alert of its own."""
     for volume in state.table("volumes").values():
-        if volume.copy_of and not volume.is_found:
+        if volume.copy_of and volume.role is not Role.FOUND:
             continue
         id_ = volume_alert_id(volume)
         if volume.state == UNAVAILABLE:
@@ -230,7 +230,7 @@ def of_volumes(state: State, now_ns: int) -> Iterator[Alert]:
         is_working = volume.step not in (None, Step.WAIT)
         if problem:
             summary = f"the volume {volume.name} cannot be written: {problem}"
-        elif volume.is_found:
+        elif volume.role is Role.FOUND:
             summary = f"a node has a copy of the volume {volume.copy_of} that the restored state did not know"
         elif operation is not None and is_working and now_ns > operation.modify_time_ns + _VOLUME_STEP_NS:
             summary = f"the {operation.kind} of the volume {volume.name} has not ended after six hours"

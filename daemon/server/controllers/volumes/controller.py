@@ -383,6 +383,7 @@ class VolumeController(Controller):
         """
         state = self._context.state
         ids = {each.id for each in records}
+        by_path = {job_id for record in records for job_id in state.volumes.path_writers(record)}
         evaluations = []
         for job in state.jobs():
             if job.namespace != records[0].namespace or job.stop or job.periodic or job.parameterized_job:
@@ -390,6 +391,6 @@ class VolumeController(Controller):
             is_user = job.status != JobStatus.DEAD and any(
                 each.id in ids for each in state.volumes.of_job(*state.job_versions(*job.key))
             )
-            if is_user or job.id in stopped:
+            if is_user or job.id in stopped or job.id in by_path:
                 evaluations.append(self._context.evaluation(job, Trigger.QUEUED_ALLOCS))
         return tuple(evaluations)

@@ -12,7 +12,7 @@ from daemon.jobspec.rules.volumes import VOLUME_ID, check_volume
 from daemon.jobspec.validate import errors
 from daemon.model.errors import Conflict, InvalidInput, Unavailable
 from daemon.model.node import Node
-from daemon.model.volume import READY, UNAVAILABLE, DynamicVolume, outdated
+from daemon.model.volume import READY, UNAVAILABLE, DynamicVolume, Role, outdated
 from daemon.server.controllers.volumes.moves import require_idle, together
 from daemon.server.controllers.volumes.placement import find_volume, out_of_reach
 from daemon.state.state import State
@@ -66,7 +66,7 @@ def successor(state: State, volume: DynamicVolume) -> DynamicVolume | None:
     }
     message = volume.state_description
     while (copy := copies_by_error.pop(message, None)) is not None:
-        if copy.is_found and copy.state == READY:
+        if copy.role is Role.FOUND and copy.state == READY:
             return copy
         message = outdated(copy.superseded_by) if copy.superseded_by else copy.state_description
     return None
@@ -78,7 +78,9 @@ def accepted_with(state: State, copy: DynamicVolume) -> tuple[DynamicVolume, ...
     volume, *others = linked
     require_idle(state, volume, needs_data=False)
     records = [volume, copy]
-    beside = [each for each in state.volumes.all() if each.is_found and each.node_id == copy.node_id]
+    beside = [
+        each for each in state.volumes.all() if each.role is Role.FOUND and each.node_id == copy.node_id
+    ]
     for other in others:
         require_idle(state, other, needs_data=False)
         copies = [each for each in beside if each.is_copy_of(other) and each.state == READY]

@@ -26,8 +26,10 @@ from daemon.model.node import Node
 from daemon.model.quota import charge_of
 from daemon.model.volume import (
     DELETING,
+    FOLDER_SUFFIX,
     MKDIR,
     MOVE,
+    PATHS_SINCE,
     PAUSES_SINCE,
     PENDING,
     READY,
@@ -92,15 +94,19 @@ def _slot(state: State, job: Job, group: TaskGroup, index: int, node_id: str) ->
     bindings = bindings_in_force(job, group, state.volumes.bindings(*job.key))
     # a binding without a volume name stands for data in host paths
     to_host_paths = (binding for binding in bindings if not binding.volume)
+    # no label of a volume block begins with a slash
+    by_path = {volume.host_path: volume.name for volume in state.volumes.written_by_path(job, group, node_id)}
     return Slot(
         job=job,
         group=group,
         index=index,
-        volumes={request.name: volume.name for request, volume in requested},
+        volumes={request.name: volume.name for request, volume in requested} | by_path,
         has_host_paths=any(
             binding.index == index and binding.node_id == node_id for binding in to_host_paths
         ),
-        written={volume.name for request, volume in requested if not request.read_only},
+        written={volume.name for request, volume in requested if not request.read_only}.union(
+            by_path.values()
+        ),
     )
 
 
@@ -228,6 +234,7 @@ class Planner:
         """Plan the restore of volumes of one node. `repositories`: their keys, by volume name. Raises: Conflict."""
         for each in volumes:
             require_idle(self.state, each, needs_data=False)
+            _require_visible_restore(self.state, each, in_place=request.in_place)
         away = out_of_reach(self.state, volumes[0])
         if away and not request.force:
             advice = "Power the old machine off first, or the job may go on writing to the old copy there"
@@ -245,8 +252,17 @@ class Planner:
             snapshot=request.snapshot,
             cluster=request.cluster,
             skips_space_check=request.skip_space_check,
+            is_forced=bool(away) and self.state.feature_level >= PATHS_SINCE,
         )
+        in_place = {volume.name for volume in volumes if request.in_place and not volume.plugin_id}
+        if in_place and node.feature_level < PATHS_SINCE:
+            raise Conflict(f"node {node.name} cannot restore in place; upgrade its agent")
+        stays = node.id == volumes[0].node_id
+        if in_place and stays:
+            operation = replace(operation, steps=(*operation.steps, Step.SWAP))
         records = self._records(volumes, node, operation)
+        if min(node.feature_level, self.state.feature_level) >= PATHS_SINCE:
+            records = _near_their_paths(records, in_place)
         if is_current(self.state, node.id):
             # an up-to-date node first lists the snapshots, and then restores all volumes through one record
             steps = (Step.LIST, *operation.steps)
@@ -517,8 +533,41 @@ def _empty_copy_on(volume: DynamicVolume, node: Node) -> DynamicVolume:
         identity="",
         adoption=Adoption.NONE,
         is_unfilled=False,
+        beside="",
+        restored_in_place="",
         modify_index=0,
     )
+
+
+def _near_their_paths(records: Sequence[DynamicVolume], in_place: set[str]) -> tuple[DynamicVolume, ...]:
+    """The records of a restore, with copies that stay on their file system, or get the same path on another node.
+
+    `in_place`: the names of the volumes that return to their paths.
+    """
+    placed: list[DynamicVolume] = []
+    for volume, copy in zip(records[::2], records[1::2], strict=True):
+        is_in_place = volume.name in in_place
+        if copy.node_id == volume.node_id and copy.plugin_id == MKDIR:
+            copy = replace(copy, beside=volume.host_path)
+        elif is_in_place:
+            copy = replace(copy, plugin_id="", host_path=volume.host_path)
+        placed += [record.operating(in_place=is_in_place) for record in (volume, copy)]
+    return tuple(placed)
+
+
+def _require_visible_restore(state: State, volume: DynamicVolume, *, in_place: bool) -> None:
+    """Raises Conflict, if a job would not get the restored data, or if it is unknown which files are data."""
+    if not in_place and (job_ids := state.volumes.path_writers(volume)):
+        raise Conflict(
+            f'job "{job_ids[0]}" mounts the volume "{volume.name}" by its path {volume.host_path}, so it would not '
+            "see a restore into a new directory; add -in-place"
+        )
+    is_project = in_place and not volume.plugin_id and volume.name.endswith(FOLDER_SUFFIX)
+    if is_project and not out_of_reach(state, volume) and not state.volumes.written_subpaths(volume):
+        raise Conflict(
+            f"no service writes to {volume.host_path}, so a restore in place would replace nothing; run the "
+            f"project first, or leave the folder out with -exclude {volume.name}"
+        )
 
 
 def _require_no_host_paths(slots: Sequence[Slot]) -> None:

@@ -188,6 +188,7 @@ def changed(stored: DynamicVolume, wanted: DynamicVolume) -> DynamicVolume:
         adoption=stored.adoption,
         is_unfilled=stored.is_unfilled,
         mounted_at=stored.mounted_at,
+        restored_in_place=stored.restored_in_place,
         operation=stored.operation,
         node_id=stored.node_id,
         node_pool=stored.node_pool,

@@ -9,6 +9,7 @@ from daemon.dependencies.gates import Gates
 from daemon.model.enums import JobType
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.volume import DynamicVolume
+from daemon.server.controllers.volumes.moves import together
 from daemon.server.variables.registry_logins import RegistryLogins
 from daemon.state.state import State
 
@@ -27,6 +28,17 @@ def _leaving(state: State, records: Sequence[DynamicVolume]) -> Iterator[tuple[J
             yield job, group
 
 
+def _lost(state: State, records: Sequence[DynamicVolume]) -> Iterator[tuple[Job, TaskGroup]]:
+    """The services that wait for a forced restore."""
+    volume = next(record for record in records if not record.copy_of)
+    if volume.operation is None or not volume.operation.is_forced:
+        return
+    _, slots = together(state, volume)
+    for slot in slots:
+        if slot.job.type is JobType.SERVICE and not slot.job.stop and slot.index < slot.group.count:
+            yield slot.job, slot.group
+
+
 def unmet_dependency(state: State, records: Sequence[DynamicVolume], now_ns: int) -> str:
     """Why `depends_on` would hold a replacement back, or ""."""
     gates = Gates(state, records[0].namespace, now_ns)
@@ -40,7 +52,8 @@ def arriving_tasks(
     state: State, records: Sequence[DynamicVolume], logins: RegistryLogins
 ) -> tuple[ArrivingTask, ...]:
     """The tasks that the destination checks before anything is stopped."""
-    groups = {(job.id, group.name): (job, group) for job, group in _leaving(state, records)}
+    arriving = (*_leaving(state, records), *_lost(state, records))
+    groups = {(job.id, group.name): (job, group) for job, group in arriving}
     return tuple(task for job, group in groups.values() for task in tasks_to_check(job, group, logins))
 
 

@@ -18,9 +18,10 @@ from daemon.model.enums import JobType, NodeStatus, TaskStateName
 from daemon.model.health import migrate_rules
 from daemon.model.job import Job, TaskGroup
 from daemon.model.older import texts as older_texts
+from daemon.model.older import volumes as older_volumes
 from daemon.model.policies import PeriodicConfig
 from daemon.model.stops import StopReason
-from daemon.model.volume import BACKUP, MOVE, RESTORE, DynamicVolume, Step, VolumeOperation
+from daemon.model.volume import BACKUP, MOVE, DynamicVolume, Step, VolumeOperation
 from daemon.server.controllers.volumes.placement import is_current
 from daemon.state.job_index import JobKey
 from daemon.state.state import State
@@ -88,9 +89,7 @@ def obstacle(state: State, record: DynamicVolume) -> Obstacle | None:
     assert operation is not None
     if record.copy_of and record.state_description:
         return Obstacle(f"the new directory was not created: {record.state_description}")
-    # a forced restore has no step that stops the users, since the old volume's node is unreachable anyway
-    is_forced_restore = operation.kind == RESTORE and Step.STOP not in operation.steps
-    if is_forced_restore and not record.copy_of:
+    if (operation.is_forced or older_volumes.is_forced(operation)) and not record.copy_of:
         if node is not None and node.status == NodeStatus.READY:
             return Obstacle(f"node {node.name} has returned, and its data may be newer than the backup")
         return None
@@ -162,7 +161,8 @@ def _absent_replicas(state: State, job: Job, group: TaskGroup, budget: Budget, n
 
 def _is_paused(state: State, job: Job, group: TaskGroup, alloc: Allocation, budget: Budget) -> bool:
     """Whether a volume operation has paused the allocation, or it is starting again after such a pause."""
-    for _, volume in state.volumes.asked_for(job, group, alloc.node_id, alloc.index):
+    requested = (volume for _, volume in state.volumes.asked_for(job, group, alloc.node_id, alloc.index))
+    for volume in (*requested, *state.volumes.written_by_path(job, group, alloc.node_id)):
         if volume.is_offline or volume.step is Step.PAUSED_BACKUP:
             return True
     return budget.status(alloc) in _RETURNING and is_paused(condition_of(state, alloc, group))
