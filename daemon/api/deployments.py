@@ -10,6 +10,7 @@ from daemon.api.operation import Kind, Operation
 from daemon.jobspec.difftypes import JobDiff
 from daemon.model.deployment import Deployment, KeptData
 from daemon.model.job import Job, VersionTag
+from daemon.model.snapshots import Snapshot
 
 
 class DeploymentListRequest(Query, frozen=True, kw_only=True):
@@ -83,6 +84,26 @@ class JobRevertRequest(Write, frozen=True, kw_only=True):
     preserve_counts: bool = False
 
 
+class DataRevertRequest(JobRevertRequest, frozen=True, kw_only=True):
+    """Also restore the job's volumes. `snapshot` "": the newest backup that was taken under that version."""
+
+    snapshot: str = ""
+    is_dry_run: bool = False
+
+
+class DataRevertResponse(Answer, frozen=True, kw_only=True):
+    """The restore has begun, and `volume_id` shows its progress."""
+
+    volume_id: str
+    snapshot: Snapshot
+    #: the names of the volumes that return to that backup, and of those that have none.
+    restored: tuple[str, ...] = ()
+    kept: tuple[str, ...] = ()
+    #: they have data in the restored volumes too.
+    other_jobs: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+
+
 class RollbackPlan(Answer, frozen=True, kw_only=True):
     """`job`: the last stable version that differs from the current one in more than counts, as it would return."""
 
@@ -134,6 +155,10 @@ JOB_LATEST_DEPLOYMENT = Operation(
 JOB_REVERT = Operation(
     "Job.Revert", JobRevertRequest, JobRegisterResponse, Kind.WRITE,
     needs=InNamespace("revert-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/revert")
+#: it also needs `host-volume-restore`.
+JOB_REVERT_WITH_DATA = Operation(
+    "Job.RevertWithData", DataRevertRequest, DataRevertResponse, Kind.WRITE,
+    needs=InNamespace("revert-job", of=Target("job", "job_id")), http=None)
 JOB_ROLLBACK_PLAN = Operation(
     "Job.PlanRollback", IdQuery, RollbackPlan, Kind.LEADER_READ,
     needs=InNamespace("read-job", of=Target("job")), http=None)

@@ -66,6 +66,14 @@ class VolumeExportRequest(VolumeWrite, frozen=True, kw_only=True):
     path: str = ""
 
 
+class FetchFileRequest(VolumeWrite, frozen=True, kw_only=True):
+    """Get a file or a folder from a snapshot; "": from the newest that has it."""
+
+    path: Annotated[str, Meta(max_length=4096)]
+    snapshot: Annotated[str, Meta(max_length=64)] = ""
+    cluster: Annotated[str, Meta(max_length=64)] = ""
+
+
 #: by paths that begin with `data`.
 Digests = Annotated[dict[Text, Annotated[str, Meta(max_length=64)]], Meta(max_length=1000)]
 
@@ -308,6 +316,10 @@ VOLUME_RELEASE = Operation(
 #: it changes nothing, but the audit log records only writes.
 VOLUME_EXPORT = Operation(
     "HostVolume.Export", VolumeExportRequest, Empty, Kind.AT_MOST_ONCE, is_stream=True,
+    needs=InNamespace("host-volume-export"), http=None)
+#: the first frame is a `BackedUpFile`.
+VOLUME_FETCH_FILE = Operation(
+    "HostVolume.FetchFile", FetchFileRequest, Empty, Kind.AT_MOST_ONCE, is_stream=True,
     needs=InNamespace("host-volume-export"), http=None)
 #: the caller ends the archive with an empty frame, and the node answers with one frame of warnings.
 VOLUME_IMPORT = Operation(

@@ -83,6 +83,8 @@ class VolumeSummary(Wire, frozen=True, kw_only=True):
     #: a time of day; 0: never.
     last_backup_ns: int = 0
     backup_problem: str = ""
+    #: see `Volumes.is_vacant`.
+    is_vacant: bool = False
 
 
 class JobVolume(Wire, frozen=True, kw_only=True):

@@ -112,7 +112,7 @@ class BackupRepository(Wire, frozen=True, kw_only=True):
     def with_details(self, listing: Sequence[Snapshot], writer: BackupWriter) -> "BackupRepository":
         """Keeps the sizes that the listing lacks, and compares this cluster's new snapshots with their predecessors."""
         measured = {each.id: each for each in self.details if each.size_bytes is not None}
-        details = tuple(measured.get(each.id, each) for each in listing)
+        details = tuple(replace(measured.get(each.id, each), releases=each.releases) for each in listing)
         own = [each for each in details if each.cluster in writer.lineage and each.size_bytes is not None]
         drops = (
             after.id

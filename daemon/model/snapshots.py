@@ -5,14 +5,17 @@ operator can tell. So each snapshot names its writer in restic's tags, and says 
 that has written after a takeover is alive, and keeps its snapshots.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from datetime import UTC
-from typing import Annotated
+from typing import Annotated, ClassVar
+from urllib.parse import quote, unquote
 
 from msgspec import Meta
+from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S, Wire
 from daemon.model.errors import Conflict, NotFound
+from daemon.model.job import Job
 from daemon.model.wording import iso
 
 #: the writer of snapshots without tags.
@@ -24,11 +27,60 @@ PAUSED, RAN_BEFORE = "paused", "before"
 #: half the size is a sharp drop only if at least this much is missing.
 _DROP_BYTES = 1 << 20
 
+#: the feature level at which a snapshot records the releases that have written its data.
+RELEASES_SINCE = 6
+_RELEASES_MAX, _IMAGES_MAX, _NAME_MAX = 8, 32, 300
+
 _Word = Annotated[str, Meta(max_length=64)]
+_Name = Annotated[str, Meta(max_length=_NAME_MAX)]
+
+
+class Release(Wire, frozen=True, kw_only=True):
+    """The version that a job had when a snapshot was taken."""
+
+    job_id: _Name
+    #: tells the job from a purged one with the same id.
+    create_index: int
+    version: int
+    #: each as NAME, or as NAME@PIN.
+    images: Annotated[tuple[_Name, ...], Meta(max_length=_IMAGES_MAX)] = ()
+
+    @classmethod
+    def of(cls, job: Job) -> "Release":
+        images = {
+            f"{task.pinnable_image}@{task.image_pin.short}" if task.image_pin else task.pinnable_image
+            for task in job.tasks
+        }
+        names = tuple(name[:_NAME_MAX] for name in sorted(images - {""})[:_IMAGES_MAX])
+        return cls(
+            job_id=job.id[:_NAME_MAX], create_index=job.create_index, version=job.version, images=names
+        )
+
+    def is_of(self, job: Job) -> bool:
+        return (self.job_id, self.create_index) == (job.id, job.create_index)
+
+    @property
+    def tag(self) -> str:
+        """restic would split a tag at a comma."""
+        words = (self.job_id, str(self.create_index), str(self.version), *self.images)
+        return "job=" + "+".join(quote(word, safe="/:@") for word in words)
+
+    @classmethod
+    def from_tag(cls, tag: str) -> "Release | None":
+        """None for any other tag."""
+        name, _, value = tag.partition("=")
+        job_id, *words = (unquote(word)[:_NAME_MAX] for word in value.split("+"))
+        numbers = [int(word) for word in words[:2] if word.isascii() and word.isdecimal() and len(word) < 19]
+        if name != "job" or len(numbers) != 2:
+            return None
+        images = tuple(words[2:][:_IMAGES_MAX])
+        return cls(job_id=job_id, create_index=numbers[0], version=numbers[1], images=images)
 
 
 class Snapshot(Wire, frozen=True, kw_only=True):
     """`id`: the short one. `time_ns`: the time of day. The sizes are None while they are unknown."""
+
+    newer: ClassVar[dict[str, int]] = {"releases": RELEASES_SINCE}
 
     id: _Word
     time_ns: int
@@ -42,9 +94,11 @@ class Snapshot(Wire, frozen=True, kw_only=True):
     #: its writer has not restored another's state, and so has also written the snapshots without tags.
     is_original: bool = False
     took_over_ns: int = 0
+    #: of the jobs that write to the volume. In a listing, only the newest snapshot of a release has its images.
+    releases: Annotated[tuple[Release, ...], Meta(max_length=_RELEASES_MAX)] = ()
 
     @classmethod
-    def tagged(cls, id_: str, time_ns: int, tags: Iterable[str]) -> "Snapshot":
+    def tagged(cls, id_: str, time_ns: int, tags: Sequence[str]) -> "Snapshot":
         values = {name: value[:64] for name, _, value in (tag.partition("=") for tag in tags)}
         took_over_s = values.get("took-over", "")
         return cls(
@@ -56,6 +110,7 @@ class Snapshot(Wire, frozen=True, kw_only=True):
             ran_before=RAN_BEFORE in values,
             is_original="original" in values,
             took_over_ns=min(int(took_over_s), 2**33) * NS_PER_S if took_over_s.isdecimal() else 0,
+            releases=tuple(filter(None, map(Release.from_tag, tags)))[:_RELEASES_MAX],
         )
 
     def is_far_smaller_than(self, other: "Snapshot") -> bool:
@@ -64,6 +119,29 @@ class Snapshot(Wire, frozen=True, kw_only=True):
         if 10 * self.size_bytes < other.size_bytes:
             return True
         return 2 * self.size_bytes < other.size_bytes and other.size_bytes - self.size_bytes >= _DROP_BYTES
+
+
+class BackedUpFile(Wire, frozen=True, kw_only=True):
+    """A file or a folder. `path` begins at the top of its snapshot."""
+
+    snapshot: Snapshot
+    path: str
+    is_folder: bool = False
+    mode: int = 0o600
+    modified_ns: int = 0
+
+
+def without_repeated_images(snapshots: Sequence[Snapshot]) -> list[Snapshot]:
+    """Each backup writes the whole listing to the log, which would otherwise have the same names hundreds of times."""
+    newest = {release: snapshot.id for snapshot in snapshots for release in snapshot.releases}
+    shortened = []
+    for snapshot in snapshots:
+        releases = (
+            release if newest[release] == snapshot.id else replace(release, images=())
+            for release in snapshot.releases
+        )
+        shortened.append(replace(snapshot, releases=tuple(releases)))
+    return shortened
 
 
 class BackupWriter(Wire, frozen=True, kw_only=True):

@@ -129,7 +129,10 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
     newer: ClassVar[dict[str, int]] = dict.fromkeys(
         ("is_scheduled", "pauses", "performer", "cluster", "skips_space_check", "warning", "previous"),
         PAUSES_SINCE,
-    ) | {"is_interrupted": INTERRUPTIONS_SINCE, "is_forced": PATHS_SINCE, "in_place": PATHS_SINCE}
+    ) | {
+        "is_interrupted": INTERRUPTIONS_SINCE,
+        **dict.fromkeys(("is_forced", "in_place", "reverted_job"), PATHS_SINCE),
+    }
 
     id: str
     kind: str
@@ -160,6 +163,8 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
     is_forced: bool = False
     #: this record's data returns to the path of its registered directory.
     in_place: bool = False
+    #: the switch also returns this job to an earlier version, and ends all its allocations.
+    reverted_job: str = ""
     warning: str = ""
     #: the operation before it, whose caller may not have seen its end yet.
     previous: OperationResult | None = None

@@ -31,7 +31,7 @@ from daemon.model.backup import SNAPSHOTS_LISTED, RepositoryAccess
 from daemon.model.base import NS_PER_S
 from daemon.model.directories import INNER_COPY_GLOB
 from daemon.model.errors import Conflict
-from daemon.model.snapshots import UNNAMED, Snapshot
+from daemon.model.snapshots import UNNAMED, BackedUpFile, Snapshot, without_repeated_images
 from plugins import syscalls
 from plugins.python_command import find_program, python_command
 
@@ -94,6 +94,8 @@ class _Run:
     unread: str = ""
     #: files that have not changed are passed without reading them.
     files_done: int = 0
+    #: the path whose entry in a listing becomes the result, whatever follows it.
+    sought: str = ""
 
     def printed(self, line: bytes) -> None:
         value = _json(line)
@@ -103,6 +105,9 @@ class _Run:
                 self.progress(
                     value.get("bytes_done") or value.get("bytes_restored", 0), value.get("total_bytes", 0)
                 )
+        elif self.sought:
+            if isinstance(value, dict) and value.get("path") == self.sought:
+                self.result = value
         elif value is not None:
             self.result = value
 
@@ -184,7 +189,7 @@ class Restic:
 
     async def snapshots(self) -> list[Snapshot]:
         """The newest backups, the oldest of them first."""
-        return _backups(await self._listed())[-SNAPSHOTS_LISTED:]
+        return without_repeated_images(_backups(await self._listed())[-SNAPSHOTS_LISTED:])
 
     async def newest_of(self, folder: str, cluster: str) -> Snapshot | None:
         """This cluster's last backup of a directory."""
@@ -271,8 +276,27 @@ class Restic:
                 raise
             await self._run(_Run(shared=shared), *words)
 
+    async def find_newest(self, snapshots: Sequence[Snapshot], subpath: str) -> BackedUpFile | None:
+        """A file or folder of a volume, in the last of these snapshots that has it."""
+        tops = {entry["id"][:8]: os.path.basename(entry["paths"][0]) for entry in await self._listed()}
+        for snapshot in reversed([snapshot for snapshot in snapshots if snapshot.id in tops]):
+            path = f"/{tops[snapshot.id]}/{subpath}"
+            node = await self._run(_Run(sought=path), "ls", "--no-lock", snapshot.id, path)
+            if node is None:
+                continue
+            if node["type"] not in ("file", "dir"):
+                raise ResticError(f"{subpath!r} is a {node['type']}; name a file, or the folder that has it")
+            return BackedUpFile(
+                snapshot=snapshot,
+                path=path,
+                is_folder=node["type"] == "dir",
+                mode=node.get("mode", 0) & 0o777,
+                modified_ns=int(datetime.fromisoformat(node["mtime"]).timestamp() * NS_PER_S),
+            )
+        return None
+
     async def dump(self, snapshot: str, name: str, file: IO[bytes]) -> None:
-        """Write one file of a snapshot."""
+        """Write one file of a snapshot, or a tar archive of one folder."""
         await self._run(_Run(stdout=file), "dump", "--no-lock", snapshot, name)
 
     async def prune(self, keep: Mapping[str, int], filters: Iterable[str]) -> None:

@@ -9,9 +9,11 @@ from daemon.model.alloc import Allocation
 from daemon.model.backup import BackupRepository
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup, VolumeRequest
+from daemon.model.local_data import leaves_anonymous_volume_unused
 from daemon.model.path_mounts import is_reached_by_path, written_by_path, written_subpaths
 from daemon.model.snapshots import BackupWriter
 from daemon.model.volume import (
+    ANONYMOUS_SUFFIX,
     DELETING,
     PATHS_SINCE,
     PAUSES_SINCE,
@@ -22,6 +24,7 @@ from daemon.model.volume import (
     ReservedRoom,
     VolumeClaim,
     VolumeWriter,
+    anonymous_name,
     bindings_in_force,
     bound_id,
     modes,
@@ -114,6 +117,23 @@ class Volumes:
         # the volumes of a request with `per_alloc` are named STEM[INDEX]
         names = (volume.name, volume.name.rpartition("[")[0])
         return not any((request.source or request.name) in names for request in requests)
+
+    def is_vacant(self, volume: DynamicVolume) -> bool:
+        """Whether it was created for anonymous volumes that no container has, and all its backups are empty."""
+        if not volume.name.endswith(ANONYMOUS_SUFFIX):
+            return False
+        rows = (row for row in self.repositories.values() if row.volume_id == volume.id)
+        snapshots = [snapshot for row in rows for snapshot in row.listed]
+        if not snapshots or any(snapshot.size_bytes != 0 or snapshot.files for snapshot in snapshots):
+            return False
+        jobs = (job for job in self._tables.jobs.values() if job.namespace == volume.namespace)
+        groups = [
+            group
+            for job in jobs
+            for group in job.task_groups
+            if anonymous_name(job.id, group.name) == volume.name
+        ]
+        return bool(groups) and all(map(leaves_anonymous_volume_unused, groups))
 
     def to_drain(self, node_id: str) -> list[DynamicVolume]:
         """The volumes that a drain moves off the node.

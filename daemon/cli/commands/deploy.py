@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from daemon.api.jobs import JOB_GET
 from daemon.cli import connect, job_file
 from daemon.cli.confirm import confirm
 from daemon.cli.console import Console
@@ -22,7 +23,7 @@ from daemon.compose.build import Build
 from daemon.compose.hidden import changed_values
 from daemon.jobspec.difftypes import JobDiff
 from daemon.model.editions import RELEASES_EDITION
-from daemon.model.errors import InvalidInput
+from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job
 from plugins.images import UPLOAD_SCHEME
 
@@ -33,6 +34,11 @@ _JOB_FILES = ("*.nomad.hcl", "*.nomad", "*.hcl")
 @job_file.file_options
 @job_file.pull_option
 @option("-yes", is_flag=True, help="Do not ask before a host name is no longer served.")
+@option(
+    "-backup",
+    is_flag=True,
+    help="Back up the job's volumes just before the release, for `rollback -with-data`.",
+)
 @option("-detach", is_flag=True, help="Do not follow the release.")
 @option(
     "-timeout",
@@ -61,6 +67,7 @@ def deploy(ctx: click.Context, /, file: str, pull: bool, yes: bool, prefer: str 
     settings.merge_environment(os.environ)
     console = Console(settings.color)
     console.progress_to_stderr = bool(wishes["json_output"])
+    backs_up = wishes.pop("backup")
     given = {name: wishes.pop(name) for name in (*job_file.OPTIONS, "discards")}
     if os.path.isdir(file):
         file = _job_file_in(Path(file))
@@ -82,9 +89,27 @@ def deploy(ctx: click.Context, /, file: str, pull: bool, yes: bool, prefer: str 
                 console.progress(_notable_changes(diff))
             _confirm_lost_hosts(console, needs.deployed_job, job, yes=yes)
             job, source = prepare_project(session, job, source, needs, options, prefer or "")
+        if backs_up:
+            _back_up(session, job)
         console.progress([f'==> Releasing "{job.id}"'])
         fixed: dict[str, Any] = {"check_index": None, "wait": False, "until": "promotable", "priority": None}
         return submit(session, job, source, is_brief=True, **fixed, **wishes)
+
+
+def _back_up(session: Session, job: Job) -> None:
+    """A first deployment has no data. Raises Conflict if there is no backup, so that nothing is released."""
+    from daemon.cli.commands.volume_backups import back_up_job
+
+    namespace = job.namespace or session.namespace
+    try:
+        session.call(JOB_GET, id=job.id, namespace=namespace)
+    except NotFound:
+        return
+    session.console.progress([f'==> Backing up "{job.id}"'])
+    try:
+        back_up_job(session, job.id, namespace)
+    except (NotFound, Conflict) as error:
+        raise Conflict(f"nothing was released: {error.message}") from None
 
 
 def _notable_changes(diff: JobDiff) -> list[str]:

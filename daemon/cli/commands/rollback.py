@@ -2,29 +2,38 @@
 
 from __future__ import annotations
 
-import click
+import time
+from typing import Any
 
-from daemon.api.deployments import JOB_REVERT, JOB_ROLLBACK_PLAN, RollbackPlan
-from daemon.api.jobs import JOB_GET
+import click
+from msgspec.structs import replace
+
+from daemon.api.allocs import EVAL_LIST
+from daemon.api.deployments import JOB_REVERT, JOB_REVERT_WITH_DATA, JOB_ROLLBACK_PLAN, RollbackPlan
+from daemon.api.jobs import JOB_GET, JobRegisterResponse
 from daemon.cli import complete, resolve
 from daemon.cli.confirm import confirm
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.images.shipment import fetch_for_revert
 from daemon.cli.session import Session
 from daemon.cli.submission import FOLLOW_S, follower_for
-from daemon.cli.text import clean, iso
+from daemon.cli.text import age, clean, iso
 from daemon.cli.views.plan import diff_lines
 from daemon.cli.with_session import with_session
 from daemon.compose.hidden import hidden_in_history
-from daemon.model.enums import JobType
-from daemon.model.errors import NotFound
+from daemon.model.enums import JobType, Trigger
+from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job
 from daemon.model.kept_data import risk
 from daemon.model.wording import some_names
 
 
-@command("rollback", example="encamp rollback shop\nencamp rollback -dry-run shop")
+@command(
+    "rollback", example="encamp rollback shop\nencamp rollback -with-data shop\nencamp rollback -dry-run shop"
+)
 @click.argument("job", shell_complete=complete.jobs)
+@option("-with-data", is_flag=True, help="Also return the volumes to their last backup under that version.")
+@option("-snapshot", default="", metavar="ID", help="With -with-data: the backup that has this snapshot.")
 @option("-dry-run", is_flag=True, help="Only show what would change.")
 @option(
     "-yes",
@@ -36,13 +45,23 @@ from daemon.model.wording import some_names
 @json_option
 @with_session
 def rollback(
-    session: Session, job: str, dry_run: bool, yes: bool, detach: bool, verbose: bool, as_json: bool
+    session: Session,
+    job: str,
+    with_data: bool,
+    snapshot: str,
+    dry_run: bool,
+    yes: bool,
+    detach: bool,
+    verbose: bool,
+    as_json: bool,
 ) -> int:
     """Return to the last stable version that differs from the current one in more than its counts.
 
-    The job keeps its numbers of replicas, its encrypted values and its data. Migrations do not run again. To choose
-    the version, use `encamp job revert`.
+    The job keeps its numbers of replicas, its encrypted values and, without -with-data, its data. Migrations do not
+    run again. To choose the version, use `encamp job revert`.
     """
+    if (snapshot and not with_data) or (with_data and detach):
+        raise InvalidInput("-snapshot needs -with-data, and that cannot be combined with -detach")
     stub = resolve.job(session, job)
     if stub.id != job:
         raise NotFound(
@@ -52,22 +71,26 @@ def rollback(
     console.progress_to_stderr = as_json
     plan = session.call(JOB_ROLLBACK_PLAN, id=stub.id, namespace=stub.namespace)
     target = plan.job
-    _show_plan(session, plan, "would go" if dry_run else "goes")
+    _show_plan(
+        session, replace(plan, data_at_risk=()) if with_data else plan, "would go" if dry_run else "goes"
+    )
+    fields: dict[str, Any] = {
+        "job_id": stub.id,
+        "job_version": target.version,
+        "enforce_prior_version": plan.current_version,
+        "preserve_counts": True,
+        "namespace": stub.namespace,
+    }
+    if with_data:
+        fields["snapshot"] = _show_data_plan(session, fields | {"snapshot": snapshot})
     if dry_run:
         if as_json:
             console.json(plan)
         return 0
-    if (plan.data_at_risk or plan.failed_version >= 0) and not yes:
+    if (with_data or plan.data_at_risk or plan.failed_version >= 0) and not yes:
         confirm()
     fetch_for_revert(session, target)
-    answer = session.call(
-        JOB_REVERT,
-        job_id=stub.id,
-        job_version=target.version,
-        enforce_prior_version=plan.current_version,
-        preserve_counts=True,
-        namespace=stub.namespace,
-    )
+    answer = _revert_with_data(session, fields) if with_data else session.call(JOB_REVERT, **fields)
     for warning in answer.warnings:
         console.warn(warning)
     if as_json:
@@ -81,6 +104,47 @@ def rollback(
         return follower.end(verdict).exit_code
     restored = follower.fetch(JOB_GET, id=stub.id).job
     return follower.health(restored, answer.version, FOLLOW_S, since_index=answer.eval_create_index).exit_code
+
+
+def _show_data_plan(session: Session, fields: dict[str, Any]) -> str:
+    """Returns the id of the snapshot."""
+    data = session.call(JOB_REVERT_WITH_DATA, is_dry_run=True, **fields)
+    taken_ns = data.snapshot.time_ns
+    since = f"{iso(taken_ns)} ({age(taken_ns, time.time_ns())})"
+    lines = [
+        f"==> The data in {', '.join(data.restored)} returns to snapshot {data.snapshot.id}",
+        f"    All writes since {since} are given up; they stay as a superseded copy",
+    ]
+    session.console.progress(list(map(clean, lines)))
+    if data.kept:
+        session.console.warn(
+            clean(f"these volumes have no backup, and keep their data: {', '.join(data.kept)}")
+        )
+    if data.other_jobs:
+        session.console.warn(clean(f"these jobs lose their writes there too: {', '.join(data.other_jobs)}"))
+    return data.snapshot.id
+
+
+def _revert_with_data(session: Session, fields: dict[str, Any]) -> JobRegisterResponse:
+    """Follows the restore, whose switch registers the version."""
+    from daemon.cli.following.volume_follow import follow
+
+    where: dict[str, Any] = {"namespace": fields["namespace"], "allow_stale": False}
+    begun = session.call(JOB_REVERT_WITH_DATA, **fields)
+    follow(session, begun.volume_id[:8], detach=False, namespace=fields["namespace"])
+    job = session.call(JOB_GET, id=fields["job_id"], **where).job
+    evaluations = session.call(EVAL_LIST, job=job.id, **where).evaluations
+    of_switch = (evaluation for evaluation in evaluations if evaluation.create_index == job.job_modify_index)
+    return JobRegisterResponse(
+        index=job.job_modify_index,
+        eval_id=next(
+            (evaluation.id for evaluation in of_switch if evaluation.triggered_by == Trigger.JOB_REGISTER), ""
+        ),
+        eval_create_index=job.job_modify_index,
+        job_modify_index=job.job_modify_index,
+        version=job.version,
+        warnings=begun.warnings,
+    )
 
 
 def _show_plan(session: Session, plan: RollbackPlan, verb: str) -> None:

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import ExitStack
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import click
@@ -18,11 +20,12 @@ from daemon.cli.following.volume_follow import follow
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.text import clean, iso, pairs
+from daemon.cli.vacant_volumes import vacant_ids
 from daemon.cli.views import volumes as view
 from daemon.cli.with_session import with_session
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, PermissionDenied
 from daemon.model.private_network import PairState
-from daemon.model.volume import ANONYMOUS_SUFFIX, DELETING, DynamicVolume
+from daemon.model.volume import ANONYMOUS_SUFFIX, DELETING, FOLDER_SUFFIX, DynamicVolume
 
 #: how long a new leader may wait for nodes before it marks them as down.
 _UNHEARD_S = 300.0
@@ -48,13 +51,20 @@ def backup(session: Session, volume: str, job: str, detach: bool) -> None:
     if bool(volume) == bool(job):
         raise InvalidInput("specify either a volume or -job")
     if job:
-        begin = partial(session.call, api.VOLUME_BACKUP, with_companions=True)
-        _run_one_at_a_time(
-            session, _one_of_each_set(session, _backed_up_volumes_of(session, job)), begin, detach=detach
-        )
+        back_up_job(session, job, session.namespace, detach=detach)
         return
     session.call(api.VOLUME_BACKUP, id=volume)
     follow(session, volume, detach=detach)
+
+
+def back_up_job(session: Session, job: str, namespace: str, *, detach: bool = False) -> None:
+    """Raises: NotFound, Conflict."""
+
+    def back_up(volume: DynamicVolume) -> None:
+        session.call(api.VOLUME_BACKUP, id=volume.id, namespace=volume.namespace, with_companions=True)
+        follow(session, volume.id[:8], detach=detach, namespace=volume.namespace)
+
+    _run_one_at_a_time(_one_of_each_set(session, _backed_up_volumes_of(session, job, namespace)), back_up)
 
 
 @command(
@@ -78,7 +88,11 @@ def backups(session: Session, name: str, password: bool, as_json: bool) -> None:
     pages = list(session.pages(REPOSITORY_LIST, prefix=name))
     rows = [each for page in pages for each in page.repositories if name in ("", each.volume_name)]
     now_ns = time.time_ns()
-    report = view.snapshots(rows, pages[0].writer, now_ns) if name else view.repositories(rows, now_ns)
+    if name:
+        report = view.snapshots(rows, pages[0].writer, now_ns)
+    else:
+        vacant = vacant_ids(session, (row.volume_name for row in rows), session.namespace)
+        report = view.repositories([row for row in rows if row.error or row.volume_id not in vacant], now_ns)
     session.show(rows, report, as_json=as_json)
 
 
@@ -95,7 +109,7 @@ def confirm(session: Session, volume: str) -> None:
     "restore",
     example="encamp volume restore -job db\nencamp volume restore -in-place -job photos\n"
     "encamp volume restore -snapshot 4f1c09ab -node m2 -force pg\n"
-    "encamp volume restore -lost -force",
+    "encamp volume restore -lost -force -in-place\nencamp volume restore -path 2026/beach.jpg -to . pictures",
 )
 @_volume_argument
 @_job_option
@@ -139,6 +153,21 @@ def confirm(session: Session, volume: str) -> None:
 @option(
     "-skip-space-check", is_flag=True, help="Restore although the files seem too large, as sparse ones do."
 )
+@option(
+    "-path",
+    default="",
+    metavar="FILE",
+    help="Only fetch this file or folder of VOLUME, and change no volume.",
+)
+@option(
+    "-to",
+    "folder",
+    type=click.Path(file_okay=False, path_type=Path),
+    default=None,
+    metavar="DIR",
+    help="With -path: the folder on this machine. Default: the current one.",
+)
+@option("-yes", is_flag=True, help="Do not ask before a job that names a lost node gets another one.")
 @_detach_option
 @with_session
 def restore(
@@ -151,16 +180,20 @@ def restore(
     """
     if [bool(volume), bool(job), lost].count(True) != 1:
         raise InvalidInput("specify either a volume, -job or -lost")
+    path, folder, yes = options.pop("path"), options.pop("folder"), options.pop("yes")
+    if path or folder:
+        _fetch_file(session, volume, path, folder or Path(), options)
+        return
     _check_restore_options(session, options, job=job, lost=lost)
     options["snapshot"] = options["snapshot"] or ""
-    begin = partial(session.call, api.VOLUME_RESTORE, with_companions=not volume, **options)
+    restore_set = partial(_restore_set, session, options, yes=yes, detach=detach)
     if lost:
-        _restore_lost(session, begin, detach=detach)
+        _restore_lost(session, restore_set)
         return
     if job:
         if options["force"]:
             _await_node_statuses(session, session.namespace)
-        own = _backed_up_volumes_of(session, job)
+        own = _backed_up_volumes_of(session, job, session.namespace)
         wanted = _without(own, options["excluded"])
         volumes = _with_snapshot(session, wanted, options["snapshot"])
         _warn_of_other_sets(session, wanted, volumes)
@@ -168,14 +201,52 @@ def restore(
         if not with_linked:
             _require_unlinked(session, job, own)
         _warn_of_lost_exclusions(session, options["excluded"])
-        _run_one_at_a_time(session, _one_of_each_set(session, volumes), begin, detach=detach)
+        if not options["in_place"]:
+            _warn_of_new_folder(session, own)
+        _run_one_at_a_time(_one_of_each_set(session, volumes), restore_set)
         return
-    begin(id=volume)
+    session.call(api.VOLUME_RESTORE, id=volume, **options)
     if others := session.call(VOLUME_GET, id=volume).backed_up_with:
         session.console.warn(
             f"its job also writes to {', '.join(others)}, which keep their present data; -job restores all together"
         )
     follow(session, volume, detach=detach)
+
+
+def _fetch_file(session: Session, volume: str, path: str, folder: Path, options: dict[str, Any]) -> None:
+    from daemon.cli import backup_files
+
+    snapshot, cluster = options.pop("snapshot") or "", options.pop("cluster")
+    if not (volume and path) or any(options.values()):
+        raise InvalidInput("-path takes one volume, and only the options -to, -snapshot and -cluster")
+    backup_files.fetch(session, volume, path, folder, snapshot=snapshot, cluster=cluster)
+
+
+def _restore_set(
+    session: Session, options: dict[str, Any], volume: DynamicVolume, *, yes: bool, detach: bool
+) -> None:
+    """Restore a volume and those that are backed up with it."""
+    with ExitStack() as stack:
+        node_id = options["node_id"]
+        if options["force"]:
+            from daemon.cli.pinned_jobs import following_their_data
+
+            keys = _keys_of_set(session, volume)
+            of_set = [
+                summary for summary in _summaries(session, volume.namespace) if summary.volume.key in keys
+            ]
+            job_ids = {job_id for summary in of_set for job_id in summary.writers}
+            agreed = yes or _is_rehearsal(session)
+            node_id = stack.enter_context(
+                following_their_data(session, of_set[0], job_ids, node_id, yes=agreed)
+            )
+        fields: dict[str, Any] = options | {
+            "id": volume.id,
+            "namespace": volume.namespace,
+            "node_id": node_id,
+        }
+        session.call(api.VOLUME_RESTORE, with_companions=True, **fields)
+        follow(session, volume.id[:8], detach=detach, namespace=volume.namespace)
 
 
 def _check_restore_options(session: Session, options: dict[str, Any], *, job: str, lost: bool) -> None:
@@ -217,10 +288,11 @@ def _summaries(session: Session, namespace: str) -> list[VolumeSummary]:
     return [each for each in _summaries_with_copies(session, namespace) if not each.volume.copy_of]
 
 
-def _backed_up_volumes_of(session: Session, job: str) -> list[DynamicVolume]:
+def _backed_up_volumes_of(session: Session, job: str, namespace: str) -> list[DynamicVolume]:
     """The volumes that the job writes to and that have a `backup` block. Raises: NotFound."""
-    volumes = [each.volume for each in _summaries(session, session.namespace) if job in each.writers]
-    if not any(each.backup for each in volumes):
+    summaries = [summary for summary in _summaries(session, namespace) if job in summary.writers]
+    volumes = [summary.volume for summary in summaries]
+    if not any(summary.volume.backup and not summary.is_vacant for summary in summaries):
         raise NotFound(
             f"job {job!r} writes to no volume with a backup block; `encamp help backups` shows how to add one"
         )
@@ -258,6 +330,15 @@ def _without_leftovers(
     return wanted
 
 
+def _warn_of_new_folder(session: Session, volumes: Sequence[DynamicVolume]) -> None:
+    for volume in volumes:
+        if volume.name.endswith(FOLDER_SUFFIX) and not volume.plugin_id:
+            path = clean(volume.host_path)
+            session.console.warn(
+                f"without -in-place, the project leaves {path}, and edits there have no effect"
+            )
+
+
 def _warn_of_lost_exclusions(session: Session, excluded: Sequence[str]) -> None:
     if not excluded:
         return
@@ -274,7 +355,13 @@ def _warn_of_lost_exclusions(session: Session, excluded: Sequence[str]) -> None:
 def _require_unlinked(session: Session, job: str, own: Sequence[DynamicVolume]) -> None:
     """Raises Conflict, if the job's volumes are backed up together with those of another job."""
     linked = {name for each in own for name in session.call(VOLUME_GET, id=each.id).backed_up_with}
-    if others := sorted(linked - {each.name for each in own}):
+    # the job's own anonymous volume may never have been bound to it
+    foreign = {
+        summary.volume.name
+        for summary in _summaries(session, session.namespace)
+        if set(summary.writers) - {job}
+    }
+    if others := sorted((linked & foreign) - {each.name for each in own}):
         raise Conflict(
             f"job {job!r} shares a volume with a job that also writes to {', '.join(others)}; -with-linked restores "
             "those too, and `encamp volume restore VOLUME` only one volume"
@@ -318,19 +405,13 @@ def _one_of_each_set(session: Session, volumes: Iterable[DynamicVolume]) -> list
 
 
 def _run_one_at_a_time(
-    session: Session,
-    volumes: Sequence[DynamicVolume],
-    begin: Callable[..., object],
-    *,
-    detach: bool,
-    failures: Sequence[str] = (),
+    volumes: Sequence[DynamicVolume], operate: Callable[[DynamicVolume], None], failures: Sequence[str] = ()
 ) -> None:
     """Begin and follow an operation on each volume, even after a failure. `failures`: those known already."""
     failures = list(failures)
     for volume in volumes:
         try:
-            begin(id=volume.id, namespace=volume.namespace)
-            follow(session, volume.id[:8], detach=detach, namespace=volume.namespace)
+            operate(volume)
         except (Conflict, NotFound, InvalidInput, PermissionDenied) as error:
             failures.append(clean(error.message))
     if failures:
@@ -401,7 +482,7 @@ def _reasons_to_skip(
     return reasons
 
 
-def _restore_lost(session: Session, begin: Callable[..., object], *, detach: bool) -> None:
+def _restore_lost(session: Session, restore_set: Callable[[DynamicVolume], None]) -> None:
     _await_node_statuses(session, "*")
     summaries = _summaries_with_copies(session, "*")
     lost = [each for each in summaries if each.is_lost and not each.volume.copy_of]
@@ -418,11 +499,11 @@ def _restore_lost(session: Session, begin: Callable[..., object], *, detach: boo
     with_backups = [volume for volume in volumes if volume.backup]
     representatives = _one_of_each_set(session, _without_leftovers(session, with_backups, lost))
 
-    def begin_if_still_lost(*, id: str, namespace: str) -> None:
+    def restore_if_still_lost(volume: DynamicVolume) -> None:
         # the restores before this one may have taken hours
-        for each in _summaries(session, namespace):
-            if each.volume.id == id and not each.is_lost:
+        for each in _summaries(session, volume.namespace):
+            if each.volume.id == volume.id and not each.is_lost:
                 raise Conflict(f'volume "{each.volume.name}" was not restored, because its node is up again')
-        begin(id=id, namespace=namespace)
+        restore_set(volume)
 
-    _run_one_at_a_time(session, representatives, begin_if_still_lost, detach=detach, failures=failures)
+    _run_one_at_a_time(representatives, restore_if_still_lost, failures)

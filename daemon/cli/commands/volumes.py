@@ -20,6 +20,7 @@ from daemon.cli.following.volume_follow import await_node, follow
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.text import clean, short
+from daemon.cli.vacant_volumes import vacant_ids
 from daemon.cli.views import csi as csi_view
 from daemon.cli.views import volumes as view
 from daemon.cli.with_session import with_session
@@ -249,6 +250,9 @@ def _list(session: Session, node: str, kind: str | None, verbose: bool, as_json:
     if as_json:
         session.console.json([*map(view.plain, host_volumes), *map(csi_view.plain, csi_volumes)])
         return
+    if not verbose:
+        vacant = vacant_ids(session, (volume.name for volume in host_volumes), session.namespace)
+        host_volumes = [volume for volume in host_volumes if volume.id not in vacant]
     host_table = view.volumes(host_volumes, verbose=verbose)
     csi_table = csi_view.volumes(csi_volumes)
     if host_volumes and csi_volumes:
@@ -297,8 +301,19 @@ def status(session: Session, volume: str, kind: str | None, verbose: bool, as_js
     session.show(whole, view.whole(found, time.time_ns(), verbose=verbose), as_json=as_json)
 
 
-@command("delete", example="encamp volume delete data\nencamp volume delete -force 8a1f03c2")
-@click.argument("volume", shell_complete=complete.volumes)
+@command(
+    "delete",
+    example="encamp volume delete data\nencamp volume delete -force 8a1f03c2\n"
+    "encamp volume delete -superseded -job photos",
+)
+@click.argument("volume", default="", shell_complete=complete.volumes)
+@option(
+    "-superseded",
+    is_flag=True,
+    help="Instead, delete the copies that moves and restores have left: of VOLUME, of -job, or of all volumes.",
+)
+@option("-job", default="", metavar="JOB", help="With -superseded.", shell_complete=complete.jobs)
+@option("-yes", is_flag=True, help="With -superseded: do not ask.")
 @option(
     "-force",
     is_flag=True,
@@ -307,8 +322,24 @@ def status(session: Session, volume: str, kind: str | None, verbose: bool, as_js
 @_type_option
 @_detach_option
 @with_session
-def delete(session: Session, volume: str, force: bool, kind: str | None, detach: bool) -> None:
+def delete(
+    session: Session,
+    volume: str,
+    superseded: bool,
+    job: str,
+    yes: bool,
+    force: bool,
+    kind: str | None,
+    detach: bool,
+) -> None:
     """Remove a volume that no allocation uses, with its data. The directory of a registered volume stays."""
+    if superseded:
+        from daemon.cli.superseded_volumes import delete_superseded
+
+        delete_superseded(session, volume, job, force=force, yes=yes)
+        return
+    if job or not volume:
+        raise InvalidInput("specify either a volume or -superseded")
     if _csi_volume(session, volume, kind):
         if force:
             raise InvalidInput("-force is only for host volumes; use `encamp volume deregister -force`")

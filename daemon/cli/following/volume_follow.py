@@ -11,10 +11,11 @@ from msgspec.structs import asdict, replace
 from daemon.api.backups import REPOSITORY_LIST
 from daemon.api.nodes import NODE_GET
 from daemon.api.volumes import VOLUME_GET, VOLUME_LIST, VolumeResponse
-from daemon.cli.following.volume_users import await_users
+from daemon.cli.following.volume_users import await_lost_jobs, await_users
 from daemon.cli.meter import Meter
 from daemon.cli.session import Session
 from daemon.cli.text import clean, iso, short
+from daemon.cli.vacant_volumes import vacant_ids
 from daemon.cli.views.volumes import STEPS, amount, lost
 from daemon.model.alloc import Allocation
 from daemon.model.backup import SNAPSHOTS_LISTED, BackupRepository
@@ -162,8 +163,12 @@ def follow(session: Session, name: str, *, detach: bool, namespace: str = "") ->
     if operation.error:
         raise Conflict(f"the {what} failed, and its data is unchanged: {clean(operation.error)}")
     _report_success(session, initial, latest, operation)
+    if followed.reverted_job:
+        return  # the rollback follows its deployment
     if {Step.STOP, Step.PAUSED_BACKUP} & set(followed.steps):
         await_users(session, initial.allocations)
+    elif followed.is_forced:
+        await_lost_jobs(session, namespace, initial.bound_jobs)
 
 
 def _final_record(followed: VolumeOperation, newest: VolumeOperation | None) -> VolumeOperation | None:
@@ -207,13 +212,22 @@ def _report_success(
     node = short(latest.volume.node_id)
     with suppress(EncampError):  # the token may lack the right to read nodes
         node += f" ({clean(session.call(NODE_GET, id=latest.volume.node_id).node.name)})"
-    session.console.lines(_result(latest, operation, node))
+    session.console.progress(_result(latest, operation, node))
     if operation.kind != BACKUP:
         if initial.companions:
-            session.console.line(
-                "The other volumes leave superseded copies too; `encamp volume list` shows them."
+            session.console.progress(
+                [
+                    "The other volumes leave superseded copies too; `encamp volume delete -superseded` clears all."
+                ]
             )
         return
+    vacant = vacant_ids(session, initial.companions, latest.volume.namespace)
+    for name in initial.companions:
+        with suppress(EncampError):  # other nodes may have a volume of that name
+            other = session.call(VOLUME_GET, id=name, namespace=latest.volume.namespace)
+            own = other.volume.operation
+            if own is not None and own.id == operation.id and other.volume.id not in vacant:
+                session.console.progress(_result(other, own, node))
     _report_retention(session, initial, latest)
 
 
@@ -223,7 +237,7 @@ def _report_retention(session: Session, initial: VolumeResponse, latest: VolumeR
         removed = [each for each in initial.repository.snapshots if each not in latest.repository.snapshots]
         is_list_complete = len(latest.repository.snapshots) < SNAPSHOTS_LISTED
         if removed and is_list_complete:
-            session.console.line(f"Removed the old snapshots {', '.join(removed)}.")
+            session.console.progress([f"Removed the old snapshots {', '.join(removed)}."])
     names = {latest.volume.name, *initial.companions}
     for page in session.pages(REPOSITORY_LIST, namespace=latest.volume.namespace):
         for row in page.repositories:
@@ -248,7 +262,7 @@ def _result(latest: VolumeResponse, operation: VolumeOperation, node: str) -> li
     done = "has moved to" if operation.kind == MOVE else f"is restored from snapshot {snapshot}{taken} on"
     lines = [f'Volume "{volume.name}" {done} node {node}, at {clean(volume.host_path)}.']
     lines += [f"`encamp job status {clean(job)}` shows the job starting there." for job in operation.jobs]
-    if operation.kind != MOVE and operation.jobs:
+    if operation.kind != MOVE and operation.jobs and not operation.reverted_job:
         lines.append(
             "The job keeps its version. If a migration has run since that snapshot, deploy again, or revert the job."
         )

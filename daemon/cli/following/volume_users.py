@@ -5,8 +5,11 @@ from __future__ import annotations
 import shlex
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 
 from daemon.api.allocs import ALLOC_LIST
+from daemon.api.jobs import JOB_GET
+from daemon.api.volumes import VOLUME_SUMMARIES
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.model.alloc import Allocation
@@ -27,7 +30,30 @@ def await_users(session: Session, before: Sequence[Allocation]) -> None:
 
     `before`: the volume's users when the operation began. A slow start is only a warning. Raises: Conflict.
     """
-    waiting = [alloc for alloc in before if alloc.all_run and not alloc.terminal]
+    _await_successors(session, [alloc for alloc in before if alloc.all_run and not alloc.terminal])
+
+
+def await_lost_jobs(session: Session, namespace: str, job_ids: Sequence[str]) -> None:
+    """Like `await_users`, after a forced restore. A job that still lacks another volume cannot start yet."""
+    allocs: list[Allocation] = []
+    with suppress(EncampError):  # the token may lack the right to read jobs
+        pages = session.pages(VOLUME_SUMMARIES, namespace=namespace, allow_stale=False)
+        lacking = {
+            job_id
+            for page in pages
+            for summary in page.summaries
+            if summary.is_lost
+            for job_id in summary.jobs
+        }
+        for job_id in sorted(set(job_ids) - lacking):
+            if not session.call(JOB_GET, id=job_id, namespace=namespace).job.stop:
+                listed = session.pages(ALLOC_LIST, job=job_id, namespace=namespace, allow_stale=False)
+                allocs += (alloc for page in listed for alloc in page.allocations)
+    lost = {alloc.name: alloc for alloc in allocs if alloc.client_status == ClientStatus.LOST}
+    _await_successors(session, list(lost.values()))
+
+
+def _await_successors(session: Session, waiting: list[Allocation]) -> None:
     starts = {alloc.id: _started_ns(alloc) for alloc in waiting}
     running_since_s: dict[str, float] = {}
     until_s = time.monotonic() + _WAIT_S
@@ -74,6 +100,8 @@ def _started_ns(alloc: Allocation) -> int:
 
 def _is_back(alloc: Allocation, earlier_starts: dict[str, int], running_since_s: dict[str, float]) -> bool:
     """Whether the allocation runs again, or need not. Notes in `running_since_s` since when a replacement runs."""
+    if alloc.is_lost_without_replacement:
+        return False
     is_unwanted = alloc.server_terminal and alloc.stop_reason is not StopReason.VOLUME
     if is_unwanted or did_its_work(alloc):
         return True

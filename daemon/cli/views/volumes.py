@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from daemon.api.volumes import VolumeResponse
-from daemon.cli.text import Cell, Report, age, iso, pairs, section, short, size, status, table
+from daemon.cli.text import Cell, Report, age, clean, iso, pairs, section, short, size, status, table
 from daemon.cli.views.jobs import alloc_table
 from daemon.model.backup import BackupRepository
 from daemon.model.base import to_plain
@@ -189,11 +189,24 @@ def snapshots(rows: Sequence[BackupRepository], writer: BackupWriter | None, now
             "-" if snapshot.files is None else str(snapshot.files),
             f"{cluster} (this one)" if writer and cluster == writer.id else cluster,
             _method(snapshot),
+            clean(", ".join(f"{release.job_id} v{release.version}" for release in snapshot.releases)) or "-",
         )
         for snapshot, cluster, repository in sorted(found, key=lambda item: item[0].time_ns)
     ]
-    header = ("Snapshot", "Time", "Age", "Target", "Volume ID", "Size", "Files", "Cluster", "Method")
-    return [*(table(header, cells) if cells else ["No backups"]), *_failures(rows)]
+    header = ("Snapshot", "Time", "Age", "Target", "Volume ID", "Size", "Files", "Cluster", "Method", "Job")
+    return [*(table(header, cells) if cells else ["No backups"]), *_images(rows), *_failures(rows)]
+
+
+def _images(rows: Sequence[BackupRepository]) -> Report:
+    releases = (release for row in rows for snapshot in row.listed for release in snapshot.releases)
+    return section(
+        "Images",
+        pairs(
+            (clean(f"{release.job_id} v{release.version}"), clean(", ".join(release.images)))
+            for release in dict.fromkeys(releases)
+            if release.images
+        ),
+    )
 
 
 def _method(snapshot: Snapshot) -> str:

@@ -342,6 +342,7 @@ class VolumeManager:
         is_same_operation = record.operation is not None and record.operation.id == volume.offline_for
         if volume.is_listed and record.is_offline and is_same_operation:
             return
+        reverted_job = self._job_reverted_by(volume.offline_for)
         volume.offline_for = ""
         volume.pause = None
         await self._remember(record.storage_id, self._to_store(volume, record))
@@ -349,7 +350,19 @@ class VolumeManager:
         has_moved_away = record.superseded_by and (record.namespace, record.copy_of) not in names_here
         # the users of a volume that has moved away stay paused until the servers stop them
         if not has_moved_away:
-            pause.end()
+            pause.end(reverted_job)
+
+    def _job_reverted_by(self, operation_id: str) -> str:
+        """The job whose paused tasks belong to another version than the restored data, or ""."""
+        for volume in self._volumes.values():
+            operation = volume.record.operation
+            if (
+                operation is not None
+                and operation.id == operation_id
+                and not (operation.steps or operation.error)
+            ):
+                return operation.reverted_job
+        return ""
 
     def _to_store(self, volume: _Volume, record: DynamicVolume) -> DynamicVolume:
         """The record for the local state, without a step to perform.

@@ -140,12 +140,12 @@ class Pause:
             for name in user.killed_writers
         ]
 
-    def end(self) -> None:
-        """Let the tasks start again. Idempotent."""
+    def end(self, ended_job: str = "") -> None:
+        """Let the tasks start again, except those of a job whose allocations the servers have ended. Idempotent."""
         self.is_complete = False
         self.is_over.set()
         users, self._users = self._users, []
-        self._site.order.resume_paused(users, self._key)
+        self._site.order.resume_paused([user for user in users if user.placed.job.id != ended_job], self._key)
 
 
 class Volumes(Protocol):

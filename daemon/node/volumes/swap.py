@@ -171,7 +171,9 @@ def undo(journal: Journal, file: Path) -> None:
     """Put the previous files back, and remove the journal. Raises: OSError."""
     with _opened(journal.directory, journal.copy) as (live, previous, restored):
         for entry in journal.entries:
-            if entry.is_restored and not _exists(restored, entry.path) and _exists(live, entry.path):
+            has_left = not entry.was_present or _exists(previous, entry.path)
+            has_arrived = entry.is_restored and not _exists(restored, entry.path)
+            if has_left and has_arrived and _exists(live, entry.path):
                 _move(entry.path, live, restored)
         mounts.sync(live)
         for entry in journal.entries:

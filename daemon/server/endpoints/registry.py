@@ -18,11 +18,13 @@ from daemon.server.endpoints.acl_tokens import OneTimeEndpoints, TokenEndpoints
 from daemon.server.endpoints.alerts import AlertEndpoints
 from daemon.server.endpoints.allocs import AllocEndpoints
 from daemon.server.endpoints.auth_methods import AuthMethodEndpoints, BindingRuleEndpoints
+from daemon.server.endpoints.backup_files import BackupFileEndpoints
 from daemon.server.endpoints.backup_targets import BackupTargetEndpoints
 from daemon.server.endpoints.blobs import BlobEndpoints
 from daemon.server.endpoints.connect import ConnectEndpoints
 from daemon.server.endpoints.consul import ConsulEndpoints
 from daemon.server.endpoints.csi import CSIEndpoints
+from daemon.server.endpoints.data_rollback import DataRollbackEndpoints
 from daemon.server.endpoints.deployments import DeploymentEndpoints
 from daemon.server.endpoints.disks import DiskEndpoints
 from daemon.server.endpoints.dry_run import DryRunner
@@ -172,6 +174,7 @@ def endpoints(parts: Parts) -> list[object]:
         VariableEndpoints(context, parts.encrypter, leader),
         VaultEndpoints(context, parts.authorities),
         VersionEndpoints(context, leader, admission),
+        DataRollbackEndpoints(context, leader, admission),
         EnvEndpoints(context, admission, parts.tokens),
         LogArchiveEndpoints(context, parts.to_node),
         RemovalPreflightEndpoints(context, leader, parts.to_node, parts.registry_logins),
@@ -197,6 +200,7 @@ def _volume_endpoints(parts: Parts) -> list[object]:
     return [
         VolumeEndpoints(context, leader),
         VolumeDataEndpoints(context, leader, Repositories(context, parts.tokens), parts.to_node),
+        BackupFileEndpoints(context, Repositories(context, parts.tokens)),
         VolumeStepEndpoints(context, leader, Repositories(context, parts.tokens), parts.registry_logins),
         BackupTargetEndpoints(context, Repositories(context, parts.tokens)),
         CSIEndpoints(context, leader, parts.tokens),

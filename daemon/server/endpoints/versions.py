@@ -16,9 +16,11 @@ from daemon.model.job import Job
 from daemon.model.job_kinds import is_parent
 from daemon.model.wording import some_names
 from daemon.rpc.dispatch import Call, handles, require
+from daemon.server.context import ServerContext
 from daemon.server.controllers.deployments.rollback import data_under_other_image
 from daemon.server.controllers.launches.periodic import next_ns
 from daemon.server.endpoints.base import AdmittingEndpoints
+from daemon.server.endpoints.job_admission import JobAdmission
 from daemon.server.submission import Purpose
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobRegister, JobStable, JobTag
@@ -31,57 +33,62 @@ def _with_counts_of(current: Job, earlier: Job) -> Job:
     return with_current_counts(earlier, current, {group.name for group in earlier.task_groups})
 
 
+def revert_entry(
+    context: ServerContext, admission: JobAdmission, request: api.JobRevertRequest, call: Call
+) -> tuple[JobRegister, tuple[str, ...]]:
+    """The log entry that registers an earlier version again, and warnings. Raises: EncampError."""
+    context.admit("the job")
+    context.check_open("the job")
+    job: Job = call.target
+    prior = request.enforce_prior_version
+    if prior is not None and prior != job.version:
+        # programs match on "enforcing version"
+        raise Conflict(
+            f"enforcing version {prior}: job {job.id!r} is at version {job.version}",
+            reason="other_version",
+            version=job.version,
+            enforced=prior,
+        )
+    if request.job_version == job.version and not job.stop:
+        raise InvalidInput(f"job {job.id!r} is at version {job.version} already", reason="current_version")
+    state = context.state
+    version = state.job_version(job.namespace, job.id, request.job_version)
+    if version is None:
+        known = ", ".join(str(each.version) for each in state.job_versions(job.namespace, job.id))
+        raise NotFound(
+            f"job version not found: job {job.id!r} has no version {request.job_version}; kept are {known}"
+        )
+    written = version
+    if request.preserve_counts:
+        version = _with_counts_of(job, version)
+    again, _, warnings = admission.admit(Purpose.REVERT, api.JobRequest(job=version), call)
+    source = state.job_source(job.namespace, job.id, version.version)
+    if source is not None and request.preserve_counts:
+        source = source.recounted(written, again)
+    evaluation = None if is_parent(again) else context.evaluation(again, Trigger.JOB_REGISTER)
+    if encrypted_names(again) != encrypted_names(version):
+        # whoever submits that text again would lose variables that the revert has kept
+        source = None
+    entry = JobRegister(
+        time_ns=again.submit_time_ns,
+        job=again,
+        source=source,
+        values=() if has_encrypted_env(again) else None,
+        evaluation=evaluation,
+        enforce_index=job.job_modify_index,
+        next_launch_ns=next_ns(again, None, context.clock.wall_ns()),
+    )
+    return entry, warnings
+
+
 class VersionEndpoints(AdmittingEndpoints):
     """Handlers of the actions on versions."""
 
     @handles(api.JOB_REVERT)
     async def revert(self, request: api.JobRevertRequest, call: Call) -> api.JobRegisterResponse:
         """Register an earlier version's spec as a new version. One that was stable needs no canaries."""
-        self._context.admit("the job")
-        self._context.check_open("the job")
-        job: Job = call.target
-        prior = request.enforce_prior_version
-        if prior is not None and prior != job.version:
-            # programs match on "enforcing version"
-            raise Conflict(
-                f"enforcing version {prior}: job {job.id!r} is at version {job.version}",
-                reason="other_version",
-                version=job.version,
-                enforced=prior,
-            )
-        if request.job_version == job.version and not job.stop:
-            raise InvalidInput(
-                f"job {job.id!r} is at version {job.version} already", reason="current_version"
-            )
-        state = self._context.state
-        version = state.job_version(job.namespace, job.id, request.job_version)
-        if version is None:
-            known = ", ".join(str(each.version) for each in state.job_versions(job.namespace, job.id))
-            raise NotFound(
-                f"job version not found: job {job.id!r} has no version {request.job_version}; kept are {known}"
-            )
-        written = version
-        if request.preserve_counts:
-            version = _with_counts_of(job, version)
-        again, _, warnings = self._admission.admit(Purpose.REVERT, api.JobRequest(job=version), call)
-        source = state.job_source(job.namespace, job.id, version.version)
-        if source is not None and request.preserve_counts:
-            source = source.recounted(written, again)
-        evaluation = None if is_parent(again) else self._context.evaluation(again, Trigger.JOB_REGISTER)
-        if encrypted_names(again) != encrypted_names(version):
-            # whoever submits that text again would lose variables that the revert has kept
-            source = None
-        changes = await self._context.propose(
-            JobRegister(
-                time_ns=again.submit_time_ns,
-                job=again,
-                source=source,
-                values=() if has_encrypted_env(again) else None,
-                evaluation=evaluation,
-                enforce_index=job.job_modify_index,
-                next_launch_ns=next_ns(again, None, self._context.clock.wall_ns()),
-            )
-        )
+        entry, warnings = revert_entry(self._context, self._admission, request, call)
+        changes = await self._context.propose(entry)
         registered = changes.result_as(JobRegistered)
         return api.JobRegisterResponse(
             index=changes.index,

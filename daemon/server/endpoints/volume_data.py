@@ -12,7 +12,6 @@ from daemon.api import catalog as api
 from daemon.api.base import Empty, Query
 from daemon.api.operation import Operation
 from daemon.jobspec.rules.volumes import VOLUME_ID
-from daemon.model.backup import BackupRepository
 from daemon.model.enums import JobStatus, Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job_kinds import is_parent
@@ -39,8 +38,10 @@ from daemon.server.controllers.volumes.placement import find_volume, is_current,
 from daemon.server.controllers.volumes.repositories import (
     Repositories,
     choose_snapshot,
+    repositories_of,
     same_backup,
     stored_repository,
+    visible_repositories,
 )
 from daemon.server.leader import Leader
 from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
@@ -103,7 +104,10 @@ class VolumeDataEndpoints:
         controller = self._leader().volumes
         volumes = backed_up_together(self._context.state, volume) if request.with_companions else [volume]
         volumes = [each for each in volumes if each.id == volume.id or each.name not in request.excluded]
-        candidates = {each.name: self._repositories_of(each.namespace, each.name, call) for each in volumes}
+        candidates = {
+            each.name: repositories_of(self._context.state, each.namespace, each.name, call)
+            for each in volumes
+        }
         companion_snapshots = same_backup(candidates, request.snapshot)
         repositories = {}
         for each in volumes:
@@ -192,25 +196,6 @@ class VolumeDataEndpoints:
 
     # ---- repositories ----
 
-    def _visible(self, call: Call) -> list[BackupRepository]:
-        """The repositories, without those of deleted namespaces, which only management tokens see.
-
-        So a namespace does not inherit the backups of an earlier one of its name.
-        """
-        state = self._context.state
-
-        def is_own(row: BackupRepository) -> bool:
-            space = state.scopes.namespace(row.namespace)
-            return space is not None and (row.namespace == "default" or space.create_index < row.create_index)
-
-        rows = sorted(state.volumes.repositories.values(), key=lambda row: row.key)
-        return rows if call.rights.has("cluster:manage", "") else list(filter(is_own, rows))
-
-    def _repositories_of(self, namespace: str, name: str, call: Call) -> list[BackupRepository]:
-        return [
-            each for each in self._visible(call) if (each.namespace, each.volume_name) == (namespace, name)
-        ]
-
     @handles(api.REPOSITORY_LIST)
     async def repositories(self, request: Query, call: Call) -> api.RepositoryListResponse:
         """The repositories of a namespace, or of all of them (`*`), and those of the servers."""
@@ -221,7 +206,7 @@ class VolumeDataEndpoints:
         def read() -> api.RepositoryListResponse:
             rows = (
                 replace(each, secret=None)
-                for each in self._visible(call)
+                for each in visible_repositories(state, call)
                 if (not each.namespace or is_listed(each.namespace))
                 and each.volume_name.startswith(request.prefix)
             )
@@ -237,7 +222,7 @@ class VolumeDataEndpoints:
     @handles(api.BACKUP_PASSWORD)
     async def password(self, request: api.NameWrite, call: Call) -> api.PasswordResponse:
         """The passwords of a volume's repositories, even if the volume was deleted. Raises: NotFound."""
-        rows = self._repositories_of(namespace_of(request.namespace), request.name, call)
+        rows = repositories_of(self._context.state, namespace_of(request.namespace), request.name, call)
         if not rows:
             raise NotFound(
                 f"no volume with the name {request.name!r} has backups; `encamp volume backups` lists all"

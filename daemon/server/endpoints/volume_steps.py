@@ -10,6 +10,7 @@ from daemon.api import catalog as api
 from daemon.api.base import Empty
 from daemon.model.backup import DAY_NS
 from daemon.model.errors import Conflict, NotFound, Unavailable
+from daemon.model.snapshots import RELEASES_SINCE
 from daemon.model.volume import READY, RESTORE, DynamicVolume, Step, VolumeOperation
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
@@ -158,9 +159,11 @@ class VolumeStepEndpoints:
         )
 
     async def _store_listing(self, record: DynamicVolume, key: str, report: api.StepReport) -> None:
-        command = BackupRepositoryUpdate(
-            time_ns=self._context.clock.now_ns(), key=key, details=report.listings[record.storage_id]
-        )
+        listing = report.listings[record.storage_id]
+        if self._context.state.feature_level < RELEASES_SINCE:
+            # a newer cluster may have written to the repository
+            listing = tuple(replace(snapshot, releases=()) for snapshot in listing)
+        command = BackupRepositoryUpdate(time_ns=self._context.clock.now_ns(), key=key, details=listing)
         if report.step is Step.PRUNE and not report.error:
             command = replace(
                 command,

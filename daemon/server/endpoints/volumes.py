@@ -260,6 +260,7 @@ class VolumeEndpoints:
             if node is None or node.lost
             else self._is_unheard(node),
             jobs=tuple(sorted(jobs)),
+            is_vacant=state.volumes.is_vacant(volume),
             writers=tuple(sorted(writers)),
             former_writers=tuple(job for job in sorted(writers) if state.volumes.is_left_by(volume, job)),
         )

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
 from daemon.model.enums import JobType
-from daemon.model.errors import Conflict
+from daemon.model.errors import Conflict, EncampError
 from daemon.model.path_mounts import has_all_paths_in
 from daemon.model.stops import StopReason
 from daemon.model.volume import (
@@ -34,12 +34,14 @@ from daemon.model.volume import (
     ends_before_move,
 )
 from daemon.state.apply.draft import Draft, applies
+from daemon.state.apply.jobs import apply_register
 from daemon.state.apply.stops import stop_alloc
 from daemon.state.apply.uploads import keep_for_snapshots
 from daemon.state.commands import (
     BackupRepositoryCreate,
     BackupRepositoryUpdate,
     BackupTargetTakeOver,
+    JobRegister,
     RoomRelease,
     VolumeOperationBegin,
     VolumeStepEnd,
@@ -118,7 +120,7 @@ def apply_step_end(draft: Draft, command: VolumeStepEnd) -> None:
             for record in records:
                 draft.upsert(draft.tables.volumes, record)
             return
-        needs_evaluations = _advance(draft, records)
+        needs_evaluations = _advance(draft, records, command.revert)
     if needs_evaluations:
         for evaluation in command.evaluations:
             draft.put_eval(evaluation)
@@ -135,7 +137,7 @@ def _with_result(record: DynamicVolume, command: VolumeStepEnd) -> DynamicVolume
     return record
 
 
-def _advance(draft: Draft, records: list[DynamicVolume]) -> bool:
+def _advance(draft: Draft, records: list[DynamicVolume], revert: JobRegister | None) -> bool:
     """Begin the next step if this one is complete. Returns whether the users were stopped, or may start again."""
     operation = records[0].operation
     was_offline = records[0].is_offline
@@ -145,6 +147,9 @@ def _advance(draft: Draft, records: list[DynamicVolume]) -> bool:
         is_switch = not steps and operation.kind in (MOVE, RESTORE)
         if is_switch and (taken := _taken_name(draft, records)):
             fail(draft, records, f'another volume "{taken}" was created on the destination meanwhile')
+            return True
+        if is_switch and revert is not None and (why := _revert(draft, revert)):
+            fail(draft, records, why)
             return True
         stopped: set[str] = set()
         if is_switch or (steps and steps[0] == Step.STOP):
@@ -160,6 +165,18 @@ def _advance(draft: Draft, records: list[DynamicVolume]) -> bool:
     for each in records:
         draft.upsert(draft.tables.volumes, each)
     return was_offline != records[0].is_offline
+
+
+def _revert(draft: Draft, revert: JobRegister) -> str:
+    """Register the earlier version, and end all allocations: none may see the restored data. Returns why not, or ""."""
+    apply_register(draft, revert)
+    refusal, draft.changes.result = draft.changes.result, None
+    if isinstance(refusal, EncampError):
+        return f"the job cannot be rolled back any more: {refusal.message}"
+    for alloc in list(draft.tables.allocs.by_job(revert.job.key)):
+        if not alloc.terminal:
+            _end(draft, alloc)
+    return ""
 
 
 def fail(draft: Draft, records: Sequence[DynamicVolume], error: str, *, is_interrupted: bool = False) -> None:

@@ -10,6 +10,7 @@ from daemon.model.snapshots import Snapshot
 from daemon.model.volume import (
     INTERRUPTIONS_SINCE,
     OPERATIONS_SINCE,
+    PATHS_SINCE,
     PAUSES_SINCE,
     DynamicVolume,
     ReservedRoom,
@@ -17,6 +18,7 @@ from daemon.model.volume import (
     VolumeClaim,
 )
 from daemon.state.commands.base import Command
+from daemon.state.commands.jobs import JobRegister
 
 
 class VolumesPut(Command, frozen=True, kw_only=True):
@@ -95,6 +97,7 @@ class VolumeStepEnd(Command, frozen=True, kw_only=True):
         "snapshots": 5,
         "warning": 5,
         "is_interrupted": INTERRUPTIONS_SINCE,
+        "revert": PATHS_SINCE,
     }
 
     operation_id: str
@@ -109,6 +112,8 @@ class VolumeStepEnd(Command, frozen=True, kw_only=True):
     snapshots: dict[str, str] = {}
     #: stored only if the entry stops the users, or lets them start.
     evaluations: tuple[Evaluation, ...] = ()
+    #: for an operation with a `reverted_job`; applied only if the entry is the switch.
+    revert: JobRegister | None = None
 
 
 class BackupRepositoryCreate(Command, frozen=True, kw_only=True):

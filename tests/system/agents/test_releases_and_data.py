@@ -58,6 +58,22 @@ def test_services_without_data_have_no_say_in_which_backup_is_restored(make_site
 
 
 @needs_restic
+def test_an_empty_volume_for_a_service_without_data_stays_out_of_sight(make_site, tmp_path):
+    shop = Shop(make_site(), tmp_path)
+    shop.deploy(cache=STATELESS, files=FILES)
+    if "shop.cache.anonymous" not in shop.site.run("volume", "list"):
+        # as version 0.5 has created it
+        volume = shop.site.agent.job('name = "shop.cache.anonymous"\nbackup { target = "nas" }')
+        shop.site.run("volume", "create", volume)
+    stored = re.findall(
+        r'Stored snapshot \w+ of volume "(.*)"', shop.site.run("volume", "backup", "-job", "shop")
+    )
+    assert sorted(stored) == ["shop-data", "shop-files"]
+    assert "anonymous" not in shop.site.run("volume", "list") + shop.site.run("volume", "backups")
+    assert "anonymous" in shop.site.run("volume", "list", "-verbose")
+
+
+@needs_restic
 def test_a_restore_passes_over_no_newer_backup_unasked(make_site, tmp_path):
     shop = Shop(make_site(), tmp_path)
     shop.deploy(files=FILES)

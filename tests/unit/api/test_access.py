@@ -176,6 +176,7 @@ HostVolume.Confirm                  host-volume-delete           operator
 HostVolume.Delete                   host-volume-delete           operator
 HostVolume.DeleteClaim              host-volume-delete           operator
 HostVolume.Export                   host-volume-export           operator
+HostVolume.FetchFile                host-volume-export           operator
 HostVolume.Get                      host-volume-read             operator reader
 HostVolume.Import                   host-volume-import           operator
 HostVolume.List                     host-volume-read             operator reader
@@ -210,6 +211,7 @@ Job.Recommend                       read-job                     operator reader
 Job.Register                        register-job                 operator
 Job.Restart                         alloc-lifecycle              operator
 Job.Revert                          revert-job                   operator
+Job.RevertWithData                  revert-job                   operator
 Job.Scale                           scale-job                    operator
 Job.ScaleStatus                     read-job-scaling             operator reader
 Job.Stable                          stable-job                   operator

@@ -40,6 +40,7 @@ from daemon.server.controllers.volumes.replacements import unmet_dependency
 from daemon.server.controllers.volumes.repositories import Repositories, repository_of, stored_repository
 from daemon.state.commands import (
     BackupRepositoryUpdate,
+    JobRegister,
     RoomRelease,
     VolumeOperationBegin,
     VolumesPut,
@@ -79,6 +80,8 @@ class VolumeController(Controller):
         self._grants = grants
         #: operation id and step -> volume id -> bytes done and in all. Only this leader knows them.
         self.progress: dict[tuple[str, Step | None], dict[str, tuple[int, int]]] = {}
+        #: operation id -> the revert that its switch applies. It was admitted with the rights of its caller.
+        self._reverts: dict[str, JobRegister] = {}
         #: operation id -> when its reservation ends.
         self._reserved_until_s: dict[str, float] = {}
         #: the nodes with volumes that will get an identity when their agent is back or upgraded.
@@ -282,6 +285,16 @@ class VolumeController(Controller):
         )
         return (await self._context.propose(command)).index
 
+    async def begin_with_revert(self, records: tuple[DynamicVolume, ...], revert: JobRegister) -> int:
+        """Like `begin`, for a restore whose switch also registers an earlier version of a job."""
+        operation = records[0].operation
+        assert operation is not None
+        index = await self.begin(tuple(record.operating(reverted_job=revert.job.id) for record in records))
+        volumes = self._context.state.volumes
+        self._reverts = {key: entry for key, entry in self._reverts.items() if volumes.in_operation(key)}
+        self._reverts[operation.id] = revert
+        return index
+
     def backup_set(self, volume: DynamicVolume, *, with_companions: bool = False) -> list[DynamicVolume]:
         """The volumes that a backup of this one reads. Raises: InvalidInput, Conflict."""
         state = self._context.state
@@ -355,6 +368,9 @@ class VolumeController(Controller):
         if records and not error and step in (Step.RESTORE, Step.STOP, Step.SYNC):
             # check the destination again: until the switch to the copy, the jobs can still stay on their old node
             error = self.planner().why_not_now(records)
+        revert = self._reverts.get(operation.id)
+        if operation.reverted_job and revert is None and not error:
+            error = "the leader has changed meanwhile; try again"
         if error:
             log.warning(
                 "the %s of volume %s has failed: %s", operation.kind, record.copy_of or record.name, error
@@ -371,6 +387,7 @@ class VolumeController(Controller):
             warning=warning,
             snapshots=snapshots or {},
             evaluations=self._evaluations(records or [record], operation.jobs),
+            revert=revert if len(operation.steps) == 1 else None,
         )
         return (await context.propose(command)).index
 

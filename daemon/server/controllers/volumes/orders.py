@@ -13,7 +13,14 @@ from daemon.api.volume_data import RepositoryOrder
 from daemon.model.backup import BackupRepository, RepositoryAccess
 from daemon.model.errors import Conflict, NotFound
 from daemon.model.local_data import leaves_anonymous_volume_unused
-from daemon.model.snapshots import OWN_SCHEDULE, Snapshot, of_one_cluster, taken_together
+from daemon.model.snapshots import (
+    OWN_SCHEDULE,
+    RELEASES_SINCE,
+    Release,
+    Snapshot,
+    of_one_cluster,
+    taken_together,
+)
 from daemon.model.volume import BACKUP, RESTORE, DynamicVolume, VolumeOperation, anonymous_name
 from daemon.model.wording import iso
 from daemon.server.controllers.volumes.repositories import find_target
@@ -55,13 +62,30 @@ class Members:
         return replace(
             order,
             cluster=writer.id,
-            tags=(*writer.tags(target.name), f"backup={self._operation.id[:8]}", schedule),
+            tags=(
+                *writer.tags(target.name),
+                f"backup={self._operation.id[:8]}",
+                schedule,
+                *self._release_tags(record),
+            ),
             parts=row.due_parts(today) if verifies else (),
             checks_with_cache=not verifies,
             append_only=target.append_only,
             keep=keep if self._may_remove() else {},
             removable=writer.removable(target.name, row.listed, schedule),
         )
+
+    def _release_tags(self, record: DynamicVolume) -> list[str]:
+        """The current versions, also during a deployment: a migration may have converted the data already."""
+        state = self._state
+        if state.feature_level < RELEASES_SINCE:
+            return []
+        writers = {
+            *state.volumes.bound_jobs(record),
+            *(writer.job_id for writer in state.volumes.writers(record)),
+        }
+        jobs = (state.job(record.namespace, job_id) for job_id in sorted(writers))
+        return [Release.of(job).tag for job in jobs if job is not None and job.run is None]
 
     def _retention(self, record: DynamicVolume) -> tuple[str, dict[str, int]]:
         """The schedule tag and the `keep` rules for a record's snapshot.

@@ -17,6 +17,7 @@ from daemon.model.backup import (
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.scopes import DEFAULT
 from daemon.model.volume import DynamicVolume
+from daemon.rpc.dispatch import Call
 from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext
 from daemon.state.commands import BackupRepositoryCreate
@@ -43,6 +44,26 @@ def stored_repository(state: State, volume: DynamicVolume) -> BackupRepository |
     if volume.backup is None:
         return None
     return state.volumes.repositories.get(repository_of(volume, volume.backup.target).key)
+
+
+def visible_repositories(state: State, call: Call) -> list[BackupRepository]:
+    """The repositories, without those of deleted namespaces, which only management tokens see.
+
+    So a namespace does not inherit the backups of an earlier one of its name.
+    """
+
+    def is_own(row: BackupRepository) -> bool:
+        space = state.scopes.namespace(row.namespace)
+        return space is not None and (row.namespace == "default" or space.create_index < row.create_index)
+
+    rows = sorted(state.volumes.repositories.values(), key=lambda row: row.key)
+    return rows if call.rights.has("cluster:manage", "") else list(filter(is_own, rows))
+
+
+def repositories_of(state: State, namespace: str, name: str, call: Call) -> list[BackupRepository]:
+    """Those of all volumes that have had this name."""
+    rows = visible_repositories(state, call)
+    return [row for row in rows if (row.namespace, row.volume_name) == (namespace, name)]
 
 
 def find_target(state: State, name: str) -> BackupTarget:

@@ -96,7 +96,7 @@ LEAST = {
     "host-volume-read": """HostVolume.Get HostVolume.List HostVolume.ListClaims HostVolume.Summaries
         Backup.ListRepositories""",
     "host-volume-create": "HostVolume.Put HostVolume.Backup HostVolume.Cancel HostVolume.CheckSeed",
-    "host-volume-export": "HostVolume.Export Backup.Password",
+    "host-volume-export": "HostVolume.Export HostVolume.FetchFile Backup.Password",
     "host-volume-import": "HostVolume.Import",
     "host-volume-move": "HostVolume.Move",
     "host-volume-restore": "HostVolume.Restore HostVolume.Accept",

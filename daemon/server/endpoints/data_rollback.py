@@ -1,0 +1,118 @@
+"""Job.RevertWithData: returns a job to an earlier version, and its volumes to a backup of that, in one switch."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping, Sequence
+
+from daemon.api import catalog as api
+from daemon.model.errors import Conflict
+from daemon.model.job import Job
+from daemon.model.local_data import leaves_anonymous_volume_unused
+from daemon.model.path_mounts import written_subpaths
+from daemon.model.snapshots import Snapshot, taken_together
+from daemon.model.volume import PATHS_SINCE, DynamicVolume, anonymous_name
+from daemon.rpc.dispatch import Call, handles
+from daemon.server.controllers.volumes.moves import backed_up_together
+from daemon.server.controllers.volumes.repositories import stored_repository
+from daemon.server.endpoints.base import AdmittingEndpoints
+from daemon.server.endpoints.versions import revert_entry
+from daemon.state.job_versions import same_release
+from daemon.state.state import State
+
+
+class DataRollbackEndpoints(AdmittingEndpoints):
+    """The handler."""
+
+    @handles(api.JOB_REVERT_WITH_DATA)
+    async def revert(self, request: api.DataRevertRequest, call: Call) -> api.DataRevertResponse:
+        """Begin the restore whose switch also registers the version. Raises: NotFound, InvalidInput, Conflict."""
+        state = self._context.state
+        job: Job = call.target
+        call.require("host-volume-restore", job.namespace)
+        entry, warnings = revert_entry(self._context, self._admission, request, call)
+        earlier = state.job_version(*job.key, request.job_version)
+        assert earlier is not None
+        written = written_volumes(state, earlier)
+        volumes = _one_set(state, job, [volume for volume in written if volume.backup is not None])
+        rows = {volume.name: stored_repository(state, volume) for volume in volumes}
+        listings = {name: row.listed if row is not None else [] for name, row in rows.items()}
+        snapshot = _backup_of(state, earlier, listings, request.snapshot)
+        repositories = {name: row.key for name, row in rows.items() if row is not None}
+        controller = self._leader().volumes
+        restore = api.VolumeRestoreRequest(id=volumes[0].id, snapshot=snapshot.id, in_place=True)
+        records = controller.planner().restore(volumes, None, repositories, restore)
+        node = state.node(volumes[0].node_id)
+        if node is None or node.feature_level < PATHS_SINCE:
+            raise Conflict(
+                f'the node of volume "{volumes[0].name}" cannot roll back with data; upgrade its agent'
+            )
+        index = state.index if request.is_dry_run else await controller.begin_with_revert(records, entry)
+        writers = {job_id for volume in volumes for job_id in state.volumes.bound_jobs(volume)}
+        return api.DataRevertResponse(
+            index=index,
+            volume_id=volumes[0].id,
+            snapshot=snapshot,
+            restored=tuple(volume.name for volume in volumes),
+            kept=tuple(volume.name for volume in written if volume.backup is None),
+            other_jobs=tuple(sorted(writers - {job.id})),
+            warnings=warnings,
+        )
+
+
+def written_volumes(state: State, job: Job) -> list[DynamicVolume]:
+    """The volumes in which this version of a job keeps data."""
+    anonymous = {
+        anonymous_name(job.id, group.name)
+        for group in job.task_groups
+        if group.keep_anonymous_volumes and not leaves_anonymous_volume_unused(group)
+    }
+    volumes = (volume for volume in state.volumes.all() if volume.namespace == job.namespace)
+    return [
+        volume
+        for volume in volumes
+        if job.id in state.volumes.bound_jobs(volume) or volume.name in anonymous
+        if volume.name in anonymous or any(written_subpaths(group, volume) for group in job.task_groups)
+    ]
+
+
+def _one_set(state: State, job: Job, volumes: list[DynamicVolume]) -> list[DynamicVolume]:
+    """Raises Conflict, unless one backup reads all of them."""
+    if not volumes:
+        raise Conflict(
+            f'that version of job "{job.id}" writes to no volume with a backup block; `encamp help backups` shows how '
+            "to add one"
+        )
+    together = {volume.key for volume in backed_up_together(state, volumes[0])}
+    if apart := [volume.name for volume in volumes if volume.key not in together]:
+        quoted = shlex.quote(job.id)
+        raise Conflict(
+            f'the volumes "{volumes[0].name}" and "{apart[0]}" are backed up apart, so they cannot return in one '
+            f"pause. Run `encamp job stop {quoted}`, `encamp volume restore -job {quoted}`, and then roll back"
+        )
+    return volumes
+
+
+def _backup_of(
+    state: State, earlier: Job, listings: Mapping[str, Sequence[Snapshot]], wanted: str
+) -> Snapshot:
+    """A snapshot of the newest backup that has all volumes, and was taken under that release. Raises: Conflict."""
+    numbers = {
+        version.version for version in state.job_versions(*earlier.key) if same_release(version, earlier)
+    }
+    lineage = state.volumes.writer.lineage
+
+    def is_of_release(snapshot: Snapshot) -> bool:
+        releases = (release for release in snapshot.releases if release.is_of(earlier))
+        return snapshot.cluster in lineage and any(release.version in numbers for release in releases)
+
+    name, own = next(iter(listings.items()))
+    for snapshot in reversed(own):
+        is_wanted = snapshot.id == wanted[:8] if wanted else is_of_release(snapshot)
+        if is_wanted and snapshot.backup_id and taken_together(listings, snapshot.backup_id):
+            return snapshot
+    which = f"the snapshot {wanted}" if wanted else f"version {earlier.version}"
+    raise Conflict(
+        f"no backup of {', '.join(listings)} is known for {which}; choose one from `encamp volume backups {name}` "
+        "with -snapshot. `encamp deploy -backup` takes one before a release"
+    )

@@ -1,0 +1,269 @@
+"""Data returns to the paths at which services and their owners know it, with real containers and real restic."""
+
+import json
+import re
+import shutil
+import subprocess
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from tests.support.disks import disk
+from tests.support.engine import api
+from tests.support.harness import wait_for
+from tests.support.images import BUSYBOX, ensure_busybox
+from tests.system.docs.test_compose_page import make_agent, private_engine, private_runtime_directory
+
+__all__ = ["make_agent", "private_engine", "private_runtime_directory"]
+pytestmark = [
+    pytest.mark.root,
+    pytest.mark.docker,
+    pytest.mark.timeout(400),
+    pytest.mark.skipif(not shutil.which("restic"), reason="needs restic"),
+]
+
+IDLE = {"image": BUSYBOX, "command": "sleep 9999", "stop_signal": "SIGKILL", "restart": "always"}
+BACKUP = {"backup": {"target": "nas"}}
+_AGENT = """
+name = "%(name)s"
+client {
+  host_volume_roots = ["%(root)s"]
+  %(client)s
+}
+plugin "docker" {
+  config {
+    endpoint = "%(endpoint)s"
+    volumes { allowed_paths = %(allowed)s }
+  }
+}
+"""
+
+
+class Home:
+    """One machine, whose projects and data are below `root`."""
+
+    def __init__(self, make_agent, engine, place):
+        with closing(api(engine.endpoint)) as client:
+            ensure_busybox(client)
+        self._make_agent, self._engine = make_agent, engine
+        self._inside = ("nsenter", f"--net=/proc/{engine._pid('dockerd')}/ns/net")
+        subprocess.run([*self._inside, "ip", "link", "set", "lo", "up"], check=True)
+        self.root = place / "srv"
+        self.folder = self.root / "photos"
+        self.folder.mkdir(parents=True)
+        (place / "backups").mkdir()
+        self.agent = None
+        self.agent = self.machine("m1")
+        self.run("backup-target", "apply", self.agent.job(f'name = "nas"\nrepository = "{place}/backups"'))
+
+    def machine(self, name, allowed=None):
+        """The first one is the server too."""
+        facts = {"name": name, "root": self.root, "endpoint": self._engine.endpoint, "client": ""}
+        facts["allowed"] = json.dumps([str(self.root)] if allowed is None else allowed)
+        if self.agent is not None:
+            address = re.search(r"tcp://(127\.0\.0\.1:\d+)", self.agent.log.read_text())[1]
+            facts["client"] = f'enabled = true\nservers = ["{address}"]\n'
+            facts["client"] += (
+                f'bridge_network_name = "{name}"\nbridge_network_subnet = "10.99.{name[1]}.0/24"'
+            )
+        agent = self._make_agent(_AGENT % facts, name=name, dev=self.agent is None)
+        agent.prefix = self._inside
+        agent.start()
+        wait_for("the node", lambda: re.search(rf"{name} .* ready", agent.run("node", "status").stdout))
+        return agent
+
+    def lose(self, machine):
+        machine.kill()
+        machine.clean_up()
+        with closing(api(self._engine.endpoint)) as client:
+            for container in client.containers(all=True):
+                client.remove_container(container["Id"], force=True)
+        shutil.rmtree(self.root)
+        self.root.mkdir()
+        wait_for("the loss", lambda: "down" in self.run("node", "status"), 90)
+
+    def run(self, *words, code=0):
+        done = self.agent.run(*map(str, words), check=False, limit_s=200)
+        assert done.returncode == code, f"{words}: {done.stdout}{done.stderr}\n{self.agent.tail()}"
+        return done.stdout + done.stderr
+
+    def deploy(self, mounts, *options, verb="job run", settings=BACKUP, code=0, **service):
+        services = {"web": IDLE | {"volumes": mounts} | service, "cache": IDLE}
+        whole = {"x-encamp": settings, "services": services, "volumes": {"named": {}}}
+        (self.folder / "compose.yaml").write_text(json.dumps(whole))
+        return self.run(*verb.split(), *options, self.folder / "compose.yaml", code=code)
+
+    def register(self, path, name="m1"):
+        [node] = (node for node in self.agent.json("node", "status", "-json") if node["Name"] == name)
+        block = 'backup {\ntarget = "nas"\nstop_tasks = true\n}'
+        text = f'name = "pictures"\nnode_id = "{node["ID"]}"\nhost_path = "{path}"\n{block}'
+        self.run("volume", "register", self.agent.job(text))
+
+    def shell(self, script):
+        words = ("alloc", "exec", "-job", "photos", "-group", "web", "sh", "-c", script)
+
+        def attempt():
+            done = self.agent.run(*words, check=False)
+            return not done.returncode and done
+
+        return wait_for("the service", attempt).stdout.split()
+
+    def volumes(self):
+        return {volume["Name"]: volume for volume in self.agent.json("volume", "list", "-json")}
+
+
+@pytest.fixture
+def home(make_agent, private_engine, tmp_path):
+    return Home(make_agent, private_engine, tmp_path)
+
+
+def files_below(folder):
+    return {str(path.relative_to(folder)) for path in folder.rglob("*") if path.is_file()}
+
+
+@pytest.mark.parametrize(
+    "inner", ["pictures", pytest.param("", marks=pytest.mark.long)], ids=["folder", "whole-disk"]
+)
+def test_a_directory_that_is_mounted_by_its_path_gets_its_data_back_and_stays_backed_up(
+    home, tmp_path, inner
+):
+    with disk(home.root / "disk", 64) as second:
+        pictures = second.place / inner
+        pictures.mkdir(exist_ok=True)
+        home.deploy([f"{pictures}:/data"], settings={})
+        home.register(pictures)
+        home.shell("echo 1 >/data/one; echo 2 >/data/two; touch /tmp/before-the-pause")
+        home.run("volume", "backup", "pictures")
+        assert home.shell("ls /tmp; rm /data/one; echo 3 >/data/three") == []
+
+        assert "-in-place" in home.run("volume", "restore", "pictures", code=1)
+        home.run("volume", "restore", "-path", "one", "-to", tmp_path / "out", "pictures")
+        assert (tmp_path / "out/one").read_text() == "1\n"
+        assert "exists" in home.run(
+            "volume", "restore", "-path", "one", "-to", tmp_path / "out", "pictures", code=1
+        )
+
+        home.run("volume", "restore", "-in-place", "-job", "photos")
+        assert home.shell("cat /data/one /data/two; ls /data/three 2>/dev/null; echo 4 >/data/four") == [
+            "1",
+            "2",
+        ]
+        [previous] = (volume for volume in home.volumes().values() if volume["State"] == "superseded")
+        assert files_below(Path(previous["HostPath"])) == {"two", "three"}
+        assert previous["HostPath"].startswith(f"{second.place}/")
+
+        home.run("volume", "backup", "pictures")
+        home.run("volume", "restore", "-path", pictures / "four", "-to", tmp_path / "out", "pictures")
+        assert (tmp_path / "out/four").read_text() == "4\n"
+        assert re.search(r" 6 B +3 .* photos v0", home.run("volume", "backups", "pictures"))
+        home.run("volume", "delete", "-superseded", "-job", "photos", "-yes")
+        assert files_below(second.place / inner) == {"one", "two", "four"} and list(home.volumes()) == [
+            "pictures"
+        ]
+        assert len(files_below(second.place)) == 3
+        home.run("job", "stop", "photos")
+
+
+def test_a_bad_upgrade_is_undone_with_its_data_and_the_projects_own_files_stay(home, tmp_path):
+    def release(number, *options):
+        # each start converts the data one way
+        script = f"echo {number} >>/data/schema; exec sleep 9999"
+        mounts = ["./data:/data", "./config:/config:ro", "named:/named"]
+        home.deploy(mounts, *options, verb="deploy", command=["sh", "-c", script])
+
+    (home.folder / "data/album").mkdir(parents=True)
+    (home.folder / "config").mkdir()
+    (home.folder / "config/app.conf").write_text("first")
+    release(1, "-backup")
+    home.shell("echo old >/named/row; echo sun >/data/album/beach")
+    release(2, "-backup")
+    home.shell("echo new >/named/row; rm -r /data/album")
+    (home.folder / "config/app.conf").write_text("edited")
+    compose_file = (home.folder / "compose.yaml").read_text()
+
+    home.run("volume", "restore", "-path", "data/album", "-to", tmp_path / "out", "photos..folder")
+    assert files_below(tmp_path / "out") == {"album/beach"}
+    asked = home.run("rollback", "-with-data", "photos", code=1)
+    assert "are given up" in asked and "-yes" in asked and home.shell("cat /named/row") == ["new"]
+    assert "is up" in home.run("rollback", "-with-data", "-yes", "photos")
+    assert home.shell("cat /named/row /data/album/beach /config/app.conf") == ["old", "sun", "edited"]
+    assert set((home.folder / "data/schema").read_text().split()) == {"1"}
+    assert (home.folder / "compose.yaml").read_text() == compose_file
+    [previous] = home.root.glob("photos.encamp-*")
+    assert files_below(previous) == {"data/schema"} and "2" in (previous / "data/schema").read_text()
+
+
+@pytest.mark.long
+def test_a_swap_that_fails_halfway_is_undone_before_the_service_starts(home):
+    with disk(home.root / "disk", 64) as second:
+        pictures = second.place / "pictures"
+        pictures.mkdir()
+        home.deploy([f"{pictures}:/data"], settings={})
+        home.register(pictures)
+        home.shell("echo old >/data/a; echo old >/data/z")
+        home.run("volume", "backup", "pictures")
+        home.shell("echo new >/data/a; echo new >/data/z")
+        subprocess.run(["chattr", "+i", pictures / "z"], check=True)
+        assert "its data is unchanged" in home.run("volume", "restore", "-in-place", "pictures", code=1)
+        assert home.shell("cat /data/a /data/z") == ["new", "new"]
+        wait_for("the removal of the copy", lambda: len(files_below(second.place)) == 2, 60)
+        home.run("job", "stop", "photos")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_no_service_sees_half_a_swap_after_its_agent_was_killed(home, is_cancelled):
+    home.run("node", "eligibility", "-disable", "m1")
+    node = home.machine("m2")
+    pictures = home.root / "pictures"
+    pictures.mkdir()
+    names = [f"{number:05}" for number in range(8000)]
+    for name in names:
+        (pictures / f"old{name}").touch()
+    counting = "ls /data | cut -c1-3 | uniq -c >>/seen/starts; exec sleep 9999"
+    home.deploy([f"{pictures}:/data", f"{home.root}/seen:/seen"], settings={}, command=["sh", "-c", counting])
+    home.register(pictures, "m2")
+    home.run("volume", "backup", "pictures")
+    for name in names:
+        (pictures / f"old{name}").rename(pictures / f"new{name}")
+    home.run("volume", "restore", "-in-place", "-detach", "pictures")
+    while (pictures / "new00100").exists():
+        assert node.process.poll() is None
+    node.kill()
+    assert (pictures / "new07999").exists()
+    if is_cancelled:
+        home.run("volume", "cancel", "pictures")
+    node.start()
+    assert home.shell("ls /data | cut -c1-3 | uniq -c") in (
+        ["8000", "new"],
+        ["8000", "old"][: 2 * (not is_cancelled)],
+    )
+    assert set((home.root / "seen/starts").read_text().split()) <= {"8000", "old", "new"}
+
+
+@pytest.mark.long
+def test_a_project_that_names_a_lost_machine_returns_at_its_paths_on_another(home):
+    home.run("node", "eligibility", "-disable", "m1")
+    old = home.machine("m2")
+    pictures = home.root / "disk/pictures"
+    pictures.mkdir(parents=True)
+    settings = BACKUP | {"node": "m2", "directory": str(home.folder)}
+    home.deploy([f"{pictures}:/pictures", "./data:/data", "named:/named"], settings=settings)
+    home.register(pictures, "m2")
+    home.shell("echo 1 >/pictures/row; echo 2 >/data/row; echo 3 >/named/row")
+    home.run("volume", "backup", "-job", "photos")
+    home.lose(old)
+
+    restore = ("volume", "restore", "-lost", "-force", "-node", "m3")
+    new = home.machine("m3", allowed=[])
+    assert "-yes" in home.run(*restore, "-in-place", code=1)
+    assert "add -in-place" in home.run(*restore, "-yes", code=1)
+    assert "allowed_paths" in home.run(*restore, "-in-place", "-yes", code=1)
+    assert files_below(home.root) == set()
+    new.stop()
+    new.config.write_text(new.config.read_text().replace("paths = []", f'paths = ["{home.root}"]'))
+    new.start()
+    assert "write m3 instead of m2" in home.run(*restore, "-in-place", "-yes")
+    assert home.shell("cat /pictures/row /data/row /named/row") == ["1", "2", "3"]
+    assert files_below(home.root) == {"disk/pictures/row", "photos/compose.yaml", "photos/data/row"}
