@@ -88,11 +88,10 @@ class DataRevertRequest(JobRevertRequest, frozen=True, kw_only=True):
     """Also restore the job's volumes. `snapshot` "": the newest backup that was taken under that version."""
 
     snapshot: str = ""
-    is_dry_run: bool = False
 
 
-class DataRevertResponse(Answer, frozen=True, kw_only=True):
-    """The restore has begun, and `volume_id` shows its progress."""
+class DataRevertPlan(Answer, frozen=True, kw_only=True):
+    """What a revert with data would do. `volume_id` will show the progress of its restore."""
 
     volume_id: str
     snapshot: Snapshot
@@ -155,9 +154,12 @@ JOB_LATEST_DEPLOYMENT = Operation(
 JOB_REVERT = Operation(
     "Job.Revert", JobRevertRequest, JobRegisterResponse, Kind.WRITE,
     needs=InNamespace("revert-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/revert")
-#: it also needs `host-volume-restore`.
+#: these two also need `host-volume-restore`.
+JOB_PLAN_DATA_REVERT = Operation(
+    "Job.PlanDataRevert", DataRevertRequest, DataRevertPlan, Kind.LEADER_READ,
+    needs=InNamespace("revert-job", of=Target("job", "job_id")), http=None)
 JOB_REVERT_WITH_DATA = Operation(
-    "Job.RevertWithData", DataRevertRequest, DataRevertResponse, Kind.WRITE,
+    "Job.RevertWithData", DataRevertRequest, Empty, Kind.WRITE,
     needs=InNamespace("revert-job", of=Target("job", "job_id")), http=None)
 JOB_ROLLBACK_PLAN = Operation(
     "Job.PlanRollback", IdQuery, RollbackPlan, Kind.LEADER_READ,

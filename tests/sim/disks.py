@@ -138,6 +138,10 @@ class SimVolumes:
     async def look_at(self, volume, path):
         return self._data.look_at(path)
 
+    def journals(self):
+        """No simulated volume is restored in place."""
+        return []
+
     async def delete(self, volume):
         await asyncio.sleep(0.5)
         self.made.discard(volume.storage_id)

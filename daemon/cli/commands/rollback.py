@@ -9,7 +9,14 @@ import click
 from msgspec.structs import replace
 
 from daemon.api.allocs import EVAL_LIST
-from daemon.api.deployments import JOB_REVERT, JOB_REVERT_WITH_DATA, JOB_ROLLBACK_PLAN, RollbackPlan
+from daemon.api.deployments import (
+    JOB_PLAN_DATA_REVERT,
+    JOB_REVERT,
+    JOB_REVERT_WITH_DATA,
+    JOB_ROLLBACK_PLAN,
+    DataRevertPlan,
+    RollbackPlan,
+)
 from daemon.api.jobs import JOB_GET, JobRegisterResponse
 from daemon.cli import complete, resolve
 from daemon.cli.confirm import confirm
@@ -81,8 +88,9 @@ def rollback(
         "preserve_counts": True,
         "namespace": stub.namespace,
     }
-    if with_data:
-        fields["snapshot"] = _show_data_plan(session, fields | {"snapshot": snapshot})
+    data = session.call(JOB_PLAN_DATA_REVERT, snapshot=snapshot, **fields) if with_data else None
+    if data is not None:
+        _show_data_plan(session, data)
     if dry_run:
         if as_json:
             console.json(plan)
@@ -90,7 +98,7 @@ def rollback(
     if (with_data or plan.data_at_risk or plan.failed_version >= 0) and not yes:
         confirm()
     fetch_for_revert(session, target)
-    answer = _revert_with_data(session, fields) if with_data else session.call(JOB_REVERT, **fields)
+    answer = _revert_with_data(session, data, fields) if data else session.call(JOB_REVERT, **fields)
     for warning in answer.warnings:
         console.warn(warning)
     if as_json:
@@ -106,9 +114,7 @@ def rollback(
     return follower.health(restored, answer.version, FOLLOW_S, since_index=answer.eval_create_index).exit_code
 
 
-def _show_data_plan(session: Session, fields: dict[str, Any]) -> str:
-    """Returns the id of the snapshot."""
-    data = session.call(JOB_REVERT_WITH_DATA, is_dry_run=True, **fields)
+def _show_data_plan(session: Session, data: DataRevertPlan) -> None:
     taken_ns = data.snapshot.time_ns
     since = f"{iso(taken_ns)} ({age(taken_ns, time.time_ns())})"
     lines = [
@@ -122,16 +128,15 @@ def _show_data_plan(session: Session, fields: dict[str, Any]) -> str:
         )
     if data.other_jobs:
         session.console.warn(clean(f"these jobs lose their writes there too: {', '.join(data.other_jobs)}"))
-    return data.snapshot.id
 
 
-def _revert_with_data(session: Session, fields: dict[str, Any]) -> JobRegisterResponse:
+def _revert_with_data(session: Session, data: DataRevertPlan, fields: dict[str, Any]) -> JobRegisterResponse:
     """Follows the restore, whose switch registers the version."""
     from daemon.cli.following.volume_follow import follow
 
     where: dict[str, Any] = {"namespace": fields["namespace"], "allow_stale": False}
-    begun = session.call(JOB_REVERT_WITH_DATA, **fields)
-    follow(session, begun.volume_id[:8], detach=False, namespace=fields["namespace"])
+    session.call(JOB_REVERT_WITH_DATA, snapshot=data.snapshot.id, **fields)
+    follow(session, data.volume_id[:8], detach=False, namespace=fields["namespace"])
     job = session.call(JOB_GET, id=fields["job_id"], **where).job
     evaluations = session.call(EVAL_LIST, job=job.id, **where).evaluations
     of_switch = (evaluation for evaluation in evaluations if evaluation.create_index == job.job_modify_index)
@@ -143,7 +148,7 @@ def _revert_with_data(session: Session, fields: dict[str, Any]) -> JobRegisterRe
         eval_create_index=job.job_modify_index,
         job_modify_index=job.job_modify_index,
         version=job.version,
-        warnings=begun.warnings,
+        warnings=data.warnings,
     )
 
 

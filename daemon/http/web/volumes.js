@@ -18,7 +18,7 @@ const STEPS = {
   "check": "preparing the backup",
   "backup": "storing a snapshot",
   "offline-backup": "storing a snapshot",
-  swap: "putting the restored files in place",
+  "swap": "putting the restored files in place",
   "upload": "uploading the files while the tasks run",
   "paused-backup": "pausing the tasks, and storing a snapshot",
   "list": "listing the snapshots",

@@ -44,8 +44,10 @@ class InPlace:
 
     async def settle(self, volume: DynamicVolume, ongoing_id: str) -> str:
         """Keep or undo a swap, unless its operation is still under way. Returns why that has failed, or ""."""
+        if volume.plugin_id:
+            return ""
         file = self._plugins.journal_of(volume)
-        if volume.plugin_id or not await in_thread(os.path.exists, file):
+        if not await in_thread(os.path.exists, file):
             return ""
         from daemon.node.volumes import swap
 

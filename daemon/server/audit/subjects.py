@@ -68,7 +68,7 @@ NAMED = {
     "Allocations.Attach": "id | task",
     "Job.Scale": "job_id | group count",
     "Job.Revert": "job_id | job_version",
-    "Job.RevertWithData": "job_id | job_version snapshot is_dry_run",
+    "Job.RevertWithData": "job_id | job_version snapshot",
     "Env.Change": "job_id | group names unset",
     "Env.Reveal": "job_id | group",
     "Job.Stable": "job_id | job_version stable",

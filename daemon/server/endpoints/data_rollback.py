@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 from daemon.api import catalog as api
+from daemon.api.base import Empty
 from daemon.model.errors import Conflict
 from daemon.model.job import Job
 from daemon.model.local_data import leaves_anonymous_volume_unused
-from daemon.model.path_mounts import written_subpaths
+from daemon.model.path_mounts import written_by_path
 from daemon.model.snapshots import Snapshot, taken_together
 from daemon.model.volume import PATHS_SINCE, DynamicVolume, anonymous_name
 from daemon.rpc.dispatch import Call, handles
@@ -17,40 +19,54 @@ from daemon.server.controllers.volumes.moves import backed_up_together
 from daemon.server.controllers.volumes.repositories import stored_repository
 from daemon.server.endpoints.base import AdmittingEndpoints
 from daemon.server.endpoints.versions import revert_entry
+from daemon.state.commands import JobRegister
 from daemon.state.job_versions import same_release
 from daemon.state.state import State
 
 
+class _Prepared(NamedTuple):
+    plan: api.DataRevertPlan
+    records: tuple[DynamicVolume, ...]
+    entry: JobRegister
+
+
 class DataRollbackEndpoints(AdmittingEndpoints):
-    """The handler."""
+    """The handlers."""
+
+    @handles(api.JOB_PLAN_DATA_REVERT)
+    async def plan(self, request: api.DataRevertRequest, call: Call) -> api.DataRevertPlan:
+        return self._prepare(request, call).plan
 
     @handles(api.JOB_REVERT_WITH_DATA)
-    async def revert(self, request: api.DataRevertRequest, call: Call) -> api.DataRevertResponse:
-        """Begin the restore whose switch also registers the version. Raises: NotFound, InvalidInput, Conflict."""
+    async def revert(self, request: api.DataRevertRequest, call: Call) -> Empty:
+        """Begin the restore whose switch also registers the version."""
+        prepared = self._prepare(request, call)
+        return Empty(index=await self._leader().volumes.begin_with_revert(prepared.records, prepared.entry))
+
+    def _prepare(self, request: api.DataRevertRequest, call: Call) -> _Prepared:
+        """Raises: NotFound, InvalidInput, Conflict."""
         state = self._context.state
         job: Job = call.target
         call.require("host-volume-restore", job.namespace)
         entry, warnings = revert_entry(self._context, self._admission, request, call)
         earlier = state.job_version(*job.key, request.job_version)
         assert earlier is not None
-        written = written_volumes(state, earlier)
+        written = _written_volumes(state, earlier)
         volumes = _one_set(state, job, [volume for volume in written if volume.backup is not None])
         rows = {volume.name: stored_repository(state, volume) for volume in volumes}
         listings = {name: row.listed if row is not None else [] for name, row in rows.items()}
         snapshot = _backup_of(state, earlier, listings, request.snapshot)
         repositories = {name: row.key for name, row in rows.items() if row is not None}
-        controller = self._leader().volumes
         restore = api.VolumeRestoreRequest(id=volumes[0].id, snapshot=snapshot.id, in_place=True)
-        records = controller.planner().restore(volumes, None, repositories, restore)
+        records = self._leader().volumes.planner().restore(volumes, None, repositories, restore)
         node = state.node(volumes[0].node_id)
         if node is None or node.feature_level < PATHS_SINCE:
             raise Conflict(
                 f'the node of volume "{volumes[0].name}" cannot roll back with data; upgrade its agent'
             )
-        index = state.index if request.is_dry_run else await controller.begin_with_revert(records, entry)
         writers = {job_id for volume in volumes for job_id in state.volumes.bound_jobs(volume)}
-        return api.DataRevertResponse(
-            index=index,
+        plan = api.DataRevertPlan(
+            index=state.index,
             volume_id=volumes[0].id,
             snapshot=snapshot,
             restored=tuple(volume.name for volume in volumes),
@@ -58,21 +74,28 @@ class DataRollbackEndpoints(AdmittingEndpoints):
             other_jobs=tuple(sorted(writers - {job.id})),
             warnings=warnings,
         )
+        return _Prepared(plan, records, entry)
 
 
-def written_volumes(state: State, job: Job) -> list[DynamicVolume]:
+def _written_volumes(state: State, job: Job) -> list[DynamicVolume]:
     """The volumes in which this version of a job keeps data."""
     anonymous = {
         anonymous_name(job.id, group.name)
         for group in job.task_groups
         if group.keep_anonymous_volumes and not leaves_anonymous_volume_unused(group)
     }
-    volumes = (volume for volume in state.volumes.all() if volume.namespace == job.namespace)
+    requests = (request for group in job.task_groups for request in group.volumes.values())
+    names = {request.source or request.name for request in requests if not request.read_only}
+
+    def is_written(volume: DynamicVolume) -> bool:
+        if volume.name in anonymous:
+            return True
+        is_named = volume.name.partition("[")[0] in names
+        is_mounted = is_named or any(written_by_path(group, volume) for group in job.task_groups)
+        return is_mounted and job.id in state.volumes.bound_jobs(volume)
+
     return [
-        volume
-        for volume in volumes
-        if job.id in state.volumes.bound_jobs(volume) or volume.name in anonymous
-        if volume.name in anonymous or any(written_subpaths(group, volume) for group in job.task_groups)
+        volume for volume in state.volumes.all() if volume.namespace == job.namespace and is_written(volume)
     ]
 
 

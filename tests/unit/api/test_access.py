@@ -135,6 +135,7 @@ ClientImage.Prepare                 -
 Image.Check                         read-job                     operator reader
 Image.Hosts                         register-job                 operator
 Image.Prepare                       register-job                 operator
+Job.PlanDataRevert                  revert-job                   operator
 Job.PlanRollback                    read-job                     operator reader
 Node.KeptImages                     -                            node
 ClientIngress.Logs                  -

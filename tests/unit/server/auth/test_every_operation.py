@@ -76,7 +76,7 @@ LEAST = {
         Image.Hosts Image.Prepare Upload.Delete Upload.Put Upload.Survey Upload.Write""",
     "unblock-deployment": "Deployment.Unblock Rollout.Unblock",
     "deregister-job": "Job.Deregister",
-    "revert-job": "Job.Revert",
+    "revert-job": "Job.PlanDataRevert Job.Revert Job.RevertWithData",
     "evaluate-job": "Job.Evaluate",
     "stable-job": "Job.Stable",
     "tag-job-version": "Job.TagVersion",

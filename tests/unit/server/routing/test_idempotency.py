@@ -311,6 +311,8 @@ async def test_each_write_gets_its_first_answer_when_it_comes_twice() -> None:
             *(f"HostVolume.{each}" for each in ("Move", "Backup", "Restore", "Cancel", "Release")),
             *("HostVolume.Accept", "HostVolume.Confirm"),
             *("BackupTarget.Upsert", "BackupTarget.Delete", "BackupTarget.TakeOver"),
+            # tests/unit/server/endpoints/test_data_rollback.py this one
+            "Job.RevertWithData",
             # and tests/unit/server/controllers/alerts/test_alerts.py these
             *(
                 "Notifier.Upsert",
