@@ -13,6 +13,7 @@ from daemon.model.credentials import Identity, Secret
 from daemon.model.dependency import Dependency
 from daemon.model.enclosure import ENCRYPTED_ENV_SINCE, Enclosure
 from daemon.model.enums import JobStatus, JobType
+from daemon.model.mounts import Mount
 from daemon.model.multiregion import Multiregion
 from daemon.model.one_off import RUNS_SINCE, RunSpec, Schedule
 from daemon.model.pins import PINS_SINCE, ImagePin
@@ -542,6 +543,9 @@ class Job(Wire, frozen=True, kw_only=True):
     is_undone_on_failure: bool = False
     #: the groups that failed before this change of overrides, which leaves them alone. Its deployment leaves them out.
     excused_groups: tuple[str, ...] = ()
+    #: not in Nomad, of a Compose project; None: not recorded. It restates the tasks, so it is no part of the spec. Not
+    #: in `newer`: the servers store it from MOUNTS_SINCE on, and nodes need not understand it.
+    mounts: tuple[Mount, ...] | None = None
     #: not in Nomad, and only in a request. Not in `newer`: older servers have no use for what they drop of it.
     enclosure: Enclosure | None = None
     create_index: int = 0

@@ -15,6 +15,7 @@ from daemon.model.editions import RELEASES_SINCE
 from daemon.model.errors import InvalidInput
 from daemon.model.job import SUBMITTER_SINCE, Job, TaskGroup
 from daemon.model.job_kinds import is_parent
+from daemon.model.mounts import MOUNTS_SINCE
 from daemon.server.places import marked, refusal
 from daemon.server.submission import Submission
 from daemon.state.apply.jobs import changed_kind
@@ -73,6 +74,8 @@ def keep_stored_fields(submission: Submission) -> Job:
 
 def drop_fields_of_newer_levels(submission: Submission) -> Job:
     job = submission.job
+    if submission.state.feature_level < MOUNTS_SINCE:
+        job = replace(job, mounts=None)
     if submission.state.feature_level < RELEASES_SINCE:
         job = replace(job, task_groups=tuple(map(_without_written_deadline, job.task_groups)))
     if submission.state.feature_level >= _NOMAD_ONLY_SINCE:

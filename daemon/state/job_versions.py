@@ -162,6 +162,7 @@ def _bare(job: Job) -> Job:
         submitted_by="",
         commit="",
         env_file_tasks=None,
+        mounts=None,
         is_undone_on_failure=False,
         excused_groups=(),
         restricted=None,

@@ -90,6 +90,7 @@ def derive_run(parent: Job, group: TaskGroup, spec: RunSpec, id_: str, now_ns: i
         depends_on=(),
         env_overrides=(),
         env_file_tasks=None,
+        mounts=None,
         is_undone_on_failure=False,
         excused_groups=(),
     )
