@@ -263,8 +263,8 @@ def load(
     warn_of_overrides(console, settings, result)
     job = msgspec.structs.replace(placed_by_flags(result.job, settings), node_pool=result.node_pool)
     if is_offline:
-        # such a job is printed, and the enclosure has values in clear
-        job = msgspec.structs.replace(job, enclosure=None)
+        # such a job is printed, and may be edited; the enclosure has values in clear
+        job = msgspec.structs.replace(job, enclosure=None, mounts=None)
     settings.region = settings.region or result.region
     settings.note_namespace(job.namespace)
     return job, result.source, getattr(result, "needs", None)

@@ -202,7 +202,7 @@ def _with_enclosure(job: Job, project: Project, edition: Edition, needs: Needs) 
     enclosure = Enclosure(
         lowers_edition=edition.is_lowered, tasks=tuple(needs.encrypted), env_file_tasks=project.with_env_file
     )
-    return replace(job, enclosure=enclosure)
+    return replace(job, enclosure=enclosure, mounts=tuple(needs.mounts))
 
 
 def _load(

@@ -28,6 +28,7 @@ from daemon.model.disruption import BUDGET_SINCE
 from daemon.model.enclosure import TaskValues
 from daemon.model.job import Job, JobSource, Task
 from daemon.model.local_data import OF_THE_SYSTEM
+from daemon.model.mounts import Mount, MountKind
 from daemon.model.seeds import mount_blocks, sent_digests, verbatim
 from daemon.model.volume import BackupPolicy
 
@@ -78,7 +79,8 @@ class Needs:
     successor: tuple[Job, JobSource, Needs] | None = field(default=None, repr=False)
     #: where Compose has the data, as a Docker volume or an absolute path: by volume, and by service and target.
     sources: dict[str, str] = field(default_factory=dict)
-    mounts: dict[tuple[str, str], str] = field(default_factory=dict)
+    originals: dict[tuple[str, str], str] = field(default_factory=dict)
+    mounts: list[Mount] = field(default_factory=list)
 
 
 def allowing(paths: list[str]) -> str:
@@ -130,6 +132,9 @@ class Storage:
                     if "data" in values:
                         out.text("data", values["data"])
 
+    def _record(self, kind: MountKind, target: str, **facts: Any) -> None:
+        self.needs.mounts.append(Mount(service=self.service.name, target=target, kind=kind, **facts))
+
     def _declared(self, section: str, entry: Value, name: str) -> dict[str, Any]:
         declared = self.service.project.section(section)
         if name not in declared:
@@ -144,10 +149,12 @@ class Storage:
         if source.partition("/")[0] == "~" and (home := service.project.environment.get("HOME")):
             source = home + source[1:]
         if kind == "tmpfs":
+            self._record(MountKind.TMPFS, target)
             self.blocks.append(
                 ("mount", entry, {"type": kind, "target": target, "tmpfs_options": mount.get("tmpfs")})
             )
         elif kind == "volume" and not source:
+            self._record(MountKind.ANONYMOUS, target, is_writable=True)
             stays_empty = service.edition > 1 and mount.get("volume", {}).get("nocopy")
             options = {"no_copy": True} if stays_empty else None
             self.blocks.append(("mount", entry, {"type": kind, "target": target, "volume_options": options}))
@@ -201,15 +208,11 @@ class Storage:
             is_missing = os.path.isdir(place.directory) and not os.path.exists(path)
             if is_missing and not mount.get("bind", {}).get("create_host_path", True):
                 forms.refuse(entry, f"{path} is missing, and create_host_path is false")
-            values = {
-                "volume": place.volume,
-                "destination": mount["target"],
-                "subpath": None if inner == "." else inner,
-            }
-            values["read_only"] = mount.get("read_only") or None
-            values["selinux_label"] = mount.get("bind", {}).get("selinux")
-            self.blocks.append(("volume_mount", entry, values))
-            self.needs.mounts[self.service.name, mount["target"]] = path
+            subpath = "" if inner == "." else inner
+            self._volume_mount(
+                entry, mount, place.volume, subpath, selinux_label=mount.get("bind", {}).get("selinux")
+            )
+            self.needs.originals[self.service.name, mount["target"]] = path
             real = os.path.realpath(mount["local"])
             folder = os.path.realpath(self.service.project.folder)
             if not Path(real).is_relative_to(folder):
@@ -235,9 +238,9 @@ class Storage:
             for inner, data, facts in self.service.project.files.below(str(home.path), entry.range):
                 check_mounted(self.service, entry, f"{home.path}{inner}")
                 self._file(entry, seed + inner, data, _exact_access(facts))
-        self._use(entry, mount, (home.volume, home.volume, str(home.path)), is_own=True, populate=False)
-        self.blocks[-1][2].update(subpath=home.subpath(path) or None, seed=seed)
-        self.needs.mounts[self.service.name, mount["target"]] = str(path)
+        self._use(home.volume, home.volume, str(home.path), is_own=True)
+        self._volume_mount(entry, mount, home.volume, home.subpath(path), seed=seed)
+        self.needs.originals[self.service.name, mount["target"]] = str(path)
 
     def _host_path(self, entry: Value, source: str, mount: dict[str, Any]) -> None:
         target, read_only, bind = mount["target"], mount.get("read_only") or None, mount.get("bind", {})
@@ -249,10 +252,11 @@ class Storage:
             self.blocks[-1][2]["bind_options"] = (
                 {"propagation": each} if (each := bind.get("propagation")) else None
             )
+        self._record(MountKind.HOST_PATH, target, source=os.path.normpath(source), is_writable=not read_only)
         self.has_writable_mounts |= not read_only
         self.writes_host_paths |= not (read_only or OF_THE_SYSTEM.fullmatch(source))
         self.needs.host_paths.add(source)
-        self.needs.mounts[self.service.name, target] = source
+        self.needs.originals[self.service.name, target] = source
         if not OF_THE_SYSTEM.fullmatch(source):
             self.data_paths.append(source)
             self._warn_of_no_backup(entry, mount)
@@ -264,25 +268,27 @@ class Storage:
             advice = f"its agent must allow that: {' '.join(allowing([source]).split())}"
             self.service.warn(entry, f"{source} is a path on the node", advice)
 
-    def _use(
-        self,
-        entry: Value,
-        mount: dict[str, Any],
-        names: tuple[str, str, str],
-        *,
-        is_own: bool,
-        populate: bool,
+    def _use(self, label: str, name: str, source: str, *, is_own: bool) -> None:
+        """`name`: that of the volume in the cluster. `source`: where Compose has its data."""
+        self.volumes[label] = name
+        self.needs.volumes[name] = is_own
+        self.needs.sources[name] = source
+
+    def _volume_mount(
+        self, entry: Value, mount: dict[str, Any], label: str, subpath: str, **more: Any
     ) -> None:
-        """`names`: the label of a volume, its name in the cluster, and where Compose has its data."""
-        label, name, source = names
-        self.volumes[label], self.needs.volumes[name] = name, is_own
-        self.needs.sources[name] = self.needs.mounts[self.service.name, mount["target"]] = source
-        values = {
-            "volume": label,
-            "destination": mount["target"],
-            "read_only": mount.get("read_only") or None,
-        }
-        self.blocks.append(("volume_mount", entry, values | {"populate": populate or None}))
+        target = mount["target"]
+        read_only = mount.get("read_only") or None
+        values = {"volume": label, "destination": target, "read_only": read_only, "subpath": subpath or None}
+        self.blocks.append(("volume_mount", entry, values | more))
+        self._record(
+            MountKind.VOLUME,
+            target,
+            source=self.volumes[label],
+            subpath=subpath,
+            is_writable=not read_only,
+            is_seeded=bool(more.get("seed")),
+        )
 
     def _own_name(self, declared: dict[str, Any]) -> str:
         """The name that a declaration gives, also in the older form `external: {name: NAME}`."""
@@ -302,9 +308,12 @@ class Storage:
         )
         if name != source:
             self.needs.generated_names.add(name)
-        self._use(entry, mount, (label, name, source), is_own=is_own, populate=not options.get("nocopy"))
-        if options.get("subpath"):
-            self.blocks[-1][2].update(subpath=os.path.normpath(options["subpath"]), populate=None)
+        self._use(label, name, source, is_own=is_own)
+        self.needs.originals[self.service.name, mount["target"]] = source
+        subpath = os.path.normpath(options["subpath"]) if options.get("subpath") else ""
+        self._volume_mount(
+            entry, mount, label, subpath, populate=not (subpath or options.get("nocopy")) or None
+        )
 
     def _with_driver(self, entry: Value, mount: dict[str, Any], declared: dict[str, Any]) -> None:
         """Only the engine's own driver, whose options name a directory or a network share."""
@@ -327,6 +336,9 @@ class Storage:
             }
             values["volume_options"] = {"driver_config": {"name": "local", "options": options}}
             self.blocks.append(("mount", entry, values))
+            self._record(
+                MountKind.ENGINE_VOLUME, mount["target"], source=name, is_writable=not mount.get("read_only")
+            )
             self.has_writable_mounts |= not mount.get("read_only")
             self._warn_of_no_backup(entry, mount)
         else:
@@ -382,7 +394,7 @@ class Storage:
                 entry, f"{path} is missing or has no files, so it cannot be sent to the node", advice
             )
         self._bind(entry, folder, mount["target"], read_only)
-        self.needs.mounts[service.name, mount["target"]] = os.path.abspath(path)
+        self.needs.originals[service.name, mount["target"]] = os.path.abspath(path)
         if not read_only:
             service.warn(
                 entry,
@@ -421,6 +433,8 @@ class Storage:
         )
 
     def _bind(self, entry: Value, source: str, target: str, read_only: bool | None) -> None:
+        if not source.startswith("/"):
+            self._record(MountKind.SENT if read_only else MountKind.COPY, target, is_writable=not read_only)
         self.blocks.append(
             ("mount", entry, {"type": "bind", "source": source, "target": target, "readonly": read_only})
         )

@@ -183,7 +183,7 @@ class Adoption:
         index = [each for each in self._containers if each.service == container.service].index(container)
         for mount in (each for each in container.mounts if each["RW"] and each["Type"] in ("bind", "volume")):
             source, target = mount.get("Name") or mount["Source"], mount["Destination"]
-            expected = self._needs.mounts.get((container.service, target), "")
+            expected = self._needs.originals.get((container.service, target), "")
             if not expected and re.fullmatch("[0-9a-f]{64}", source):
                 if group.keep_anonymous_volumes:
                     inside = anonymous_folder(str(index), container.service, target)
