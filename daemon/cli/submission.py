@@ -53,7 +53,7 @@ def prepare_project(
             # its volumes decide on which node a new project runs, and so which one pulls its images
             _write_needed(session, job, needs, is_pinned_later=True)
             marked = shipment.pin()
-            if job.uses_private_network and needs.backup is not None:
+            if needs.backup is not None:
                 _write_needed(session, marked, needs)
             return marked, source
         marked = shipment.pin()

@@ -40,6 +40,7 @@ class Registered(NamedTuple):
     node_id: str
     path: str
     is_superseded: bool = False
+    has_backup: bool = False
 
 
 #: takes a folder and the project's `x-encamp`. Returns the id of the node that may mount that very folder, or "".
@@ -56,6 +57,10 @@ def _no_job(name: str) -> Job | None:
 
 def _never_vacant(volume: str) -> bool:
     return False
+
+
+def _no_nodes() -> frozenset[str]:
+    return frozenset()
 
 
 class Deployed(NamedTuple):
@@ -77,6 +82,8 @@ class Deployed(NamedTuple):
     find_node: FindNode = _no_node
     #: takes the name of a volume for anonymous volumes. True only if its nodes confirm that it has no data.
     is_vacant: Callable[[str], bool] = _never_vacant
+    #: finds the ids of the nodes that run the project.
+    running_nodes: Callable[[], frozenset[str]] = _no_nodes
 
 
 #: takes the namespace that the file names, or "", and the name of the project.
@@ -101,6 +108,7 @@ class Edition(NamedTuple):
     mounted_at: Mapping[str, tuple[str, ...]] = MappingProxyType({})
     find_node: FindNode = _no_node
     is_vacant: Callable[[str], bool] = _never_vacant
+    running_nodes: Callable[[], frozenset[str]] = _no_nodes
     #: finds another job of the project's namespace.
     find_job: Callable[[str], Job | None] = _no_job
     #: the file takes the project out of an edition that the servers guard, or may do so if its job is hidden.
@@ -171,6 +179,7 @@ def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic], de
             mounted_at=deployed.mounted_at,
             find_node=deployed.find_node,
             is_vacant=deployed.is_vacant,
+            running_nodes=deployed.running_nodes,
             find_job=lambda name: look_up(plain.get("namespace", ""), name).job,
             is_lowered=number < RELEASES_EDITION
             and (is_hidden or running >= RELEASES_EDITION)

@@ -18,6 +18,8 @@ class Service:
         self.edition = edition.number
         self.is_current = edition.is_current
         self.has_probation = edition.has_probation
+        #: what the cluster has of the project.
+        self.cluster = edition
         self.project = project
         self.name = name
         self.value = project.section("services")[name]

@@ -21,6 +21,7 @@ from daemon.compose.folders import SENT_BYTES_MAX, SENT_FILES_MAX, Filling, Home
 from daemon.compose.in_place import InPlace
 from daemon.compose.leaks import check_mounted
 from daemon.compose.service import Service
+from daemon.compose.unsaved import backup_advice
 from daemon.compose.writer import Writer
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import DiagnosticError, nearest
@@ -67,6 +68,8 @@ class Needs:
     is_current: bool = False
     deployed_job: Job | None = field(default=None, repr=False)
     place: InPlace = field(default_factory=InPlace)
+    #: the node for its new volumes; "": that of its others, or else the servers choose.
+    node_id: str = ""
     #: by the absolute form of a relative path.
     homes: dict[Path, Home] = field(default_factory=dict)
     #: the volumes of relative paths that the project does not use, because of `directory`.
@@ -216,7 +219,7 @@ class Storage:
             real = os.path.realpath(mount["local"])
             folder = os.path.realpath(self.service.project.folder)
             if not Path(real).is_relative_to(folder):
-                self._warn_of_no_backup(entry, mount)
+                self._warn_of_no_backup(entry, mount, real)
                 if folder == place.directory:
                     self.needs.link_targets.add(real)
         elif place.directory:
@@ -224,12 +227,17 @@ class Storage:
         else:
             forms.refuse(entry, "the project's folder on its node is unknown", "use an absolute path")
 
-    def _warn_of_no_backup(self, entry: Value, mount: dict[str, Any]) -> None:
-        if self.needs.backup is not None and not mount.get("read_only"):
-            advice = "`encamp volume register` makes it a volume, which can have a backup block"
-            self.service.warn(
-                entry, f"the data in {mount['source']} is not backed up with the project", advice
-            )
+    def _warn_of_no_backup(self, entry: Value, mount: dict[str, Any], path: str) -> None:
+        """`path`: where the data is on the node; "": in a network share."""
+        service, policy = self.service, self.needs.backup
+        if policy is None or mount.get("read_only"):
+            return
+        if path:
+            advice = backup_advice(path, service.project.name, policy, service.cluster)
+        else:
+            advice = "back it up on its server; or mount it on the node, and use that path here"
+        if advice:
+            service.warn(entry, f"the data in {mount['source']} is not backed up with the project", advice)
 
     def _in_volume(self, entry: Value, mount: dict[str, Any], home: Home) -> None:
         path = Path(os.path.abspath(mount["local"]))
@@ -259,7 +267,7 @@ class Storage:
         self.needs.originals[self.service.name, target] = source
         if not OF_THE_SYSTEM.fullmatch(source):
             self.data_paths.append(source)
-            self._warn_of_no_backup(entry, mount)
+            self._warn_of_no_backup(entry, mount, source)
         before = self.needs.deployed.get(self.service.name)
         is_deployed = before is not None and any(
             each.startswith(f"{source}:") for each in before.config.get("volumes", ())
@@ -340,7 +348,7 @@ class Storage:
                 MountKind.ENGINE_VOLUME, mount["target"], source=name, is_writable=not mount.get("read_only")
             )
             self.has_writable_mounts |= not mount.get("read_only")
-            self._warn_of_no_backup(entry, mount)
+            self._warn_of_no_backup(entry, mount, "")
         else:
             advice = (
                 "mount its folder by an absolute path; or create it with `encamp volume create` or `register`, "

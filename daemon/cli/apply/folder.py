@@ -368,7 +368,7 @@ class Folder:
                 raise InvalidInput(
                     f'{file}: the project "{owner}" has a volume "{volume}" too; give one of the two another `name`'
                 )
-        yield from needed(declared.job, result.needs, declared.key.region)
+        yield from needed(declared.job, result.needs, declared.key.region, is_pinned_later=True)
         yield declared
 
     def _spec(self, file: Path, stem: str, kind: str) -> Resource:

@@ -10,7 +10,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -29,7 +29,7 @@ from daemon.model.base import encode
 from daemon.model.enums import JobType
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
 from daemon.model.job import Job, JobSource, Task, TaskGroup
-from daemon.model.local_data import anonymous_paths, may_have_anonymous_volume
+from daemon.model.local_data import anonymous_paths, leaves_anonymous_volume_unused
 from daemon.model.policies import Constraint
 from daemon.model.rollout import for_region
 from daemon.model.seeds import SEEDED_SUFFIX, writable_copies
@@ -231,6 +231,8 @@ class HostVolume(Resource):
     inherits: bool = False
     #: the project's `directory` will be registered on its node.
     needs_known_node: bool = False
+    #: for that folder, if nothing else tells its node: finds the only one that could run the project, or "".
+    find_only_node: Callable[[Session], str] | None = None
     #: the name of that project.
     project: str = ""
     #: if that project is in the private network: its groups that must be on this volume's node.
@@ -351,9 +353,12 @@ class HostVolume(Resource):
         assert self.spec is not None
         nodes = (each.node_id for each in self._all(session) if each.name in self.beside)
         node_id = next(nodes, "") or self._node_of_job(session)
+        if not node_id and self.find_only_node is not None:
+            node_id = self.find_only_node(session)
         if not (node_id or self.spec.plugin_id):
             raise Conflict(
-                f"the node with {self.spec.host_path} is unknown; run the project once without `backup`"
+                f"the node with the project's folder {self.spec.host_path} is unknown; "
+                "name one with `x-encamp: {node: NAME}`"
             )
         return node_id
 
@@ -498,6 +503,14 @@ class DeclaredJob(Resource):
 
         return hidden_in_plan(diff, self.project.deployed_job, self.project.private_names)
 
+    def _create_volumes_of_images(self, session: Session) -> None:
+        """Only the pins tell which services need a volume for their backups."""
+        if self.project is None or self.project.backup is None:
+            return
+        for resource in needed(self.job, self.project, self.key.region):
+            if isinstance(resource, HostVolume) and resource.compare(session).action == CREATE:
+                resource.write(session)
+
     def look_up(self, session: Session) -> Difference:
         """Instead of `compare`: whether it exists."""
         found = {key: stored(session, key) for key in self.keys}
@@ -507,6 +520,7 @@ class DeclaredJob(Resource):
 
     def write(self, session: Session) -> int:
         """Raises: Conflict, if somebody has changed the job since it was compared."""
+        self._create_volumes_of_images(session)
         is_local = self.job.multiregion is None
         wish = {"enforce_index": is_local, "job_modify_index": self.modify_index, **self.key.at(session)}
         answer = session.call(
@@ -542,7 +556,9 @@ def project_volume(job: Job, name: str) -> DynamicVolume:
 
 
 def _own_volume(job: Job, needs: Needs, name: str) -> DynamicVolume:
-    volume = replace(project_volume(job, name), backup=needs.backup, node_id=needs.place.node_id)
+    volume = replace(
+        project_volume(job, name), backup=needs.backup, node_id=needs.place.node_id or needs.node_id
+    )
     if needs.is_current:
         from daemon.compose.abandoned import mounted_at
 
@@ -561,6 +577,34 @@ def _own_volume(job: Job, needs: Needs, name: str) -> DynamicVolume:
     return volume
 
 
+def without_volumes(job: Job, sources: set[str]) -> Job:
+    """The job without the volumes that do not exist yet, since no node could take it with them."""
+
+    def reduced(group: TaskGroup) -> TaskGroup:
+        kept = {label: each for label, each in group.volumes.items() if each.source not in sources}
+        tasks = tuple(
+            replace(task, volume_mounts=tuple(each for each in task.volume_mounts if each.volume in kept))
+            for task in group.tasks
+        )
+        return replace(group, volumes=kept, tasks=tasks)
+
+    return replace(job, task_groups=tuple(map(reduced, job.task_groups)))
+
+
+def _only_node(job: Job, session: Session) -> str:
+    from daemon.cli.compose.local_engine import Nodes
+    from daemon.cli.images.shipment import ask_hosts
+
+    try:
+        node_ids = {node.id for node in Nodes(session, job).all}
+    except PermissionDenied:
+        names = {request.source for group in job.task_groups for request in group.volumes.values()}
+        node_ids = {
+            host.id for task in ask_hosts(session, without_volumes(job, names)).tasks for host in task.hosts
+        }
+    return node_ids.pop() if len(node_ids) == 1 else ""
+
+
 def _with_deployed_pins(job: Job, deployed: Job | None) -> Job:
     """A task without a pin keeps the deployed one while the name of its image stays."""
 
@@ -573,27 +617,29 @@ def _with_deployed_pins(job: Job, deployed: Job | None) -> Job:
     return job.with_tasks(pinned)
 
 
-def _backs_up_anonymous(job: Job, group: TaskGroup, *, is_pinned_later: bool) -> bool:
-    """A spread project gets no empty volumes, which would be on any node, and be missed when that is lost."""
-    if not job.uses_private_network:
-        return group.keep_anonymous_volumes and job.colocate
+def _backs_up_anonymous(job: Job, group: TaskGroup, needs: Needs, *, is_pinned_later: bool) -> bool:
+    """A service that has no anonymous volume gets none: it would have to be restored, and would hide the real ones."""
+    if not group.keep_anonymous_volumes or not (job.colocate or job.uses_private_network):
+        return False
+    if job.colocate and anonymous_name(job.id, group.name) in needs.existing:
+        # it may have the data of an earlier image, to which a rollback returns
+        return True
     if is_pinned_later:
         return any(anonymous_paths(group, task) for task in group.tasks)
-    return may_have_anonymous_volume(group)
+    return not leaves_anonymous_volume_unused(group)
 
 
 def needed(job: Job, needs: Needs, region: str = "", *, is_pinned_later: bool = False) -> Iterator[Resource]:
     """The volumes and variables of a Compose project. `is_pinned_later`: without those that only a pin can call for."""
     from daemon.compose.folders import Filling
 
-    if job.uses_private_network:
-        job = _with_deployed_pins(job, needs.deployed_job)
+    job = _with_deployed_pins(job, needs.deployed_job)
     names = dict(needs.volumes)
     if needs.backup is not None:
         groups = (
             group
             for group in job.task_groups
-            if _backs_up_anonymous(job, group, is_pinned_later=is_pinned_later)
+            if _backs_up_anonymous(job, group, needs, is_pinned_later=is_pinned_later)
         )
         names |= {anonymous_name(job.id, group.name): True for group in groups}
     homes = {home.volume: home for home in needs.homes.values()}
@@ -618,6 +664,7 @@ def needed(job: Job, needs: Needs, region: str = "", *, is_pinned_later: bool = 
             inherits=has_copies,
             project=job.id,
             needs_known_node=needs.place.volume in names and needs.place.volume in beside,
+            find_only_node=partial(_only_node, job) if name == needs.place.volume else None,
         )
     for path, items in needs.variables.items():
         yield Secrets(Key("variable", region, job.namespace, path), items)

@@ -18,7 +18,7 @@ from daemon.cli.text import clean
 from daemon.cli.uploads.folders import read_folders
 from daemon.cli.views import plan as view
 from daemon.model.errors import Conflict, PermissionDenied
-from daemon.model.job import Job, TaskGroup
+from daemon.model.job import Job
 
 if TYPE_CHECKING:
     from daemon.cli.apply.resources import Key
@@ -59,7 +59,9 @@ def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbos
             if job.uses_private_network:
                 new_volumes = tuple(sorted(names))
             else:
-                job = _without(job, names)
+                from daemon.cli.apply.resources import without_volumes
+
+                job = without_volumes(job, names)
         for region in job.multiregion.names if job.multiregion is not None else [settings.region]:
             at: dict[str, Any] = {"namespace": job.namespace, "region": region, "new_volumes": new_volumes}
             answer = session.call(JOB_PLAN, job=job, diff=diff or json_output, timeout_s=PLAN_S, **at)
@@ -111,17 +113,3 @@ def _require_rights_of_submitter(session: Session, job: Job, needs: Needs) -> No
     except PermissionDenied as refusal:
         if "register-job" not in refusal.details.get("capabilities", ()):
             raise
-
-
-def _without(job: Job, sources: set[str]) -> Job:
-    """The job without the volumes that do not exist yet, since no node could take it with them."""
-
-    def reduced(group: TaskGroup) -> TaskGroup:
-        kept = {label: each for label, each in group.volumes.items() if each.source not in sources}
-        tasks = tuple(
-            replace(task, volume_mounts=tuple(each for each in task.volume_mounts if each.volume in kept))
-            for task in group.tasks
-        )
-        return replace(group, volumes=kept, tasks=tasks)
-
-    return replace(job, task_groups=tuple(map(reduced, job.task_groups)))

@@ -307,7 +307,7 @@ class Adoption:
             for number in (signal.SIGTERM, signal.SIGHUP):
                 handlers.callback(signal.signal, number, signal.signal(number, signal.default_int_handler))
             with ExitStack() as unused:
-                node_id = self._create_volumes(unused)
+                node_id = self._create_volumes(job, unused)
                 self._stop_containers(undo)
                 for name, sources in self._copies.items():
                     count = volume_archives.upload(session, name, user_engine.archive(sources), **self._at)
@@ -325,7 +325,7 @@ class Adoption:
             session.call(JOB_REGISTER, job=job, submission=source, **self._at)
         return 0
 
-    def _create_volumes(self, unused: ExitStack) -> str:
+    def _create_volumes(self, pinned: Job, unused: ExitStack) -> str:
         """Returns the id of their node."""
         session, needs, node_id = self._session, self._needs, self._node.id if self._node else ""
         own = {name for name, is_own in needs.volumes.items() if is_own} - {needs.place.volume}
@@ -342,7 +342,8 @@ class Adoption:
                 partial(session.call, VOLUME_DELETE, id=volume.id, **self._at),
             )
             node_id = session.call(VOLUME_GET, id=volume.id, **self._at).volume.node_id
-        for each in needed(self._job, needs):
+        needs.node_id = node_id
+        for each in needed(pinned, needs):
             if each.compare(session).action:
                 each.write(session)
         return node_id

@@ -69,7 +69,7 @@ def _needed_rights(
             yield Right(request.mount_capability, request.source), "mount it"
     if asks_about_data(job, needs):
         yield Right("host-volume-create"), "check that the update hides no data"
-    for resource in needed(job, needs):
+    for resource in needed(job, needs, is_pinned_later=True):
         if isinstance(resource, Secrets):
             read = Right("read-variables", resource.key.name)
             write = Right("write-variables", resource.key.name)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
-from functools import partial
+from functools import cache, partial
 from types import MappingProxyType
 
 from msgspec.structs import replace
@@ -70,14 +70,24 @@ def deployed(session: Session, namespace: str, name: str) -> Deployed:
         has_private_network=known.has_private_network,
         common_level=known.common_level,
         registered={
-            each.copy_of or each.name: Registered(each.node_id, each.host_path, bool(each.copy_of))
+            each.copy_of or each.name: Registered(
+                each.node_id, each.host_path, bool(each.copy_of), each.backup is not None
+            )
             for each in sorted(records, key=lambda each: not each.copy_of)
             if not each.plugin_id
         },
         mounted_at={each.name: each.mounted_at for each in records if not each.copy_of},
         find_node=partial(node_with, session, namespace),
         is_vacant=partial(is_vacant, session, records),
+        running_nodes=cache(partial(_running_nodes, session, namespace, name)),
     )
+
+
+def _running_nodes(session: Session, namespace: str, name: str) -> frozenset[str]:
+    with suppress(NotFound, InvalidInput, PermissionDenied):
+        pages = session.pages(ALLOC_LIST, job=name, namespace=namespace)
+        return frozenset(alloc.node_id for page in pages for alloc in page.allocations if not alloc.terminal)
+    return frozenset()
 
 
 def require_admission(session: Session, job: Job, check_index: int | None = None) -> JobDiff | None:

@@ -357,8 +357,8 @@ def test_anonymous_volumes_without_data_hinder_no_rename_and_no_restore(agent, p
     project.run()
     project.shell("touch /data/row", "store")
     project.check_and_write("saved")
-    agent.run("volume", "backup", "shop-named", limit_s=300)
-    assert "shop.web.anonymous" in agent.run("volume", "restore", "-job", "shop", limit_s=300).stderr
+    agent.run("volume", "backup", "-job", "shop", limit_s=300)
+    agent.run("volume", "restore", "-job", "shop", limit_s=300)
     project.check_and_write("restored")
 
     agent.run("job", "stop", "-purge", "shop", limit_s=60)

@@ -75,9 +75,11 @@ class Cluster:
 
         return replace(result.job, namespace="default").with_tasks(pinned), result.needs
 
-    async def deploy(self, *services, top="spread: true"):
+    async def deploy(self, *services, top="spread: true", has_empty_volumes=False):
+        """`has_empty_volumes`: as in version 0.5, `backup` gives every service a volume."""
         job, needs = self.converted(*services, top=top)
-        for volume in needed(job, needs):
+        unpinned = job.with_tasks(lambda _, task: replace(task, image_pin=None))
+        for volume in needed(unpinned if has_empty_volumes else job, needs):
             assert isinstance(volume, HostVolume)
             nodes = {known.name: known.node_id for known in self.state.volumes.all()}
             if volume.key.name not in nodes:
@@ -185,7 +187,7 @@ async def test_only_services_that_share_a_volume_stay_together(cluster):
 
 
 async def test_a_project_with_backups_spreads_and_gathers_again_around_its_data(cluster):
-    await cluster.deploy(DB, web(), top="spread: false" + BACKUP)
+    await cluster.deploy(DB, web(), top="spread: false" + BACKUP, has_empty_volumes=True)
     home = cluster.volumes()["shop.web.anonymous"]
     await cluster.deploy(DB, web(), top="spread: true" + BACKUP)
     assert cluster.nodes("db") == [home] and len(set(cluster.nodes("web"))) == 2

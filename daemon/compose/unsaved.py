@@ -1,0 +1,51 @@
+"""Says how to back up a host path that the backups of its project leave out. Pure."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shlex
+from pathlib import PurePath
+
+from daemon.compose.edition import Edition
+from daemon.model.volume import BackupPolicy
+
+
+def backup_advice(path: str, project: str, policy: BackupPolicy, edition: Edition) -> str:
+    """ "": a registered volume backs it up."""
+    path = os.path.normpath(path)
+    namespace = edition.job.namespace if edition.job is not None else "default"
+    options = [] if namespace == "default" else ["-namespace", namespace]
+    node_ids = edition.running_nodes()
+    covering = {
+        name: volume
+        for name, volume in edition.registered.items()
+        if PurePath(path).is_relative_to(volume.path) and (not node_ids or volume.node_id in node_ids)
+    }
+    if any(volume.has_backup and not volume.is_superseded for volume in covering.values()):
+        return ""
+    for name, volume in covering.items():
+        if volume.is_superseded:
+            return f'the volume "{name}" has another directory now, which `encamp volume status {name}` shows'
+        command = _register_command(name, volume.node_id, volume.path, policy, [*options, "-id", name])
+        return f'to back up the volume "{name}", run: {command}'
+    label = re.sub(r"[^a-z0-9]+", "-", PurePath(path).name.lower()).strip("-") or "data"
+    node_id = min(node_ids) if len(node_ids) == 1 else "NODE"
+    lookup = "" if len(node_ids) == 1 else ", with the id from `encamp node status` for NODE"
+    command = _register_command(f"{project}-{label}", node_id, path, policy, options)
+    return f"to back it up as a volume, run this{lookup}: {command}"
+
+
+def _register_command(name: str, node_id: str, path: str, policy: BackupPolicy, options: list[str]) -> str:
+    settings = {
+        "target": policy.target,
+        "cron": policy.cron,
+        "time_zone": policy.time_zone,
+        "keep": policy.keep,
+    }
+    backup = {key: value for key, value in settings.items() if value} | {"stop_tasks": True}
+    file = json.dumps(
+        {"name": name, "node_id": node_id, "host_path": path, "backup": backup}, ensure_ascii=False
+    )
+    return f"echo {shlex.quote(file)} | {shlex.join(['encamp', 'volume', 'register', *options, '-'])}"

@@ -1,0 +1,39 @@
+"""What a Compose project needs for a recovery: volumes with backups, its files, and the settings of a node."""
+
+from contextlib import closing
+
+import pytest
+
+from tests.support.engine import api
+from tests.support.images import busybox_tar, import_image
+from tests.system.agents.test_compose_mounts import IDLE, Project
+from tests.system.docs.test_compose_page import (
+    agent,
+    make_agent,
+    private_engine,
+    private_runtime_directory,
+    pytestmark,
+)
+
+__all__ = ["agent", "make_agent", "private_engine", "private_runtime_directory", "pytestmark"]
+
+
+def backed_up(agent):
+    return {volume["Name"]: bool(volume["Backup"]) for volume in agent.json("volume", "list", "-json")}
+
+
+@pytest.mark.parametrize("command", [("job", "run"), pytest.param(("apply", "-yes"), marks=pytest.mark.long)])
+def test_a_service_gets_a_volume_with_the_first_image_that_has_one(agent, private_engine, tmp_path, command):
+    (tmp_path / "backups").mkdir()
+    agent.run("backup-target", "apply", agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"'))
+    project = Project(agent, private_engine, tmp_path / "stacks/shop", ["./empty:/empty"])
+    project.settings = {"backup": {"target": "nas"}, "directory": str(project.folder)}
+    project.file()
+    agent.run(*command, str(project.folder), limit_s=120)
+    assert backed_up(agent) == {"shop..folder": True}
+    with closing(api(private_engine.endpoint)) as client:
+        import_image(client, "store:1", busybox_tar(), ["VOLUME /data"])
+    project.others = {"store": IDLE | {"image": "store:1"}}
+    project.file()
+    agent.run(*command, str(project.folder), limit_s=120)
+    assert backed_up(agent) == {"shop..folder": True, "shop.store.anonymous": True}

@@ -1,0 +1,70 @@
+"""What the `backup` key of a project covers, and what it says about the rest."""
+
+import shlex
+
+import pytest
+from msgspec.structs import replace
+
+from daemon.cli.apply.resources import needed
+from daemon.compose.edition import Deployed, Registered
+from daemon.jobspec.diagnostics import render
+from daemon.jobspec.volume_file import read_volume
+from daemon.model.pins import ImagePin
+from tests.support.compose_projects import one, read
+
+BACKUP = "name: p\nx-encamp: {backup: {target: nas, cron: '0 3 * * *', keep: {daily: 7}}}"
+NODE_ID = "3c9e0000-0000-4000-8000-000000000000"
+
+
+@pytest.mark.parametrize(
+    ("mounts", "of_image", "exists", "is_backed_up"),
+    [
+        ("[]", (), False, False),
+        ("[]", ("/data",), False, True),
+        ("['/srv/a:/data']", ("/data",), False, False),
+        ("[/data]", (), False, True),
+        ("[]", None, False, True),
+        ("[]", (), True, True),
+    ],
+)
+def test_only_a_service_that_may_have_anonymous_volumes_gets_a_volume_for_them(
+    tmp_path, mounts, of_image, exists, is_backed_up
+):
+    deployed = Deployed(None, 6, common_level=6, volumes=frozenset(["p.app.anonymous"] * exists))
+    result = read(tmp_path, one(f"volumes: {mounts}", BACKUP), lambda *_: deployed)
+    pin = None if of_image is None else ImagePin(image="app:1", contents={"amd64": "a"}, volumes=of_image)
+    job = result.job.with_tasks(lambda _, task: replace(task, image_pin=pin))
+    targets = {volume.key.name: volume.spec.backup.target for volume in needed(job, result.needs)}
+    assert targets == ({"p.app.anonymous": "nas"} if is_backed_up else {})
+
+
+def warnings(folder, **registered):
+    deployed = Deployed(
+        None, 6, common_level=6, registered=registered, running_nodes=lambda: frozenset({NODE_ID})
+    )
+    result = read(folder, one("volumes: ['/mnt/data/pictures:/a']", BACKUP), lambda *_: deployed)
+    return [warning for warning in result.warnings if "not backed up" in warning.summary]
+
+
+def test_the_advice_for_a_host_path_is_a_complete_volume_file(tmp_path):
+    [warning] = warnings(tmp_path)
+    text = shlex.split(warning.suggestion.partition(": echo ")[2])[0]
+    volume, problems = read_volume(text.encode(), "file", new_id=NODE_ID, register=True)
+    assert not problems and (volume.node_id, volume.host_path) == (NODE_ID, "/mnt/data/pictures")
+    assert (volume.backup.target, volume.backup.keep, volume.backup.stop_tasks) == ("nas", {"daily": 7}, True)
+
+
+@pytest.mark.parametrize(
+    ("volume", "advice"),
+    [
+        (Registered(NODE_ID, "/mnt/data/pictures", has_backup=True), ""),
+        (Registered(NODE_ID, "/mnt/data", has_backup=True), ""),
+        (Registered(NODE_ID, "/mnt/data/pictures"), "volume register -id pics -"),
+        (Registered(NODE_ID, "/mnt/data/pictures/2020", has_backup=True), "volume register -\n"),
+        (Registered("other", "/mnt/data/pictures", has_backup=True), "volume register -\n"),
+        (Registered(NODE_ID, "/mnt/data/pictures", True, has_backup=True), "another directory"),
+    ],
+)
+def test_the_warning_ends_when_a_volume_backs_the_path_up(tmp_path, volume, advice):
+    text = render(warnings(tmp_path, pics=volume))
+    assert advice in text and bool(text) == bool(advice)
