@@ -15,6 +15,7 @@ from daemon.model.launch import Launches
 from daemon.model.metrics import AllocMetric
 from daemon.model.one_off import RUNS_SINCE
 from daemon.model.outlook import GroupOutlook
+from daemon.model.project_files import ProjectFiles
 from daemon.model.scaling import ScalingEvent
 from daemon.model.summary import GroupSummary
 
@@ -154,6 +155,18 @@ class JobVersionsResponse(Answer, frozen=True, kw_only=True):
 
     versions: tuple[Job, ...] = ()
     diffs: tuple[JobDiff, ...] = ()
+
+
+class JobFilesRequest(Write, frozen=True, kw_only=True):
+    """The Compose files of a version; -1: the latest. It is a write so that the audit log has it."""
+
+    id: str
+    version: int = -1
+
+
+class JobFilesResponse(Answer, frozen=True, kw_only=True):
+    version: int
+    files: ProjectFiles
 
 
 class JobSourceRequest(Query, frozen=True, kw_only=True):
@@ -351,6 +364,9 @@ JOB_VERSIONS = Operation(
 JOB_SOURCE = Operation(
     "Job.GetJobSubmission", JobSourceRequest, JobSourceResponse, Kind.READ,
     needs=InNamespace("read-job", of=Target("job")), http="GET /v1/job/{id}/submission")
+JOB_FILES = Operation(
+    "Job.RevealFiles", JobFilesRequest, JobFilesResponse, Kind.IDEMPOTENT,
+    needs=InNamespace("read-job", of=Target("job")), http="PUT /v1/job/{id}/files/reveal")
 JOB_DEREGISTER = Operation(
     "Job.Deregister", JobDeregisterRequest, EvalIdResponse, Kind.WRITE,
     needs=InNamespace("deregister-job"), http="DELETE /v1/job/{id}")

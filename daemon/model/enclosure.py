@@ -3,6 +3,7 @@
 from typing import ClassVar
 
 from daemon.model.base import Wire
+from daemon.model.project_files import ProjectFiles
 
 ENCRYPTED_ENV_SINCE = 6
 
@@ -29,6 +30,8 @@ class Enclosure(Wire, frozen=True, kw_only=True):
     tasks: tuple[TaskValues, ...] = ()
     #: for `Job.env_file_tasks`. Older servers drop it.
     env_file_tasks: tuple[str, ...] | None = None
+    #: for `Job.files_id`; without files, if they are too large. Older servers drop it.
+    files: ProjectFiles | None = None
 
     def by_task(self) -> dict[tuple[str, str], dict[str, str]]:
         """The values by the names of group and task."""

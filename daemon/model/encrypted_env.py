@@ -49,6 +49,8 @@ def value_keys(versions: Iterable[Job]) -> set[str]:
 
 
 def _value_ids(job: Job) -> Iterator[str]:
+    if job.files_id:
+        yield job.files_id
     yield from (override.value_id for override in job.env_overrides)
     for task in job.tasks:
         yield from task.encrypted_ids.values()

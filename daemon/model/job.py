@@ -546,6 +546,9 @@ class Job(Wire, frozen=True, kw_only=True):
     #: not in Nomad, of a Compose project; None: not recorded. It restates the tasks, so it is no part of the spec. Not
     #: in `newer`: the servers store it from MOUNTS_SINCE on, and nodes need not understand it.
     mounts: tuple[Mount, ...] | None = None
+    #: set by the servers: see daemon/model/project_files.py. "": its files were too large; None: it came without any.
+    #: Like `mounts`, it is no part of the spec.
+    files_id: str | None = None
     #: not in Nomad, and only in a request. Not in `newer`: older servers have no use for what they drop of it.
     enclosure: Enclosure | None = None
     create_index: int = 0

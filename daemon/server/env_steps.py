@@ -76,6 +76,15 @@ def inherit_overrides(submission: Submission) -> Job:
     return with_overrides(job, state.env_overrides(*job.key))
 
 
+def drop_foreign_files(submission: Submission) -> Job:
+    """A submitted job may only name the files of a kept version, and no other encrypted value."""
+    job = submission.job
+    if job.files_id is None:
+        return job
+    kept_ids = {version.files_id for version in submission.state.job_versions(*job.key)}
+    return job if job.files_id in kept_ids else replace(job, files_id=None)
+
+
 def warn_of_overrides(submission: Submission) -> Iterator[str]:
     job = submission.job
     if not job.env_overrides:

@@ -163,6 +163,7 @@ def _bare(job: Job) -> Job:
         commit="",
         env_file_tasks=None,
         mounts=None,
+        files_id=None,
         is_undone_on_failure=False,
         excused_groups=(),
         restricted=None,

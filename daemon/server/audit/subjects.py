@@ -60,6 +60,7 @@ NAMED = {
     "Rollout.Stage": _JOB,
     "Rollout.Unblock": "job_id",
     "Job.Deregister": "id | purge global_ no_shutdown_delay",
+    "Job.RevealFiles": "id | version",
     "Job.Evaluate": "id | force_reschedule",
     "Job.Dispatch": "job_id | priority",
     "Periodic.Force": "job_id | group",

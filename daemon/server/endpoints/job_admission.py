@@ -76,6 +76,7 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Change(job_steps.keep_stored_fields),
     Change(env_steps.assign_ids),
     Change(env_steps.inherit_overrides),
+    Change(env_steps.drop_foreign_files),
     Change(job_steps.drop_fields_of_newer_levels),
     Change(job_steps.preserve_resources),
     Change(job_steps.preserve_counts),

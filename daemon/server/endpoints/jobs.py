@@ -19,6 +19,7 @@ from daemon.model.env_overrides import WaitingEnv
 from daemon.model.errors import InvalidInput, NotFound, NotLeader
 from daemon.model.job import Job, JobSource
 from daemon.model.job_kinds import is_parent
+from daemon.model.project_files import FILES_SINCE
 from daemon.model.rebalance import REPAIR_ADVICE
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.auth.tokens import TokenStore
@@ -28,6 +29,7 @@ from daemon.server.controllers.ingress.status import Status
 from daemon.server.controllers.launches.periodic import next_ns
 from daemon.server.endpoints.dry_run import DryRunner
 from daemon.server.endpoints.job_admission import JobAdmission
+from daemon.server.endpoints.project_files import with_files
 from daemon.server.endpoints.rollouts import RolloutEndpoints
 from daemon.server.leader import Leader
 from daemon.server.places import require_priority
@@ -83,9 +85,14 @@ class JobEndpoints:
         if request.job.multiregion is not None:
             return await self.rollouts.register(request, call)
         enclosure = request.job.enclosure or Enclosure()
-        if enclosure.tasks:
+        files = enclosure.files if self._context.state.feature_level >= FILES_SINCE else None
+        if enclosure.tasks or files is not None:
             await self._tokens.need_key()
         job, source, warnings = self._prepare(request, call)
+        values = self._values.sealed(job, enclosure)
+        if files is not None:
+            job, of_files = with_files(self._context, self._values, job, files)
+            values += of_files
         # a periodic or parameterized job is launched, never run itself
         evaluation = (
             None
@@ -97,7 +104,7 @@ class JobEndpoints:
                 time_ns=self._context.clock.now_ns(),
                 job=job,
                 source=source,
-                values=self._values.sealed(job, enclosure) if has_encrypted_env(job) else None,
+                values=values if has_encrypted_env(job) or job.files_id else None,
                 evaluation=evaluation,
                 enforce_index=request.job_modify_index if request.enforce_index else None,
                 next_launch_ns=next_ns(job, None, self._context.clock.wall_ns()),

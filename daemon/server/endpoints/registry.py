@@ -49,6 +49,7 @@ from daemon.server.endpoints.nodes import NodeEndpoints
 from daemon.server.endpoints.operator import OperatorEndpoints
 from daemon.server.endpoints.pins import PinEndpoints
 from daemon.server.endpoints.private_network import PrivateNetworkEndpoints
+from daemon.server.endpoints.project_files import ProjectFileEndpoints
 from daemon.server.endpoints.quotas import QuotaEndpoints
 from daemon.server.endpoints.rebalance import RebalanceEndpoints
 from daemon.server.endpoints.registry_logins import RegistryLoginEndpoints
@@ -176,6 +177,7 @@ def endpoints(parts: Parts) -> list[object]:
         VersionEndpoints(context, leader, admission),
         DataRollbackEndpoints(context, leader, admission),
         EnvEndpoints(context, admission, parts.tokens),
+        ProjectFileEndpoints(context, parts.tokens),
         LogArchiveEndpoints(context, parts.to_node),
         RemovalPreflightEndpoints(context, leader, parts.to_node, parts.registry_logins),
         *_network_endpoints(parts),

@@ -73,7 +73,7 @@ def revert_entry(
         time_ns=again.submit_time_ns,
         job=again,
         source=source,
-        values=() if has_encrypted_env(again) else None,
+        values=() if has_encrypted_env(again) or again.files_id else None,
         evaluation=evaluation,
         enforce_index=job.job_modify_index,
         next_launch_ns=next_ns(again, None, context.clock.wall_ns()),

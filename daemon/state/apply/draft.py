@@ -112,7 +112,7 @@ class Draft(PlainDraft):
             self.remove(self.tables.bindings, job.key)
         for group_name in job.schedules:
             self.remove(self.tables.schedules, (*job.key, group_name))
-        self._forget_values(job, (job, *(self.tables.old_versions.pop(job.key) or ())))
+        self.forget_values(job, (job, *(self.tables.old_versions.pop(job.key) or ())))
         self.tables.sources.pop(job.key)
         self._summary.forget(job.key)
         if self.tables.summaries.pop(job.key) is not None:
@@ -296,7 +296,7 @@ class Draft(PlainDraft):
             elif row is not None:
                 self.put(tables.launches, row)
             if child.run is not None:
-                self._forget_values(child, (child,))
+                self.forget_values(child, (child,))
         if self._removed:
             for former in former_nodes(tables, self._removed, self.day_ns):
                 self.put(tables.former_nodes, former)
@@ -345,13 +345,13 @@ class Draft(PlainDraft):
         kept = trimmed_versions(old, needed, keeps_revert=tables.feature_level >= 4)
         if len(kept) != len(old):
             tables.old_versions.put(key, kept)
-            self._forget_values(job, old)
+            self.forget_values(job, old)
             sources = tables.sources.get(key)
             if sources:
                 live = {job.version, *(version.version for version in kept)}
                 tables.sources.put(key, {number: text for number, text in sources.items() if number in live})
 
-    def _forget_values(self, job: Job, versions: Collection[Job]) -> None:
+    def forget_values(self, job: Job, versions: Collection[Job]) -> None:
         """Remove the encrypted values of these versions of a job, unless a kept version or a live run needs them."""
         tables = self.tables
         if not len(tables.encrypted_values) or not (keys := value_keys(versions)):

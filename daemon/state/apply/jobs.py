@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
 from daemon.model.deployment import is_to_retry
-from daemon.model.encrypted_env import value_keys
+from daemon.model.encrypted_env import EncryptedValue, value_keys
 from daemon.model.enums import DesiredStatus, EvalStatus, JobStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, index_conflict
 from daemon.model.evaluation import Evaluation
@@ -51,6 +51,8 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
         if spec.env_file_tasks not in (None, stored.env_file_tasks):
             job = replace(stored, env_file_tasks=spec.env_file_tasks, modify_index=draft.index)
             draft.put_job(job)
+        if spec.files_id not in (None, job.files_id):
+            job = _with_new_files(draft, job, spec, command.values or ())
         latest = draft.tables.deployments.latest(job.key)
         if latest is not None and latest.job_version == job.version and is_to_retry(latest):
             draft.put_deployment(replace(latest, retried=True))
@@ -66,6 +68,17 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
             if (after := resubmitted(job, alloc)) is not alloc:
                 draft.put_alloc(alloc, replace(after, modify_index=draft.index, modify_time_ns=draft.time_ns))
     _finish(draft, job, changed, command.evaluation)
+
+
+def _with_new_files(draft: Draft, stored: Job, spec: Job, values: tuple[EncryptedValue, ...]) -> Job:
+    """Files that make the same job, such as those with another comment, replace the ones of its version."""
+    job = replace(stored, files_id=spec.files_id, mounts=spec.mounts, modify_index=draft.index)
+    draft.put_job(job)
+    for value in values:
+        if value.id == job.files_id:
+            draft.put(draft.tables.encrypted_values, value)
+    draft.forget_values(job, (stored,))
+    return job
 
 
 def resubmitted(job: Job, alloc: Allocation) -> Allocation:

@@ -91,6 +91,7 @@ def derive_run(parent: Job, group: TaskGroup, spec: RunSpec, id_: str, now_ns: i
         env_overrides=(),
         env_file_tasks=None,
         mounts=None,
+        files_id=None,
         is_undone_on_failure=False,
         excused_groups=(),
     )
