@@ -59,7 +59,9 @@ def prepare_project(
         marked = shipment.pin()
     if needs.successor is not None and updates.has_new_images(job, marked, needs.deployed_job):
         successor, source, needs = needs.successor
-        marked = updates.with_images_of(marked, replace(job, task_groups=successor.task_groups))
+        marked = updates.with_images_of(
+            marked, replace(job, task_groups=successor.task_groups, mounts=successor.mounts)
+        )
     _write_needed(session, marked, needs)
     return marked, source
 

@@ -48,7 +48,7 @@ def check_build(service: Service) -> None:
 
 def _text(files: Files, path: str) -> str:
     with suppress(DiagnosticError):
-        return files.text(path, None).text
+        return files.text(path, None, is_kept=False).text
     return ""
 
 

@@ -35,6 +35,8 @@ class Files:
         self.included: set[str] = set()
         #: the real paths of the files from which variables were read.
         self.env_files: set[str] = set()
+        #: the contents of the Compose files and of those with variables, by their absolute paths.
+        self.configuration: dict[str, bytes] = {}
 
     def _checked(self, path: str, place: Range | None) -> Path:
         self._reads += 1
@@ -66,11 +68,14 @@ class Files:
         except OSError as failure:
             raise DiagnosticError(error(f"{path} cannot be read: {failure.strerror}", place)) from None
 
-    def text(self, path: str, place: Range | None) -> Source:
-        """A text file. Raises: DiagnosticError."""
-        source, found = decode_text(self.data(path, place), path)
+    def text(self, path: str, place: Range | None, *, is_kept: bool = True) -> Source:
+        """A text file. `is_kept`: it is a part of the `configuration`. Raises: DiagnosticError."""
+        data = self.data(path, place)
+        source, found = decode_text(data, path)
         if found:
             raise DiagnosticError(*found)
+        if is_kept:
+            self.configuration[os.path.abspath(path)] = data
         return source
 
     def env_text(self, path: str, place: Range | None) -> Source:
@@ -154,6 +159,8 @@ class Project:
     contradicted: Mapping[str, list[str]]
     #: the services that have an `env_file`, even if that is optional and missing.
     with_env_file: tuple[str, ...]
+    #: with which it was loaded.
+    options: Options
 
     def section(self, name: str) -> dict[str, Value]:
         """The services, the volumes, and so on."""
@@ -208,7 +215,7 @@ def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
     whole.data["services"].data = services
     with_env_file = tuple(sorted(loader.with_env_file & services.keys()))
     return Project(
-        name, whole, environment, files, folder, unread, disabled, loader.contradicted, with_env_file
+        name, whole, environment, files, folder, unread, disabled, loader.contradicted, with_env_file, options
     )
 
 

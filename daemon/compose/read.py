@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from daemon.compose.abandoned import abandoned, covered, must_stop_first
 from daemon.compose.convert import convert
 from daemon.compose.edition import Edition, LookUp, choose
+from daemon.compose.kept_files import files_of
 from daemon.compose.project import Options, Project, load
 from daemon.compose.storage import Needs
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, ordered, warning
@@ -28,6 +29,7 @@ from daemon.model.defaults import canonicalize
 from daemon.model.editions import RELEASES_EDITION
 from daemon.model.enclosure import Enclosure
 from daemon.model.job import Job, JobSource
+from daemon.model.project_files import TOO_LARGE, ProjectFiles
 from daemon.model.wording import many
 
 _ABOUT_DATA = re.compile(r'the volume "|are lost|not backed up|relative paths')
@@ -56,10 +58,20 @@ def read_compose(data: bytes, name: str, options: Options, look_up: LookUp | Non
                     )
                 )
             project, edition = _load(source, options, look_up, found)
-            return _counted(_update(project, edition, options, name, found))
+            files = files_of(project, name, data)
+            if files.is_too_large:
+                found.append(warning(TOO_LARGE, None))
+                files = ProjectFiles()
+            return _counted(_with_files(_update(project, edition, options, name, found), files))
     except DiagnosticError as failure:
         found += failure.diagnostics
     return _counted(ComposeResult(None, ordered(found), JobSource()))
+
+
+def _with_files(result: ComposeResult, files: ProjectFiles) -> ComposeResult:
+    if result.job is None or result.job.enclosure is None:
+        return result
+    return replace(result, job=replace(result.job, enclosure=replace(result.job.enclosure, files=files)))
 
 
 def mounted_paths(data: bytes, name: str, options: Options) -> dict[Path, bool]:

@@ -1,5 +1,7 @@
 """What a Compose project needs for a recovery: volumes with backups, its files, and the settings of a node."""
 
+import shlex
+import shutil
 from contextlib import closing
 
 import pytest
@@ -37,3 +39,17 @@ def test_a_service_gets_a_volume_with_the_first_image_that_has_one(agent, privat
     project.file()
     agent.run(*command, str(project.folder), limit_s=120)
     assert backed_up(agent) == {"shop..folder": True, "shop.store.anonymous": True}
+
+
+def test_the_files_of_a_project_come_back_and_make_the_same_job(agent, private_engine, tmp_path):
+    project = Project(agent, private_engine, tmp_path / "shop", ["named:/named"])
+    project.others = {"db": IDLE | {"environment": {"PASSWORD": "$PASSWORD"}}}
+    (project.folder / "live.env").write_text("PASSWORD=hunter2 # from the manager")
+    project.run("-env-file", str(project.folder / "live.env"))
+    shutil.rmtree(project.folder)
+    agent.stop()
+    agent.start()
+    said = agent.run("job", "source", "shop", str(tmp_path / "back")).stdout
+    assert (tmp_path / "back/live.env").read_text() == "PASSWORD=hunter2 # from the manager"
+    planned = agent.run(*shlex.split(said.partition("run: encamp ")[2]))
+    assert "+/-" not in planned.stdout
