@@ -17,6 +17,7 @@ import msgspec
 from msgspec.structs import replace
 
 from daemon.config.address_templates import render_addresses
+from daemon.config.allowed import ALLOWED_FILE, add_allowed
 from daemon.config.audit import audit_settings
 from daemon.config.consul import take_consul
 from daemon.config.http import HEADERS, HTTP, UI
@@ -87,13 +88,16 @@ def load_config(
     if unreadable or any(document.body is None for document in documents):
         # settings in an unreadable file would otherwise be reported as missing
         _refuse([*found, *(each for document in documents for each in document.found)])
-    for document in documents:
-        found += _add(layers, document)
+    allowed = Layers()
+    for (name, _), document in zip(files, documents, strict=True):
+        found += _add(allowed if Path(name).name == ALLOWED_FILE else layers, document)
     add_joined_servers(layers)
     for key, value in (overrides or {}).items():
         text = "" if isinstance(value, dict | list | tuple) else str(value)
         layers.put(tuple(key.split(".")), value, Source(f"flag {key}", text).range(0, len(text)))
     found += apply_options(layers)
+    if allowed.values:
+        add_allowed(layers, allowed)
     found += render_addresses(layers)
     config, problems = build_config(layers, dev=dev)
     found += problems
@@ -104,6 +108,14 @@ def load_config(
     ignored = (f"{each.range}: {each.summary}" if each.range else each.summary for each in ordered(found))
     of_vaults = vault_warnings(config.vaults) if config.client.enabled else ()
     return msgspec.structs.replace(config, warnings=(*ignored, *doubtful(config, layers), *of_vaults))
+
+
+def read_layer(path: Path) -> Layers:
+    """What one file sets by itself. Raises: ConfigErrors, OSError."""
+    layers = Layers()
+    document = _read(str(path), path.read_bytes())
+    _refuse(document.found if document.body is None else _add(layers, document))
+    return layers
 
 
 def _refuse(found: list[Diagnostic]) -> None:
