@@ -11,6 +11,7 @@ import re
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
@@ -59,7 +60,7 @@ var_file_option = option(
 )
 
 
-def file_options(function: Callable[..., Any]) -> Callable[..., Any]:
+def file_options(function: Callable[..., Any], *, is_required: bool = True) -> Callable[..., Any]:
     """The options of all commands that read a job file."""
     for wrap in (
         option("-hcl1", "hcl1", is_flag=True, help="Parse the file in the classic dialect (HCL1)."),
@@ -67,10 +68,10 @@ def file_options(function: Callable[..., Any]) -> Callable[..., Any]:
         var_file_option,
     ):
         function = wrap(function)
-    return compose_options(function)
+    return compose_options(function, is_required=is_required)
 
 
-def compose_options(function: Callable[..., Any]) -> Callable[..., Any]:
+def compose_options(function: Callable[..., Any], *, is_required: bool = True) -> Callable[..., Any]:
     """The options of `file_options` that apply to a Compose file."""
     repeated: dict[str, Any] = {"multiple": True, "metavar": "FILE"}
     for wrap in (
@@ -102,20 +103,26 @@ def compose_options(function: Callable[..., Any]) -> Callable[..., Any]:
         ),
         var_option,
         click.argument(
-            "file", metavar="FILE", required=False, callback=_main_file, shell_complete=_complete_file
+            "file",
+            metavar="FILE" if is_required else "[FILE]",
+            required=False,
+            callback=partial(_main_file, is_required=is_required),
+            shell_complete=_complete_file,
         ),
     ):
         function = wrap(function)
     return function
 
 
-def _main_file(ctx: click.Context, param: click.Parameter, file: str | None) -> str | None:
+def _main_file(
+    ctx: click.Context, param: click.Parameter, file: str | None, *, is_required: bool
+) -> str | None:
     """As in Compose, it may be the first -f, or the Compose file of a folder."""
     if file is None and ctx.params.get("overrides"):
         file, *ctx.params["overrides"] = ctx.params["overrides"]
     if file is None and ctx.command.name == "deploy":
         file = "."
-    if file is None and not ctx.resilient_parsing:
+    if file is None and is_required and not ctx.resilient_parsing:
         raise click.MissingParameter(ctx=ctx, param=param)
     if file and os.path.isdir(file):
         return next(filter(os.path.isfile, (os.path.join(file, name) for name in _COMPOSE_NAMES)), file)

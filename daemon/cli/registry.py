@@ -204,6 +204,7 @@ TABLE: tuple[Entry, ...] = (
         "Set whether a node is eligible for new allocations.",
     ),
     Entry("node drain", "node_drain:drain", "Migrate all allocations off a node."),
+    Entry("node allow", "node_allow:allow", "Allow on this machine what a job needs."),
     Entry("node leave", "node_leave:leave", "Drain this machine's node before a shutdown."),
     Entry("node meta", "", "Read and change the metadata of running nodes."),
     Entry("node meta apply", "node_meta:apply", "Set or remove metadata of a node."),

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from daemon.compose.abandoned import abandoned, covered, must_stop_first
 from daemon.compose.convert import convert
 from daemon.compose.edition import Edition, LookUp, choose
-from daemon.compose.kept_files import files_of
+from daemon.compose.kept_files import STDIN, files_of, option_words
 from daemon.compose.project import Options, Project, load
 from daemon.compose.storage import Needs
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, ordered, warning
@@ -192,6 +192,7 @@ def _converted(
 ) -> ComposeResult:
     try:
         out, needs = convert(project, edition, options, found)
+        needs.arguments = (*option_words(project.options), "-" if name == STDIN else name)
     except DiagnosticError as failure:
         found += failure.diagnostics
     if any(each.is_error for each in found):

@@ -70,6 +70,8 @@ class Needs:
     place: InPlace = field(default_factory=InPlace)
     #: the node for its new volumes; "": that of its others, or else the servers choose.
     node_id: str = ""
+    #: the words that name its files on a command line.
+    arguments: tuple[str, ...] = ()
     #: by the absolute form of a relative path.
     homes: dict[Path, Home] = field(default_factory=dict)
     #: the volumes of relative paths that the project does not use, because of `directory`.

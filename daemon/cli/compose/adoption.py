@@ -30,7 +30,7 @@ from daemon.cli import volume_archives
 from daemon.cli.apply.resources import needed, project_volume
 from daemon.cli.commands.volumes import put_host_volume
 from daemon.cli.compose import user_engine
-from daemon.cli.compose.local_engine import Nodes, require_settings
+from daemon.cli.compose.local_engine import Nodes, how_to_allow, require_settings
 from daemon.cli.compose.updates import deployed
 from daemon.cli.compose.user_engine import docker, inspect
 from daemon.cli.images.shipment import ImageOptions, Shipment
@@ -260,9 +260,8 @@ class Adoption:
         ]
         if refused and "driver.docker.volumes.enabled" not in attributes:
             raise Conflict(
-                f"node {self._node.name} does not allow the host path {refused[0]}. Add this to its agent's "
-                f"configuration, "
-                f"and restart the agent:\n\n{allowing([*allowed, *refused])}"
+                f"node {self._node.name} does not allow the host path {refused[0]}. "
+                f"{how_to_allow(self._needs)}\n\n{allowing([*allowed, *refused])}"
             )
 
     def _size_of(self, source: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 from contextlib import suppress
 from functools import cached_property
 
@@ -11,6 +12,7 @@ import msgspec
 from daemon.api.allocs import ALLOC_LIST
 from daemon.api.node_list import NODE_LIST
 from daemon.api.nodes import NODE_GET
+from daemon.cli.cluster.allowances import docker_configs
 from daemon.cli.compose.user_engine import TRANSFER_S, docker, inspect, run_visibly
 from daemon.cli.session import Session
 from daemon.cli.text import clean
@@ -23,13 +25,9 @@ from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.scheduler.fit.operators import holds
 from daemon.scheduler.fit.targets import value_on
-from plugins.configblock import decode
-from plugins.docker_driver.config import DockerConfig
 from plugins.docker_driver.facts import ENGINE_ATTRIBUTE, engine_id
 from plugins.docker_driver.grants import GRANTS_ATTRIBUTE, missing_settings
-from plugins.docker_driver.preflight import task_of
 from plugins.docker_driver.settings import DockerSettings
-from plugins.driver import ConfigError
 
 
 class Nodes:
@@ -80,10 +78,7 @@ def require_settings(session: Session, job: Job, needs: Needs, node: Node | None
     changed = (
         task for task in tasks if getattr(needs.deployed.get(task.name), "config", None) != task.config
     )
-    configs = []
-    for task in changed:
-        with suppress(ConfigError):
-            configs.append(decode(DockerConfig, task_of(task.config).config))
+    configs = docker_configs(changed)
     if not missing_settings(configs, DockerSettings(), needs.link_targets):
         return
     lacking = {}
@@ -98,13 +93,16 @@ def require_settings(session: Session, job: Job, needs: Needs, node: Node | None
     if not names:
         return
     block = as_hcl({f'plugin "docker".config.{key}': value for key, value in lacking[names[0]].items()})
-    text = (
-        f'node {names[0]} does not allow all that the project "{job.id}" asks for. Add this to its agent\'s '
-        f"configuration, and restart the agent:\n\n{block}"
-    )
+    text = f'node {names[0]} does not allow all that the project "{job.id}" asks for. {how_to_allow(needs)}\n\n{block}'
     if len(names) == len(lacking) and (job.colocate or len(names) == 1):
         raise Conflict(text)
     session.console.note(f"Unless `x-encamp: {{node: NAME}}` names another one, note that {text}")
+
+
+def how_to_allow(needs: Needs) -> str:
+    """The sentence before a block of settings."""
+    command = shlex.join(["sudo", "encamp", "node", "allow", *needs.arguments])
+    return f"Run `{command}` there. Or add this to its agent's configuration, and restart the agent:"
 
 
 def _candidates(session: Session, job: Job, needs: Needs) -> list[Node]:

@@ -289,7 +289,7 @@ def test_links_and_a_replaced_folder_do_not_stop_a_project_in_place(agent, priva
     project.run()
 
     project.mounts.append("./far:/far")
-    assert "Add this to its agent's configuration" in project.run(check=False).stderr
+    assert "sudo encamp node allow " in project.run(check=False).stderr
     project.mounts.pop()
     shutil.copytree(folder.rename(folder.with_name("old")), folder, symlinks=True)
     project.version += 1

@@ -59,7 +59,8 @@ async def test_another_comment_replaces_the_files_and_makes_no_version(cluster, 
 
 async def test_files_go_with_their_versions_and_outlast_their_root_key(cluster, kit):
     for number in range(3 * VERSIONS_KEPT):
-        await cluster.release(with_file(b"%d" % number, str(number)))
+        job = with_file(b"%d" % number, str(number))
+        await kit.run(replace(job, task_groups=(replace(job.task_groups[0], count=0),)))
     versions = cluster.state.job_versions("default", "web")
     assert cluster.stored_count() == len(versions) < 3 * VERSIONS_KEPT
     [first] = cluster.state.variables.root_keys

@@ -1,0 +1,218 @@
+"""`encamp node allow`: adds what jobs need to the configuration of this machine's agent."""
+
+from __future__ import annotations
+
+import os
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import click
+
+from daemon.api.job_list import JOB_LIST
+from daemon.api.jobs import JOB_GET
+from daemon.api.volumes import VOLUME_LIST
+from daemon.cli import complete, connect, job_file, resolve
+from daemon.cli.cluster import allowances
+from daemon.cli.cluster.machine import Machine
+from daemon.cli.confirm import confirm
+from daemon.cli.console import Console
+from daemon.cli.framework import command, option, settings_of
+from daemon.cli.session import Session
+from daemon.cli.text import clean
+from daemon.compose.edition import Deployed
+from daemon.config.allowed import ALLOWED_FILE, HEAD, dotted, united
+from daemon.config.generated import as_hcl
+from daemon.config.load import read_layer
+from daemon.config.settings import AgentConfig
+from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
+from daemon.model.job import Job
+from daemon.model.levels import LEVEL
+from daemon.model.volume import DynamicVolume
+from plugins.private import replace_private_file
+
+#: what a setting allows beyond the job's own needs.
+_WIDE = {
+    f"{allowances.DOCKER}.volumes.enabled": "volumes.enabled lets jobs mount every path of this machine.",
+    f"{allowances.DOCKER}.allow_privileged": "allow_privileged lets containers act as root on this machine.",
+}
+
+
+class _Wish(NamedTuple):
+    job: Job
+    volumes: tuple[DynamicVolume, ...] = ()
+    link_targets: frozenset[str] = frozenset()
+
+
+@command("allow", example="sudo encamp node allow compose.yaml\nsudo encamp node allow -job photos")
+@partial(job_file.file_options, is_required=False)
+@option(
+    "-job",
+    "job_name",
+    default="",
+    metavar="JOB",
+    shell_complete=complete.jobs,
+    help="A job of the cluster, in place of FILE.",
+)
+@option("-yes", is_flag=True, help="Do not ask for confirmation.")
+@option("-dry-run", is_flag=True, help="Only show the settings.")
+@option(
+    "-dir",
+    "folder",
+    type=click.Path(path_type=Path),
+    metavar="DIR",
+    help="The -dir of `cluster init` or `join`.",
+)
+@click.pass_context
+def allow(
+    ctx: click.Context,
+    /,
+    file: str | None,
+    job_name: str,
+    yes: bool,
+    dry_run: bool,
+    folder: Path | None,
+    **given: Any,
+) -> None:
+    """Show the settings that this machine's agent lacks for a Compose file or a job file, and add them.
+
+    With -job, it does so for a job of the cluster and its registered volumes; without FILE and -job, for all jobs that
+    you may read. The settings go into node-allow.hcl beside the agent's configuration. The agent is restarted, and its
+    tasks keep running.
+    """
+    if file and job_name:
+        raise InvalidInput("name a file or -job, and not both")
+    if not file and any(given.values()):
+        raise InvalidInput("these options are for a file; name one")
+    settings = settings_of(ctx)
+    settings.merge_environment(os.environ)
+    console = Console(settings.color)
+    machine = Machine(folder)
+    with machine.locked():
+        config = _node_config(machine)
+        if file:
+            wishes = [_of_file(console, config, file, given)]
+        else:
+            with connect.session(settings, console) as session:
+                wishes = _of_cluster(session, job_name)
+        additions = _show(console, machine, config, wishes)
+        if not additions or dry_run:
+            return
+        if not yes:
+            confirm()
+        _add(machine, additions)
+    console.line("The agent has restarted with these settings.")
+
+
+def _node_config(machine: Machine) -> AgentConfig:
+    """Raises: Conflict, ConfigErrors."""
+    if not any(machine.config_dir.iterdir()):
+        raise Conflict(f"{machine.config_dir} has no configuration; run this command on the node itself")
+    config = machine.config()
+    if not config.client.enabled:
+        raise Conflict("this machine's agent runs no tasks; run this command on the node itself")
+    return config
+
+
+def _of_file(console: Console, config: AgentConfig, file: str, given: dict[str, Any]) -> _Wish:
+    """As a new project on this node. It asks no server, because root on a node may have no token."""
+    roots = allowances.docker_settings(config).volumes.allowed_paths
+    cluster = Deployed(
+        None,
+        LEVEL,
+        common_level=LEVEL,
+        has_private_network=True,
+        find_node=lambda folder, _: config.name if allowances.is_below(folder, roots) else "",
+    )
+    result = job_file.parse(file, look_up=lambda *_: cluster, **given)
+    if result.job is None or result.errors:
+        job_file.checked(console, file, result)
+    assert result.job is not None
+    needs = getattr(result, "needs", None)
+    return _Wish(result.job, link_targets=frozenset(needs.link_targets if needs else ()))
+
+
+def _of_cluster(session: Session, job_name: str) -> list[_Wish]:
+    if job_name:
+        stubs = [resolve.job(session, job_name)]
+    else:
+        pages = session.pages(JOB_LIST, namespace=session.settings.namespace or "*")
+        stubs = [stub for page in pages for stub in page.jobs if not stub.parent_id]
+    volumes = {
+        namespace: _volumes(session, namespace) for namespace in sorted({stub.namespace for stub in stubs})
+    }
+    wishes = []
+    for stub in stubs:
+        try:
+            job = session.call(JOB_GET, id=stub.id, namespace=stub.namespace).job
+        except (NotFound, PermissionDenied) as error:
+            if job_name:
+                raise
+            session.console.warn(clean(f'the job "{stub.id}" is left out: {error.message}'))
+        else:
+            wishes.append(_Wish(job, volumes[stub.namespace]))
+    return wishes
+
+
+def _volumes(session: Session, namespace: str) -> tuple[DynamicVolume, ...]:
+    try:
+        return tuple(
+            volume for page in session.pages(VOLUME_LIST, namespace=namespace) for volume in page.volumes
+        )
+    except PermissionDenied as error:
+        session.console.warn(
+            clean(f'the volumes of the namespace "{namespace}" are left out: {error.message}')
+        )
+        return ()
+
+
+def _show(console: Console, machine: Machine, config: AgentConfig, wishes: list[_Wish]) -> dict[str, Any]:
+    """Returns the settings that it has shown."""
+    additions: dict[str, Any] = {}
+    lines = []
+    for job, volumes, link_targets in wishes:
+        if lacking := allowances.lacking(config, job, volumes, link_targets):
+            additions = united(additions, lacking)
+            where = "" if job.namespace == "default" else f' in the namespace "{job.namespace}"'
+            lines += [f'The job "{job.id}"{where} needs:', ""]
+            lines += [*(f"    {line}".rstrip() for line in as_hcl(lacking).splitlines()), ""]
+        if ports := allowances.ingress_ports(config, job):
+            lines.append(
+                f"It publishes port {ports[0]}, so the ingress is turned off: this node will serve no routes."
+            )
+    if not additions:
+        console.line(
+            "The agent's configuration allows all that is needed. If you have edited it, restart the agent."
+        )
+        return {}
+    for value in additions.values():
+        paths = [item for item in value if item.startswith("/")] if isinstance(value, list) else []
+        links = {path: real for path in paths if (real := os.path.realpath(path)) != path}
+        lines += [f"{path} is a link to {real}, which is allowed with it." for path, real in links.items()]
+    lines += [remark for key, remark in _WIDE.items() if key in additions]
+    lines.append(f"This is added to what is allowed already, in {machine.config_dir / ALLOWED_FILE}.")
+    lines.append("It holds for all jobs on this node. The agent is restarted, and its tasks keep running.")
+    console.lines(map(clean, lines))
+    return additions
+
+
+def _add(machine: Machine, additions: dict[str, Any]) -> None:
+    """If the agent does not take them, the file is as before. Raises: EncampError, OSError."""
+    path = machine.config_dir / ALLOWED_FILE
+    before = path.read_bytes() if path.exists() else None
+    settings = dotted(read_layer(path)) if before is not None else {}
+    _write(path, (HEAD + as_hcl(united(settings, additions))).encode())
+    try:
+        machine.restart(machine.config())
+    except BaseException:
+        if before is None:
+            path.unlink()
+        else:
+            _write(path, before)
+        raise
+
+
+def _write(path: Path, content: bytes) -> None:
+    replace_private_file(path, content, sync=True)
+    # the agent may not run as root
+    path.chmod(0o644)
