@@ -59,6 +59,10 @@ def _never_vacant(volume: str) -> bool:
     return False
 
 
+def _always() -> bool:
+    return True
+
+
 def _no_nodes() -> frozenset[str]:
     return frozenset()
 
@@ -84,6 +88,8 @@ class Deployed(NamedTuple):
     is_vacant: Callable[[str], bool] = _never_vacant
     #: finds the ids of the nodes that run the project.
     running_nodes: Callable[[], frozenset[str]] = _no_nodes
+    #: whether the caller may register a folder as a volume.
+    may_register: Callable[[], bool] = _always
 
 
 #: takes the namespace that the file names, or "", and the name of the project.
@@ -109,6 +115,7 @@ class Edition(NamedTuple):
     find_node: FindNode = _no_node
     is_vacant: Callable[[str], bool] = _never_vacant
     running_nodes: Callable[[], frozenset[str]] = _no_nodes
+    may_register: Callable[[], bool] = _always
     #: finds another job of the project's namespace.
     find_job: Callable[[str], Job | None] = _no_job
     #: the file takes the project out of an edition that the servers guard, or may do so if its job is hidden.
@@ -179,6 +186,7 @@ def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic], de
             mounted_at=deployed.mounted_at,
             find_node=deployed.find_node,
             is_vacant=deployed.is_vacant,
+            may_register=deployed.may_register,
             running_nodes=deployed.running_nodes,
             find_job=lambda name: look_up(plain.get("namespace", ""), name).job,
             is_lowered=number < RELEASES_EDITION

@@ -159,7 +159,12 @@ class Homes:
         ):
             return None
         if has_files(path) and not self._adopts:
-            advice = "changes to the folder have no effect; move it away when you no longer need it"
+            advice = (
+                "edits of the folder have no effect. To use it again, stop the job, save the data with "
+                f"`encamp volume export {name}`, and run `encamp volume delete {name}`; then add :ro, or set "
+                f"`x-encamp: {{directory: {os.path.abspath(self._project.folder)}}}` if that is on the node, and "
+                "run with -discard"
+            )
             mount.service.warn(mount.entry, f'{mount.values["source"]} is now the volume "{name}"', advice)
         return Home(path, name, Filling.NONE)
 

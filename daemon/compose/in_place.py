@@ -37,16 +37,20 @@ def choose_place(project: Project, services: list[Service], edition: Edition, op
         return _recorded(project, services, edition, directory)
     if directory:
         return InPlace(directory, volume if "backup" in settings else "")
-    is_wanted = settings.get("in_place", True) and not (
-        options.root or options.adopts or settings.get("spread")
-    )
+    is_wanted = settings.get("in_place", True) and not (options.root or settings.get("spread"))
     if not (is_wanted and edition.is_current and edition.number > 1 and any(relative_mounts(services))):
         return InPlace()
     folder = os.path.realpath(project.folder)
     if not _is_new(project, edition) or not (node_id := edition.find_node(folder, settings)):
         return InPlace()
     # volumes cannot overlap
-    if any(_overlap(folder, other.path) for other in edition.registered.values() if other.node_id == node_id):
+    overlaps = any(
+        _overlap(folder, other.path) for other in edition.registered.values() if other.node_id == node_id
+    )
+    if options.adopts and (overlaps or not edition.may_register()):
+        # the plan of the adoption shows the copies
+        return InPlace()
+    if overlaps:
         message = f"{folder} overlaps the folder of another volume or project on this node"
         advice = f"set `x-encamp: {{directory: {folder}}}` to share it, or `x-encamp: {{in_place: false}}` to copy it"
         forms.refuse(project.whole, message, advice)

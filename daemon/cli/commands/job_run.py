@@ -49,9 +49,7 @@ if TYPE_CHECKING:
 )
 @eval_priority_option
 @option("-preserve-counts", is_flag=True, help="Keep the current counts of the groups.")
-@option(
-    "-adopt", is_flag=True, help="Compose: take over the project and a copy of its data from Docker Compose."
-)
+@option("-adopt", is_flag=True, help="Compose: take over the project with its data from Docker Compose.")
 @option("-build", is_flag=True, help="Compose: build images even if your engine has them.")
 @option("-pin", is_flag=True, help="Record what the names of the images stand for. Compose: always done.")
 @job_file.pull_option

@@ -150,7 +150,13 @@ class Adoption:
                 f"`encamp volume delete`"
             )
         self._nodes = Nodes(session, job)
-        self._node = next(iter(self._nodes.local), None)
+        local = sorted(self._nodes.local, key=lambda node: node.id != needs.place.node_id)
+        self._node = next(iter(local), None)
+        if needs.place.node_id and (self._node is None or self._node.id != needs.place.node_id):
+            raise Conflict(
+                f"{needs.place.directory} is on a node that does not use your engine; "
+                "set `x-encamp: {in_place: false}` to copy it"
+            )
         require_settings(session, job, needs, self._node)
         self._check_host_paths()
         self._check_network()
@@ -264,6 +270,14 @@ class Adoption:
                 f"{how_to_allow(self._needs)}\n\n{allowing([*allowed, *refused])}"
             )
 
+    @property
+    def _in_place(self) -> list[str]:
+        """The paths that the job shares with the containers of Compose."""
+        place = self._needs.place
+        of_folder = (mount for mount in self._needs.mounts if place.volume and mount.source == place.volume)
+        paths = {os.path.normpath(os.path.join(place.directory, mount.subpath)) for mount in of_folder}
+        return sorted(paths | self._needs.host_paths)
+
     def _size_of(self, source: str) -> str:
         """The services are down while it is copied."""
         words = ["du", "-sb", "--", self._originals[source]]
@@ -271,6 +285,14 @@ class Adoption:
             done = subprocess.run(words, capture_output=True, timeout=_MEASURE_S, check=True)
             return size(int(done.stdout.split()[0]))
         return "size unknown; see `docker system df -v`"
+
+    def _about_copied_folders(self) -> list[str]:
+        if not any("/" in source for source in self._originals):
+            return []
+        return [
+            "Later edits of the copied folders have no effect. Add :ro to those that services only read. Folders stay "
+            "in place if the project is below the node's `allowed_paths`; see `encamp help compose`."
+        ]
 
     def confirm(self, *, yes: bool) -> None:
         """Show what will happen, and ask on a terminal."""
@@ -281,7 +303,7 @@ class Adoption:
             for name, each in self._copies.items()
             for source in each.values()
         ]
-        steps += [f"keep using {path} in place" for path in sorted(self._needs.host_paths)]
+        steps += [f"keep using {path} in place" for path in self._in_place]
         steps.append(
             "start the job" + (f" on node {self._node.name}" if self._node else ", but not with your engine")
         )
@@ -289,6 +311,7 @@ class Adoption:
             [
                 f'Adopting the Compose project "{self._job.id}" will:',
                 *(clean(f"  - {each}") for each in steps),
+                *map(clean, self._about_copied_folders()),
             ]
         )
         if not yes and sys.stdin.isatty() and not click.confirm("Continue?", default=False, err=True):
@@ -361,7 +384,7 @@ class Adoption:
         stopping: list[Callable[[], object]] = []
 
         def start_again() -> None:
-            if self._may_run and self._needs.host_paths:
+            if self._may_run and self._in_place:
                 self._session.console.warn(
                     f"the job may still write to the host paths. When it has stopped, run: {commands}"
                 )
@@ -437,8 +460,11 @@ class Adoption:
             ]
         commands += [shlex.join(["docker", *each]) for each in self._restarts()]
         script = [_PUT_BACK % self._flag] * bool(self._copies) + [" &&\n  ".join(commands)]
+        originals = (
+            "The originals of the copies are unchanged" if self._in_place else "The originals are unchanged"
+        )
         intro = (
-            "The originals are unchanged. To go back to Compose with the current data, keep the stopped containers (no "
+            f"{originals}. To go back to Compose with the current data, keep the stopped containers (no "
             "`docker compose down`), and save this. It starts them with today's images; run it on the engine's machine:"
         )
         return ["", intro, "", *(f"    {line}" for line in "\n".join(script).split("\n"))]

@@ -209,7 +209,7 @@ def warn_of_docker_volumes(session: Session, needs: Needs) -> None:
             if source in present:
                 session.console.warn(
                     f'the volume "{name}" does not get the data of your Docker volume "{source}"; '
-                    "`encamp job run -adopt` copies it"
+                    "`encamp job run -adopt` copies it. Once the job has started, first stop it and delete that volume"
                 )
 
 

@@ -9,6 +9,7 @@ from types import MappingProxyType
 
 from msgspec.structs import replace
 
+from daemon.api.acl import ACL_CHECK
 from daemon.api.allocs import ALLOC_LIST, ALLOC_PULL, PULL_SINCE, Pulled
 from daemon.api.autopilot import SERVER_MEMBERS
 from daemon.api.jobs import JOB_GET, JOB_PLAN, JOB_VALIDATE
@@ -80,7 +81,15 @@ def deployed(session: Session, namespace: str, name: str) -> Deployed:
         find_node=partial(node_with, session, namespace),
         is_vacant=partial(is_vacant, session, records),
         running_nodes=cache(partial(_running_nodes, session, namespace, name)),
+        may_register=partial(_may_register, session, namespace),
     )
+
+
+def _may_register(session: Session, namespace: str) -> bool:
+    with suppress(PermissionDenied, Unavailable):
+        answer = session.call(ACL_CHECK, operation="host-volume-register", namespace=namespace or "default")
+        return all(verdict.allowed for verdict in answer.verdicts)
+    return False
 
 
 def _running_nodes(session: Session, namespace: str, name: str) -> frozenset[str]:

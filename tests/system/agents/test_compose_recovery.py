@@ -2,12 +2,13 @@
 
 import shlex
 import shutil
+import subprocess
 from contextlib import closing
 
 import pytest
 
 from tests.support.engine import api
-from tests.support.images import busybox_tar, import_image
+from tests.support.images import BUSYBOX, busybox_tar, import_image
 from tests.system.agents.test_compose_mounts import IDLE, Project
 from tests.system.docs.test_compose_page import (
     agent,
@@ -53,3 +54,29 @@ def test_the_files_of_a_project_come_back_and_make_the_same_job(agent, private_e
     assert (tmp_path / "back/live.env").read_text() == "PASSWORD=hunter2 # from the manager"
     planned = agent.run(*shlex.split(said.partition("run: encamp ")[2]))
     assert "+/-" not in planned.stdout
+
+
+def test_an_adopted_folder_below_the_allowed_paths_stays_in_place(
+    agent, private_engine, tmp_path, monkeypatch
+):
+    monkeypatch.setenv("DOCKER_HOST", private_engine.endpoint)
+    project = Project(
+        agent, private_engine, tmp_path / "stacks/shop", ["./settings:/settings", "named:/named"]
+    )
+    labels = {"project": "shop", "service": "app", "oneoff": "False"}
+    words = ["docker", "run", "--network=none", "--env=VERSION=0", "--volume=shop_named:/named"]
+    words += [f"--label=com.docker.compose.{key}={value}" for key, value in labels.items()]
+    words += [
+        f"--volume={project.folder}/settings:/settings",
+        BUSYBOX,
+        "sh",
+        "-c",
+        "echo -n old, >/named/log",
+    ]
+    subprocess.run(words, check=True, timeout=60)
+    said = project.run("-adopt").stdout
+    assert f"keep using {project.folder}/settings in place" in said and "copy shop_named" in said
+    (project.folder / "settings/app.conf").write_text("edited")
+    assert project.shell("cat /named/log /settings/app.conf") == "old,edited"
+    assert backed_up(agent).keys() == {"shop..folder", "shop-named"}
+    assert "Warning" not in project.run().stderr

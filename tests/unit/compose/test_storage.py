@@ -241,3 +241,32 @@ def test_a_project_with_backups_does_not_leave_its_registered_folder(tmp_path):
     deployed = Deployed(None, 5, volumes=frozenset(registered), common_level=5, registered=registered)
     text = project("[./data:/a]", "x-encamp: {directory: /srv/new, backup: {target: nas}}")
     assert "backups would still read /srv/old" in render(read(tmp_path, text, lambda *_: deployed).errors)
+
+
+@pytest.mark.parametrize(
+    ("setting", "cluster", "expected"),
+    [
+        ("", {}, "p..folder"),
+        ("in_place: false", {}, "p.data"),
+        ("", {"find_node": lambda *_: ""}, "p.data"),
+        ("", {"may_register": lambda: False}, "p.data"),
+        ("", {"registered": {"all": Registered("node", "/")}}, "p.data"),
+    ],
+)
+def test_an_adoption_leaves_folders_in_place_if_it_can_and_else_copies_them(
+    tmp_path, setting, cluster, expected
+):
+    deployed = Deployed(None, 5, common_level=5, find_node=lambda *_: "node")._replace(**cluster)
+    text = project("[./data:/a]", f"x-encamp: {{{setting}}}\n--- data/file\n")
+    assert list(read(tmp_path, text, lambda *_: deployed, adopts=True).needs.volumes) == [expected]
+
+
+@pytest.mark.parametrize(("mount", "setting"), [("./data:/a:ro", ""), ("./data:/a", "directory: /srv/p")])
+def test_the_way_back_from_an_adopted_folder_works(tmp_path, mount, setting):
+    text = project("[./data:/a]", "--- data/file\n")
+    stopped = replace(read(tmp_path, text, adopts=True).job, stop=True)
+    deployed = Deployed(stopped, 6, common_level=6, volumes=frozenset({"p.data"}))
+    assert "`encamp volume delete p.data`" in render(read(tmp_path, text, lambda *_: deployed).warnings)
+    text = project([mount], f"x-encamp: {{{setting}}}")
+    result = read(tmp_path, text, lambda *_: deployed._replace(volumes=frozenset()), discards=True)
+    assert result.job is not None and not result.needs.volumes
