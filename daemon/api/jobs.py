@@ -73,13 +73,15 @@ class JobValidateResponse(Answer, frozen=True, kw_only=True):
 class JobPlanRequest(JobRequest, frozen=True, kw_only=True):
     """Dry run of Register."""
 
-    newer: ClassVar[dict[str, int]] = {"only_diff": 3, "new_volumes": 6}
+    newer: ClassVar[dict[str, int]] = {"only_diff": 3, "new_volumes": 6, "new_volumes_node_id": 6}
 
     diff: bool = True
     #: check the job, but do not run the scheduler. The answer has no diff if the job is unchanged.
     only_diff: bool = False
-    #: for a job in the private network: the names of the volumes that its submission would create first.
+    #: for a colocated job, or one in the private network: the volumes that its submission would create first.
     new_volumes: tuple[str, ...] = ()
+    #: "": the servers would choose their node.
+    new_volumes_node_id: str = ""
 
 
 class JobPlanResponse(Answer, frozen=True, kw_only=True):
@@ -95,6 +97,8 @@ class JobPlanResponse(Answer, frozen=True, kw_only=True):
     node_pool: str = ""
     #: only for a job in the private network.
     outlook: tuple[GroupOutlook, ...] = ()
+    #: only for a colocated job: the name of the node that gets its new allocations.
+    node_name: str = ""
 
 
 class JobAvailability(Wire, frozen=True, kw_only=True):

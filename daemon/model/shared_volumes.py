@@ -6,6 +6,9 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import Constraint
 from daemon.model.volume import requests_of
 
+#: the node of a Compose project's volume must meet it.
+HAS_DOCKER = Constraint(l_target="${attr.driver.docker}", operand="is_set")
+
 
 class Circle(NamedTuple):
     """Volumes, and all groups that mount any of them."""

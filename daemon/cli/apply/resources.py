@@ -30,10 +30,9 @@ from daemon.model.enums import JobType
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
 from daemon.model.job import Job, JobSource, Task, TaskGroup
 from daemon.model.local_data import anonymous_paths, leaves_anonymous_volume_unused
-from daemon.model.policies import Constraint
 from daemon.model.rollout import for_region
 from daemon.model.seeds import SEEDED_SUFFIX, writable_copies
-from daemon.model.shared_volumes import circle_of, volume_constraints
+from daemon.model.shared_volumes import HAS_DOCKER, circle_of, volume_constraints
 from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume, anonymous_name, node_changes
 
 if TYPE_CHECKING:
@@ -548,7 +547,7 @@ def project_volume(job: Job, name: str) -> DynamicVolume:
         node_pool=job.node_pool,
         plugin_id=MKDIR,
         capabilities=USUAL_CAPABILITIES,
-        constraints=(Constraint(l_target="${attr.driver.docker}", operand="is_set"), *constraints),
+        constraints=(HAS_DOCKER, *constraints),
         # as in Docker; the directory above it is closed
         parameters={"mode": "0755"},
         revision=1,

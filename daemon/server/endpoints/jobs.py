@@ -161,7 +161,7 @@ class JobEndpoints:
     async def plan(self, request: api.JobPlanRequest, call: Call) -> api.JobPlanResponse:
         """What Register would do: the diff, and the scheduler's plan, nothing written."""
         from daemon.jobspec.diff import annotate, diff_jobs
-        from daemon.server.endpoints.outlook import planned_volumes
+        from daemon.server.endpoints.outlook import colocated_on, planned_volumes
 
         purpose = Purpose.DIFF if request.only_diff else Purpose.PLAN
         admitted = self._admission.admit(purpose, request, call)
@@ -177,7 +177,11 @@ class JobEndpoints:
                 job_modify_index=before.job_modify_index if before else 0,
                 warnings=admitted.warnings,
             )
-        new_volumes = planned_volumes(state, job, request.new_volumes) if request.new_volumes else ()
+        new_volumes = (
+            planned_volumes(state, job, request.new_volumes, request.new_volumes_node_id)
+            if request.new_volumes
+            else ()
+        )
         # with thousands of groups this takes seconds, and the event loop of a leader must not block for so long
         comparing = asyncio.ensure_future(in_thread(diff_jobs, before, job)) if request.diff else None
         try:
@@ -201,6 +205,7 @@ class JobEndpoints:
             warnings=admitted.warnings,
             node_pool=job.node_pool,
             outlook=outlook,
+            node_name=colocated_on(job, attempt.plan),
             job_modify_index=before.job_modify_index if before is not None else 0,
             next_periodic_launch_ns=next_ns(job, None, self._context.clock.wall_ns()),
         )

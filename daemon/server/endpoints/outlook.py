@@ -17,7 +17,7 @@ from daemon.model.local_data import anonymous_paths, may_have_anonymous_volume
 from daemon.model.outlook import GroupOutlook, OnLoss
 from daemon.model.plan import Plan
 from daemon.model.policies import UpdateStrategy
-from daemon.model.shared_volumes import circle_of, common_volumes, volume_constraints
+from daemon.model.shared_volumes import HAS_DOCKER, circle_of, common_volumes, volume_constraints
 from daemon.model.volume import (
     MKDIR,
     READY,
@@ -38,27 +38,41 @@ def at_once(job: Job) -> Job:
     return replace(job, task_groups=tuple(groups), depends_on=())
 
 
-def planned_volumes(state: State, job: Job, names: Collection[str]) -> tuple[DynamicVolume, ...]:
+def planned_volumes(
+    state: State, job: Job, names: Collection[str], node_id: str = ""
+) -> tuple[DynamicVolume, ...]:
     """Records for the job's volumes with these names, on the nodes where they would be created. Raises: Conflict."""
     existing = state.volumes.of_job(job)
     mounted = {name for group in job.task_groups for name in common_volumes(group)}
     planned: list[DynamicVolume] = []
     for name in sorted(mounted.intersection(names) - {volume.name for volume in existing}):
         circle = circle_of(job, name)
+        beside = (
+            other.node_id for other in (*existing, *planned) if job.colocate or other.name in circle.volumes
+        )
         wanted = DynamicVolume(
             id=name,
             name=name,
             namespace=job.namespace,
-            node_id=next(
-                (other.node_id for other in (*existing, *planned) if other.name in circle.volumes), ""
-            ),
+            node_id=next(beside, node_id),
             node_pool=job.node_pool,
             plugin_id=MKDIR,
             capabilities=USUAL_CAPABILITIES,
-            constraints=volume_constraints(job, name),
+            constraints=(HAS_DOCKER, *volume_constraints(job, name)),
         )
-        planned.append(replace(placed(state, wanted, is_private=True, planned=planned), state=READY))
+        planned.append(
+            replace(placed(state, wanted, is_private=job.uses_private_network, planned=planned), state=READY)
+        )
     return tuple(planned)
+
+
+def colocated_on(job: Job, plan: Plan) -> str:
+    """The name of the node on which the plan places a colocated job, or ""."""
+    names = [
+        *(alloc.node_name for alloc in plan.allocs),
+        *(name for block in plan.blocks for name in block.node_names),
+    ]
+    return names[0] if job.colocate and names else ""
 
 
 def outlook(
