@@ -259,9 +259,11 @@ def load(
     def look_up(namespace: str, name: str) -> Deployed:
         from daemon.cli import connect
         from daemon.cli.compose import updates
+        from daemon.cli.compose.own_node import find_own_node
 
         session = opened.enter_context(connect.session(settings, console, is_typed=False))
-        return updates.deployed(session, session.namespace or namespace, name)
+        deployed = updates.deployed(session, session.namespace or namespace, name)
+        return deployed._replace(find_own_node=partial(find_own_node, session))
 
     with ExitStack() as opened:
         parsed = parse(file, look_up=None if is_offline else look_up, **given)

@@ -39,9 +39,10 @@ def prepare_project(
     session: Session, job: Job, source: JobSource, needs: Needs, options: ImageOptions, prefer: str
 ) -> tuple[Job, JobSource]:
     """Provide what a Compose project needs besides its job. Returns what to submit."""
-    from daemon.cli.compose import local_engine, mount_data, updates
+    from daemon.cli.compose import local_engine, mount_data, own_node, updates
     from daemon.cli.images.shipment import Shipment
 
+    own_node.choose_node(session, job, needs)
     local_engine.require_settings(session, job, needs)
     local_engine.require_not_in_compose(session, job, needs)
     local_engine.warn_of_docker_volumes(session, needs)
@@ -136,6 +137,8 @@ def submit(
     if json_output:
         session.console.json(_result(session, job, answer, verdict) | ({"URLs": urls} if urls else {}))
     else:
+        if is_brief and job.colocate and answer.version == 0 and not (detach or verdict.exit_code):
+            session.console.progress(_node_lines(session, job))
         has_ports = any(group.has_own_network for group in job.task_groups)
         if has_ports and not (detach or verdict.exit_code):
             from daemon.cli.ports import port_lines
@@ -155,6 +158,13 @@ def noting_interruption(session: Session, job_id: str) -> Iterator[None]:
             f"`encamp job status {shlex.quote(job_id)}` shows it"
         )
         raise
+
+
+def _node_lines(session: Session, job: Job) -> list[str]:
+    allocs = session.call(ALLOC_LIST, job=job.id, namespace=job.namespace).allocations
+    return [
+        clean(f"Node: {name}") for name in sorted({alloc.node_name for alloc in allocs if not alloc.terminal})
+    ]
 
 
 def _urls(session: Session, job: Job, *, waits: bool) -> list[str]:

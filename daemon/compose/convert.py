@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from uuid import UUID
 
@@ -32,6 +33,8 @@ from daemon.model.levels import ATTRIBUTE
 from daemon.model.seeds import SEEDS_SINCE
 from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, BackupPolicy, DynamicVolume
 from plugins.images import UPLOAD_SCHEME
+
+_NODE_NAME = "${node.unique.name}"
 
 
 def convert(
@@ -81,6 +84,8 @@ def convert(
                 out.line('attribute = "${node.unique.id}"')
         if node:
             deploy.constraint(out, place, "node.unique.name", node)
+        elif layout is Layout.COLOCATED:
+            _prefer_own_node(out, edition, needs)
         if edition.number > 1:
             out.mapping("meta", {META: str(edition.number)})
             out.comment("Older nodes do not know all keys of the driver.")
@@ -92,6 +97,21 @@ def convert(
                 _group(out, service, services, needs, network)
     found += [error(problem, None) for problem in value_problems(Enclosure(tasks=tuple(needs.encrypted)))]
     return out, needs
+
+
+def _prefer_own_node(out: Writer, edition: Edition, needs: Needs) -> None:
+    """Later versions keep the preference, so that the job does not differ with the machine that submits it."""
+    if edition.job is not None:
+        names = [affinity.r_target for affinity in edition.job.affinities if affinity.l_target == _NODE_NAME]
+    else:
+        is_folder_elsewhere = needs.place.directory and not os.path.isdir(needs.place.directory)
+        needs.own_node = None if is_folder_elsewhere else edition.find_own_node()
+        names = [needs.own_node.name] if needs.own_node is not None else []
+    for name in names:
+        out.comment("The project was first run on this node.")
+        with out.block("affinity"):
+            out.line(f'attribute = "{_NODE_NAME}"')
+            out.set(value=name, weight=100)
 
 
 def _needs(project: Project, services: list[Service], edition: Edition, options: Options) -> Needs:

@@ -59,6 +59,15 @@ def _never_vacant(volume: str) -> bool:
     return False
 
 
+class OwnNode(NamedTuple):
+    id: str
+    name: str
+
+
+def _no_own_node() -> OwnNode | None:
+    return None
+
+
 def _always() -> bool:
     return True
 
@@ -90,6 +99,8 @@ class Deployed(NamedTuple):
     running_nodes: Callable[[], frozenset[str]] = _no_nodes
     #: whether the caller may register a folder as a volume.
     may_register: Callable[[], bool] = _always
+    #: finds the node on which the command runs, if the cluster has others too.
+    find_own_node: Callable[[], OwnNode | None] = _no_own_node
 
 
 #: takes the namespace that the file names, or "", and the name of the project.
@@ -116,6 +127,7 @@ class Edition(NamedTuple):
     is_vacant: Callable[[str], bool] = _never_vacant
     running_nodes: Callable[[], frozenset[str]] = _no_nodes
     may_register: Callable[[], bool] = _always
+    find_own_node: Callable[[], OwnNode | None] = _no_own_node
     #: finds another job of the project's namespace.
     find_job: Callable[[str], Job | None] = _no_job
     #: the file takes the project out of an edition that the servers guard, or may do so if its job is hidden.
@@ -186,6 +198,7 @@ def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic], de
             mounted_at=deployed.mounted_at,
             find_node=deployed.find_node,
             is_vacant=deployed.is_vacant,
+            find_own_node=deployed.find_own_node,
             may_register=deployed.may_register,
             running_nodes=deployed.running_nodes,
             find_job=lambda name: look_up(plain.get("namespace", ""), name).job,

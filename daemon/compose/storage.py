@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from daemon.compose import forms
 from daemon.compose.build import Build
+from daemon.compose.edition import OwnNode
 from daemon.compose.folders import SENT_BYTES_MAX, SENT_FILES_MAX, Filling, Home
 from daemon.compose.in_place import InPlace
 from daemon.compose.leaks import check_mounted
@@ -72,6 +73,8 @@ class Needs:
     node_id: str = ""
     #: the words that name its files on a command line.
     arguments: tuple[str, ...] = ()
+    #: for a new project: the node on which the command runs.
+    own_node: OwnNode | None = None
     #: by the absolute form of a relative path.
     homes: dict[Path, Home] = field(default_factory=dict)
     #: the volumes of relative paths that the project does not use, because of `directory`.

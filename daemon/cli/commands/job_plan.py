@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import os
 import shlex
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import click
 from msgspec.structs import replace
 
-from daemon.api.jobs import JOB_PLAN
+from daemon.api.jobs import JOB_PLAN, JobPlanRequest, JobPlanResponse
 from daemon.cli import connect, job_file
 from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of, verbose_option
@@ -17,7 +20,7 @@ from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.cli.uploads.folders import read_folders
 from daemon.cli.views import plan as view
-from daemon.model.errors import Conflict, PermissionDenied
+from daemon.model.errors import Conflict, DeadlineExceeded, PermissionDenied, Unavailable
 from daemon.model.job import Job
 
 if TYPE_CHECKING:
@@ -50,21 +53,31 @@ def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbos
     job, _, needs = job_file.load(console, settings, file=file, **given)
     job = read_folders(job, file).job
     changes = False
-    new_volumes: tuple[str, ...] = ()
+    is_refused = False
+    new_names: set[str] = set()
     with connect.session(settings, console) as session:
-        if needs is not None and (missing := _missing(session, job, needs)):
-            console.note("\n".join(clean(f"`job run` would {action} the {key}.") for key, action in missing))
-            changes = True
-            names = {key.name for key, _ in missing if key.kind == "volume"}
-            if job.uses_private_network:
-                new_volumes = tuple(sorted(names))
-            else:
-                from daemon.cli.apply.resources import without_volumes
-
-                job = without_volumes(job, names)
+        if needs is not None:
+            is_refused = _would_fail(session, job, needs)
+            if missing := _missing(session, job, needs):
+                console.note(
+                    "\n".join(clean(f"`job run` would {action} the {key}.") for key, action in missing)
+                )
+                changes = True
+                new_names = {key.name for key, _ in missing if key.kind == "volume"}
         for region in job.multiregion.names if job.multiregion is not None else [settings.region]:
-            at: dict[str, Any] = {"namespace": job.namespace, "region": region, "new_volumes": new_volumes}
-            answer = session.call(JOB_PLAN, job=job, diff=diff or json_output, timeout_s=PLAN_S, **at)
+            ask = partial(
+                session.call,
+                JOB_PLAN,
+                diff=diff or json_output,
+                timeout_s=PLAN_S,
+                namespace=job.namespace,
+                region=region,
+            )
+            answer = (
+                _with_new_volumes(session, ask, job, needs, new_names)
+                if needs and new_names
+                else ask(job=job)
+            )
             changes = changes or bool(view.changes(answer.annotations) or answer.failed_tg_allocs)
             if json_output:
                 console.json(answer)
@@ -79,26 +92,68 @@ def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbos
                 console.warn(warning)
             if job.multiregion is None:
                 shown = file if file == "-" else shlex.quote(file)
-                console.lines(view.plan(answer, shown, verbose=verbose, with_diff=diff))
+                console.lines(
+                    view.plan(answer, shown, verbose=verbose, with_diff=diff, is_refused=is_refused)
+                )
             else:
                 # a job has another index in each region
                 console.section(f'Region "{region}"', view.dry_run(answer, verbose=verbose, with_diff=diff))
     return CHANGES if changes else 0
 
 
-def _missing(session: Session, job: Job, needs: Needs) -> list[tuple[Key, str]]:
-    """What `job run` would write before it submits a Compose file, each with the action."""
-    from daemon.cli.apply.resources import needed
-    from daemon.cli.compose.local_engine import require_settings, warn_of_docker_volumes
+def _with_new_volumes(
+    session: Session, ask: Callable[..., JobPlanResponse], job: Job, needs: Needs, names: set[str]
+) -> JobPlanResponse:
+    """The plan of a project whose volumes with these names `job run` would write first."""
+    from daemon.cli.apply.resources import without_volumes
+    from daemon.cli.ports import features
+
+    new_volumes = tuple(sorted(names))
+    if job.uses_private_network:
+        return ask(job=job, new_volumes=new_volumes)
+    is_new = job.colocate and needs.deployed_job is None
+    if is_new and features(session).feature_level >= JobPlanRequest.newer["new_volumes_node_id"]:
+        # if no node can take them, the plan without them explains why
+        with suppress(Conflict):
+            answer = ask(
+                job=job, new_volumes=new_volumes, new_volumes_node_id=needs.place.node_id or needs.node_id
+            )
+            if answer.node_name:
+                session.console.note(clean(f"These volumes would be on node {answer.node_name}."))
+            return answer
+    answer = ask(job=without_volumes(job, names))
+    # without its volumes, a new project may go anywhere
+    return answer if needs.deployed else replace(answer, node_name="")
+
+
+def _would_fail(session: Session, job: Job, needs: Needs) -> bool:
+    """Make the checks with which `job run` begins, and print the refusal."""
+    from daemon.cli.compose.local_engine import require_not_in_compose, require_settings
+    from daemon.cli.compose.mount_data import check_edits
+    from daemon.cli.compose.own_node import choose_node
     from daemon.cli.compose.updates import require_admission
 
     try:
         _require_rights_of_submitter(session, job, needs)
-        require_settings(session, job, needs)
-        # the plan lacks the volumes that do not exist yet
+        # the plan may lack the volumes that do not exist yet
         require_admission(session, job)
+        choose_node(session, job, needs)
+        require_settings(session, job, needs)
+        require_not_in_compose(session, job, needs)
+        # a plan needs neither the right to ask a node, nor that node
+        with suppress(PermissionDenied, Unavailable, DeadlineExceeded):
+            check_edits(session, job, needs)
     except (Conflict, PermissionDenied) as refusal:
         session.console.note(f"`job run` would fail: {refusal.message}")
+        return True
+    return False
+
+
+def _missing(session: Session, job: Job, needs: Needs) -> list[tuple[Key, str]]:
+    """What `job run` would write before it submits a Compose file, each with the action."""
+    from daemon.cli.apply.resources import needed
+    from daemon.cli.compose.local_engine import warn_of_docker_volumes
+
     warn_of_docker_volumes(session, needs)
     resources = needed(job, needs, is_pinned_later=True)
     return [(each.key, action) for each in resources if (action := each.compare(session).action)]

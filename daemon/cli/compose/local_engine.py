@@ -106,7 +106,7 @@ def how_to_allow(needs: Needs) -> str:
 
 
 def _candidates(session: Session, job: Job, needs: Needs) -> list[Node]:
-    home = {needs.place.node_id} - {""}
+    home = {needs.place.node_id or needs.node_id} - {""}
     if job.colocate and needs.deployed:
         pages = session.pages(ALLOC_LIST, job=job.id, namespace=job.namespace)
         home |= {alloc.node_id for page in pages for alloc in page.allocations if not alloc.terminal}

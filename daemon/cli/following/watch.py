@@ -120,7 +120,9 @@ class AllocWatch:
             return f'Allocation "{id_}" status changed: "{before}" -> "{now}"{about}'
         where = f'node "{short(alloc.node_id, self._verbose)}", group "{clean(alloc.task_group)}"'
         verb = "modified" if alloc.modify_index > alloc.create_index and now != "pending" else "created"
-        return f'Allocation "{id_}" {verb}: {where}'
+        return f'Allocation "{id_}" {verb}: {where}' + (
+            f", on {clean(alloc.node_name)}" if alloc.node_name else ""
+        )
 
 
 class EvalWatch:

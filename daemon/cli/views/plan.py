@@ -40,14 +40,26 @@ def group_words(each: GroupAnnotation) -> str:
     return ", ".join(f"{getattr(each, name)} {word}" for name, word, _ in _WORDS if getattr(each, name))
 
 
-def plan(answer: JobPlanResponse, file: str, *, verbose: bool = False, with_diff: bool = True) -> Report:
-    """The whole output of `job plan`."""
+def plan(
+    answer: JobPlanResponse,
+    file: str,
+    *,
+    verbose: bool = False,
+    with_diff: bool = True,
+    is_refused: bool = False,
+) -> Report:
+    """The whole output of `job plan`. `is_refused`: the command has said why `job run` would fail."""
     index = answer.job_modify_index
     ending = [f"Job Modify Index: {index}", ADVICE, "", f"{RUN_COMMAND} {index} {file}"]
-    return [*dry_run(answer, verbose=verbose, with_diff=with_diff), *ending]
+    lines = dry_run(answer, verbose=verbose, with_diff=with_diff, is_refused=is_refused)
+    if is_refused:
+        return [*lines, ending[0], Styled("`job run` would fail, for the reason at the top.", "yellow")]
+    return [*lines, *ending]
 
 
-def dry_run(answer: JobPlanResponse, *, verbose: bool = False, with_diff: bool = True) -> Report:
+def dry_run(
+    answer: JobPlanResponse, *, verbose: bool = False, with_diff: bool = True, is_refused: bool = False
+) -> Report:
     """The diff, and what the scheduler would do."""
     lines: Report = []
     if with_diff and answer.diff is not None:
@@ -57,10 +69,12 @@ def dry_run(answer: JobPlanResponse, *, verbose: bool = False, with_diff: bool =
         words = group_words(answer.annotations[name])
         if words:
             lines.append(f'- Task Group "{clean(name)}": {words}')
+    if answer.node_name:
+        lines.append(f"- The job runs on node {clean(answer.node_name)}.")
     if answer.failed_tg_allocs:
         lines.append(Styled("- WARNING: Failed to place all allocations.", "yellow"))
         lines += [f"  {line}" for line in failures(answer.failed_tg_allocs, answer.explanations)]
-    else:
+    elif not is_refused:
         lines.append(Styled("- All tasks successfully allocated.", "green"))
     if answer.next_periodic_launch_ns:
         lines.append(f"- If submitted now, its first launch is at {iso(answer.next_periodic_launch_ns)}.")

@@ -80,3 +80,15 @@ def test_an_adopted_folder_below_the_allowed_paths_stays_in_place(
     assert project.shell("cat /named/log /settings/app.conf") == "old,edited"
     assert backed_up(agent).keys() == {"shop..folder", "shop-named"}
     assert "Warning" not in project.run().stderr
+
+
+def test_a_plan_names_the_node_and_promises_no_success_before_a_refusal(agent, private_engine, tmp_path):
+    project = Project(agent, private_engine, tmp_path / "shop", ["named:/named"])
+    [node] = agent.json("node", "status", "-json")
+    planned = agent.run("job", "plan", project.file(), check=False)
+    assert f"on node {node['Name']}." in planned.stdout and f"on node {node['Name']}." in planned.stderr
+    assert "successfully" in planned.stdout
+    project.mounts.append("/etc/localtime:/etc/localtime:ro")
+    planned = agent.run("job", "plan", project.file(), check=False)
+    assert f"`sudo encamp node allow {project.file()}`" in planned.stderr and planned.returncode == 1
+    assert "successfully" not in planned.stdout and "would fail" in planned.stdout.splitlines()[-1]

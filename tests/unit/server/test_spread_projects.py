@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.cli.apply.resources import HostVolume, needed
 from daemon.cli.views.outlook import outlook
-from daemon.compose.edition import Deployed
+from daemon.compose.edition import Deployed, OwnNode
 from daemon.config.settings import ServerSettings
 from daemon.jobspec.diagnostics import render
 from daemon.model.backup import RESTIC_ATTRIBUTE, BackupTarget
@@ -443,3 +443,29 @@ async def test_a_release_stays_while_the_node_of_one_service_is_down_and_reaches
     assert images() == {"web2", "lib2"}
     await cluster.settle(60)
     assert images() == {"web2", "lib2"} and cluster.state.job("default", "shop").version == 1
+
+
+@pytest.mark.parametrize("name", ["m1", "m2", "m3"])
+async def test_a_new_project_goes_to_the_node_on_which_it_is_run_and_its_plan_says_so(cluster, name):
+    [node] = (node for node in cluster.kit.nodes.values() if node.name == name)
+    deployed = Deployed(None, LEVEL, common_level=LEVEL, find_own_node=lambda: OwnNode(node.id, name))
+    text = "name: shop\nservices: {web: {image: web}}"
+    job = read(cluster.folder, text, lambda *_: deployed).job
+    assert (await cluster.call(api.JOB_PLAN, job=job)).node_name == name
+    await cluster.kit.run(job)
+    await cluster.settle()
+    assert cluster.nodes("web") == [name]
+    from_elsewhere = Deployed(cluster.state.job("default", "shop"), LEVEL, common_level=LEVEL)
+    again = read(cluster.folder, text, lambda *_: from_elsewhere).job
+    assert (await cluster.call(api.JOB_PLAN, job=again, only_diff=True)).diff is None
+
+
+async def test_the_plan_of_a_new_project_names_the_node_that_gets_its_volumes(cluster):
+    services = DB, web(keys='volumes: ["media:/media"]')
+    job, needs = cluster.converted(*services, top="spread: false")
+    wish = {"job": job, "new_volumes": tuple(needs.volumes)}
+    for node in cluster.kit.nodes.values():
+        assert (await cluster.call(api.JOB_PLAN, new_volumes_node_id=node.id, **wish)).node_name == node.name
+    planned = (await cluster.call(api.JOB_PLAN, **wish)).node_name
+    await cluster.deploy(*services, top="spread: false")
+    assert {*cluster.volumes().values(), *cluster.nodes("db")} == {planned}

@@ -1,0 +1,66 @@
+"""Lets a new project prefer the node on which the command runs."""
+
+from __future__ import annotations
+
+import socket
+from contextlib import suppress
+
+from daemon.api.jobs import JOB_PLAN
+from daemon.api.node_list import NODE_LIST
+from daemon.api.nodes import NODE_GET
+from daemon.cli.apply.resources import without_volumes
+from daemon.cli.session import Session
+from daemon.compose.edition import OwnNode
+from daemon.compose.storage import Needs
+from daemon.model.enums import NodeStatus
+from daemon.model.errors import PermissionDenied
+from daemon.model.job import Job
+from daemon.model.volume import anonymous_name
+
+#: in a larger cluster, only the nodes that are named after this machine are asked.
+_NODES_MAX = 50
+_PLAN_S = 60.0
+
+
+def find_own_node(session: Session) -> OwnNode | None:
+    """The node with this machine's host name and one of its addresses. None too if the cluster has no other."""
+    hostname = socket.gethostname()
+    with suppress(PermissionDenied):
+        stubs = [
+            stub
+            for page in session.pages(NODE_LIST)
+            for stub in page.nodes
+            if stub.status == NodeStatus.READY
+        ]
+        if len(stubs) < 2:
+            return None
+        asked = (stub for stub in stubs if len(stubs) <= _NODES_MAX or stub.name == hostname)
+        own = [
+            OwnNode(node.id, node.name)
+            for node in (session.call(NODE_GET, id=stub.id).node for stub in asked)
+            if node.attributes.get("unique.hostname") == hostname
+            and _is_own_address(node.attributes.get("unique.network.ip-address", ""))
+        ]
+        if len(own) == 1:
+            return own[0]
+    return None
+
+
+def _is_own_address(address: str) -> bool:
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as unused:
+        unused.bind((address, 0))
+        return bool(address)
+    return False
+
+
+def choose_node(session: Session, job: Job, needs: Needs) -> None:
+    """Set `needs.node_id` to this machine's node, if the project has no data yet and can run here."""
+    names = {*needs.volumes, *(anonymous_name(job.id, group.name) for group in job.task_groups)}
+    if needs.own_node is None or names & needs.existing:
+        return
+    with suppress(PermissionDenied):
+        bare = without_volumes(job, names)
+        answer = session.call(JOB_PLAN, job=bare, diff=False, namespace=job.namespace, timeout_s=_PLAN_S)
+        if answer.node_name == needs.own_node.name:
+            needs.node_id = needs.own_node.id
