@@ -12,6 +12,7 @@ import re
 import zlib
 from collections.abc import Iterator
 from enum import Enum
+from itertools import chain, islice
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -27,6 +28,9 @@ from daemon.model.volume import FOLDER_SUFFIX
 #: of all files that are sent with one job.
 SENT_BYTES_MAX = 512 * 1024
 SENT_FILES_MAX = 200
+#: so many files of a folder are searched for edits.
+_EXAMINED_MAX = 10_000
+_IN_PLACE = "a new project keeps its folders if you run it on the node, below one of its `allowed_paths`"
 #: files that only make git keep a folder.
 _PLACEHOLDERS = {".gitkeep", ".keep", ".gitignore"}
 
@@ -158,7 +162,7 @@ class Homes:
             has_files(mount.path) or volume_name(self._project, mount.path) in existing
         ):
             return None
-        if has_files(path) and not self._adopts:
+        if has_files(path) and not self._adopts and self._was_edited(path):
             advice = (
                 "edits of the folder have no effect. To use it again, stop the job, save the data with "
                 f"`encamp volume export {name}`, and run `encamp volume delete {name}`; then add :ro, or set "
@@ -180,7 +184,9 @@ class Homes:
             name = volume_name(self._project, path)
             if not self._adopts:
                 mount.service.warn(
-                    mount.entry, f'{source} has no files, so it becomes the volume "{name}" on the node'
+                    mount.entry,
+                    f'{source} has no files, so it becomes the volume "{name}" on the node',
+                    _IN_PLACE,
                 )
             return Home(path, name, Filling.NONE)
         if (
@@ -193,13 +199,14 @@ class Homes:
             advice = "add :ro, or set `x-encamp: {stateless: true}` if what the service writes may be lost"
             mount.service.error(mount.entry, f"replicas on several nodes cannot share {source}", advice)
         name = seeded_name(self._project, path)
-        advice = "what the service writes stays there; add :ro if it only reads"
+        advice = f"what the service writes stays there; add :ro if it only reads. {_IN_PLACE.capitalize()}"
         mount.service.warn(mount.entry, f'{source} is copied into the volume "{name}" on the node', advice)
         return self._seeded(mount, path, name)
 
     def _seeded(self, mount: RelativeMount, path: Path, name: str) -> Home:
+        has_news = name not in self._edition.volumes or self._was_edited(path)
         if self._fits(mount, path):
-            if link := next(filter(Path.is_symlink, path.rglob("*")), None):
+            if has_news and (link := next(filter(Path.is_symlink, path.rglob("*")), None)):
                 message = f'the link {link.relative_to(path)} becomes a copy in the volume "{name}"'
                 mount.service.warn(mount.entry, message, "a project that is mounted in place keeps its links")
             return Home(path, name, Filling.SEED)
@@ -207,8 +214,20 @@ class Homes:
             "gets none of your edits and new files" if name in self._edition.volumes else "gets it only once"
         )
         message = f'{mount.values["source"]} cannot be sent with a job, so the volume "{name}" {effect}'
-        mount.service.warn(mount.entry, message, "mount the files that you edit on their own")
+        if has_news:
+            mount.service.warn(mount.entry, message, "mount the files that you edit on their own")
         return Home(path, name, Filling.UPLOAD)
+
+    def _was_edited(self, path: Path) -> bool:
+        """Since the project's last version, whose submission has warned already. True if that is unknown."""
+        if self._edition.job is None:
+            return True
+        since_ns = self._edition.job.submit_time_ns
+        try:
+            entries = islice(chain([path], path.rglob("*")), _EXAMINED_MAX)
+            return any(entry.lstat().st_mtime_ns > since_ns for entry in entries)
+        except OSError:
+            return True
 
     def _fits(self, mount: RelativeMount, path: Path) -> bool:
         """Each service that mounts it brings its own seed."""

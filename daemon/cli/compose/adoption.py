@@ -34,6 +34,7 @@ from daemon.cli.compose.local_engine import Nodes, how_to_allow, require_setting
 from daemon.cli.compose.updates import deployed
 from daemon.cli.compose.user_engine import docker, inspect
 from daemon.cli.images.shipment import ImageOptions, Shipment
+from daemon.cli.ports import features
 from daemon.cli.session import Session
 from daemon.cli.text import clean, size
 from daemon.compose.edition import META
@@ -286,6 +287,23 @@ class Adoption:
             return size(int(done.stdout.split()[0]))
         return "size unknown; see `docker system df -v`"
 
+    def _about_ports(self) -> list[str]:
+        """Under Compose, a port without an address responds at all of them."""
+        networks = (
+            network for group in self._job.task_groups for network in group.networks if network.is_own
+        )
+        ports = (port for network in networks for port in network.reserved_ports)
+        numbers = sorted(
+            {port.value for port in ports if not port.all_addresses and port.host_network in ("", "default")}
+        )
+        if not numbers or not features(self._session).has_private_ports:
+            return []
+        address = self._node.attributes.get("unique.network.ip-address") if self._node else None
+        return [
+            f"publish these ports only at {address or 'the address of the node'}, and no longer at localhost or "
+            f"other addresses: {', '.join(map(str, numbers))}. Write `0.0.0.0:` before a port to keep it as it is"
+        ]
+
     def _about_copied_folders(self) -> list[str]:
         if not any("/" in source for source in self._originals):
             return []
@@ -304,6 +322,7 @@ class Adoption:
             for source in each.values()
         ]
         steps += [f"keep using {path} in place" for path in self._in_place]
+        steps += self._about_ports()
         steps.append(
             "start the job" + (f" on node {self._node.name}" if self._node else ", but not with your engine")
         )

@@ -1,5 +1,7 @@
 """Where the data of a project goes."""
 
+import os
+
 import pytest
 from msgspec.structs import replace
 
@@ -270,3 +272,23 @@ def test_the_way_back_from_an_adopted_folder_works(tmp_path, mount, setting):
     text = project([mount], f"x-encamp: {{{setting}}}")
     result = read(tmp_path, text, lambda *_: deployed._replace(volumes=frozenset()), discards=True)
     assert result.job is not None and not result.needs.volumes
+
+
+@pytest.mark.parametrize(
+    ("content", "volume"), [("", "p.data"), ("x" * 600_000, "p.data..seeded")], ids=["adopted", "uploaded"]
+)
+def test_a_folder_that_has_become_a_volume_is_mentioned_again_only_after_an_edit(tmp_path, content, volume):
+    job = read(tmp_path, project("[./data:/a]", f"--- data/sub/file\n{content}"), adopts=not content).job
+    edited = tmp_path / "data/sub/file"
+    submitted_ns = edited.stat().st_mtime_ns + 10**9
+    deployed = Deployed(
+        replace(job, submit_time_ns=submitted_ns), 6, common_level=6, volumes=frozenset({volume})
+    )
+    assert not read(tmp_path, project("[./data:/a]"), lambda *_: deployed).warnings
+    os.utime(edited, ns=(0, submitted_ns + 10**9))
+    assert volume in render(read(tmp_path, project("[./data:/a]"), lambda *_: deployed).warnings)
+
+
+@pytest.mark.parametrize("files", ["", "--- data/file\nx\n"])
+def test_the_warning_about_a_new_volume_says_how_a_folder_stays(tmp_path, files):
+    assert "allowed_paths" in render(read(tmp_path, project("[./data:/a]", files)).warnings)
