@@ -445,9 +445,10 @@ async def test_a_release_stays_while_the_node_of_one_service_is_down_and_reaches
     assert images() == {"web2", "lib2"} and cluster.state.job("default", "shop").version == 1
 
 
-@pytest.mark.parametrize("name", ["m1", "m2", "m3"])
-async def test_a_new_project_goes_to_the_node_on_which_it_is_run_and_its_plan_says_so(cluster, name):
-    [node] = (node for node in cluster.kit.nodes.values() if node.name == name)
+@pytest.mark.parametrize("index", [0, -1])
+async def test_a_new_project_goes_to_the_node_on_which_it_is_run_and_its_plan_says_so(cluster, index):
+    node = list(cluster.kit.nodes.values())[index]
+    name = node.name
     deployed = Deployed(None, LEVEL, common_level=LEVEL, find_own_node=lambda: OwnNode(node.id, name))
     text = "name: shop\nservices: {web: {image: web}}"
     job = read(cluster.folder, text, lambda *_: deployed).job

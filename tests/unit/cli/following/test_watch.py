@@ -20,7 +20,7 @@ from tests.support.cli.records import EVAL, NOW_NS, S, crashing, make_alloc, mak
 def test_allocations_are_said_once_and_when_they_change() -> None:
     watch = AllocWatch()
     assert [line.text for line in watch.step([make_alloc()])] == [
-        'Allocation "8a1f0000" created: node "3c9e0000", group "front"'
+        'Allocation "8a1f0000" created: node "3c9e0000", group "front", on node-1'
     ]
     assert watch.step([make_alloc()]) == []
     assert [line.text for line in watch.step([running(client_description="2 tasks run")])] == [
@@ -69,7 +69,7 @@ def test_an_evaluation_from_pending_to_complete() -> None:
     assert watch.ended is None
     second = watch.step(EvalResponse(evaluation=make_eval()), [make_alloc()])
     assert [line.text for line in second] == [
-        'Allocation "8a1f0000" created: node "3c9e0000", group "front"',
+        'Allocation "8a1f0000" created: node "3c9e0000", group "front", on node-1',
         'Evaluation status changed: "pending" -> "complete"',
         'Evaluation "5f3a0000" finished with status "complete"',
     ]
