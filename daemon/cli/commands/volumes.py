@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from daemon.api.backups import REPOSITORY_LIST
 from daemon.api.csi import CSI_GET, CSI_LIST, CSIVolumeResponse
+from daemon.api.nodes import NODE_GET
 from daemon.api.volume_data import VOLUME_RESTORE
 from daemon.api.volumes import VOLUME_DELETE, VOLUME_GET, VOLUME_LIST, VOLUME_PUT
 from daemon.cli import complete
@@ -209,7 +210,10 @@ def _report_ready(session: Session, volume: DynamicVolume, namespace: str) -> No
     """Print where the volume is, with any warnings about its file system and its backups."""
     if volume.identity and not is_stable(volume.identity) and not volume.plugin_id:
         session.console.warn(f'volume "{volume.name}": {view.weak_identity(volume)}')
-    place = f"node {short(volume.node_id)} at {clean(volume.host_path)}"
+    node = short(volume.node_id)
+    with suppress(EncampError):  # the token may not read nodes
+        node += f" ({clean(session.call(NODE_GET, id=volume.node_id).node.name)})"
+    place = f"node {node} at {clean(volume.host_path)}"
     session.console.progress([f'Volume "{volume.name}" with ID {volume.id} is {volume.state} on {place}.'])
     if volume.backup:
         problem = session.call(VOLUME_GET, id=volume.id, namespace=namespace).backup_problem
