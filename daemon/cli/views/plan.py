@@ -69,7 +69,8 @@ def dry_run(
         words = group_words(answer.annotations[name])
         if words:
             lines.append(f'- Task Group "{clean(name)}": {words}')
-    if answer.node_name:
+    # the remedy for a refusal may change the node
+    if answer.node_name and not is_refused:
         lines.append(f"- The job runs on node {clean(answer.node_name)}.")
     if answer.failed_tg_allocs:
         lines.append(Styled("- WARNING: Failed to place all allocations.", "yellow"))
