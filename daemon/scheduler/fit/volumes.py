@@ -60,10 +60,11 @@ class GroupVolumes:
         self._unmet_claims = [claim for claim in self._claims if claim.alloc_id not in live]
         self._bindings = input_.bindings
         if input_.volumes:
-            self._bindings += tuple(self._to_backed_up_volumes())
+            is_new = self.job.version == 0 and not (input_.allocs or input_.bindings)
+            self._bindings += tuple(self._to_backed_up_volumes(is_new=is_new))
         self._bindings_cache: dict[str, dict[int, list[Binding]]] = {}
 
-    def _to_backed_up_volumes(self) -> Iterator[Binding]:
+    def _to_backed_up_volumes(self, *, is_new: bool) -> Iterator[Binding]:
         """Bindings that lead new allocations to the anonymous volume that was created for its backups.
 
         On another node, they would write to a second one, which has none.
@@ -71,7 +72,7 @@ class GroupVolumes:
         for group in self.job.task_groups:
             name = anonymous_name(self.job.id, group.name)
             volume = next((volume for volume in self._volumes_by_name.get(name, ()) if volume.backup), None)
-            if volume is not None and group.uses_private_network:
+            if volume is not None and (group.uses_private_network or (is_new and self.job.colocate)):
                 bound = {binding.index for binding in self._bindings if binding.volume == name}
                 for index in sorted(set(range(group.count)) - bound):
                     yield Binding(group=group.name, index=index, volume=name, node_id=volume.node_id)

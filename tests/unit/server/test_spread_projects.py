@@ -470,3 +470,16 @@ async def test_the_plan_of_a_new_project_names_the_node_that_gets_its_volumes(cl
     planned = (await cluster.call(api.JOB_PLAN, **wish)).node_name
     await cluster.deploy(*services, top="spread: false")
     assert {*cluster.volumes().values(), *cluster.nodes("db")} == {planned}
+
+
+async def test_a_new_project_goes_to_the_anonymous_volume_that_its_backups_read(empty):
+    await empty.add("full")
+    await empty.kit.run_and_settle(make_job("ballast", count=20))
+    spare = await empty.add("spare")
+    job, needs = empty.converted(web("keeping", replicas=1), top="spread: false" + BACKUP)
+    [volume] = needed(job, needs)
+    await empty.call(api.VOLUME_PUT, volume=replace(volume.spec, node_id=spare.id), is_new=True)
+    await empty.settle()
+    await empty.kit.run(job)
+    await empty.settle()
+    assert empty.nodes("web") == ["spare"]
