@@ -2,6 +2,8 @@
 
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import Constraint
 from daemon.model.volume import requests_of
@@ -50,3 +52,17 @@ def common_volumes(group: TaskGroup) -> list[str]:
             if request.type != "csi" and not request.per_alloc
         }
     )
+
+
+def without_volumes(job: Job, sources: set[str]) -> Job:
+    """The job without the volumes that do not exist yet, since no node could take it with them."""
+
+    def reduced(group: TaskGroup) -> TaskGroup:
+        kept = {label: each for label, each in group.volumes.items() if each.source not in sources}
+        tasks = tuple(
+            replace(task, volume_mounts=tuple(each for each in task.volume_mounts if each.volume in kept))
+            for task in group.tasks
+        )
+        return replace(group, volumes=kept, tasks=tasks)
+
+    return replace(job, task_groups=tuple(map(reduced, job.task_groups)))

@@ -32,7 +32,7 @@ from daemon.model.job import Job, JobSource, Task, TaskGroup
 from daemon.model.local_data import anonymous_paths, leaves_anonymous_volume_unused
 from daemon.model.rollout import for_region
 from daemon.model.seeds import SEEDED_SUFFIX, writable_copies
-from daemon.model.shared_volumes import HAS_DOCKER, circle_of, volume_constraints
+from daemon.model.shared_volumes import HAS_DOCKER, circle_of, volume_constraints, without_volumes
 from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume, anonymous_name, node_changes
 
 if TYPE_CHECKING:
@@ -574,20 +574,6 @@ def _own_volume(job: Job, needs: Needs, name: str) -> DynamicVolume:
         access = {"uid": str(facts.st_uid), "gid": str(facts.st_gid), "mode": f"{facts.st_mode & 0o7777:04o}"}
         return replace(volume, parameters=access)
     return volume
-
-
-def without_volumes(job: Job, sources: set[str]) -> Job:
-    """The job without the volumes that do not exist yet, since no node could take it with them."""
-
-    def reduced(group: TaskGroup) -> TaskGroup:
-        kept = {label: each for label, each in group.volumes.items() if each.source not in sources}
-        tasks = tuple(
-            replace(task, volume_mounts=tuple(each for each in task.volume_mounts if each.volume in kept))
-            for task in group.tasks
-        )
-        return replace(group, volumes=kept, tasks=tasks)
-
-    return replace(job, task_groups=tuple(map(reduced, job.task_groups)))
 
 
 def _only_node(job: Job, session: Session) -> str:

@@ -22,6 +22,7 @@ from daemon.cli.uploads.folders import read_folders
 from daemon.cli.views import plan as view
 from daemon.model.errors import Conflict, DeadlineExceeded, PermissionDenied, Unavailable
 from daemon.model.job import Job
+from daemon.model.shared_volumes import without_volumes
 
 if TYPE_CHECKING:
     from daemon.cli.apply.resources import Key
@@ -105,7 +106,6 @@ def _with_new_volumes(
     session: Session, ask: Callable[..., JobPlanResponse], job: Job, needs: Needs, names: set[str]
 ) -> JobPlanResponse:
     """The plan of a project whose volumes with these names `job run` would write first."""
-    from daemon.cli.apply.resources import without_volumes
     from daemon.cli.ports import features
 
     new_volumes = tuple(sorted(names))

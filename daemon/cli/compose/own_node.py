@@ -8,13 +8,13 @@ from contextlib import suppress
 from daemon.api.jobs import JOB_PLAN
 from daemon.api.node_list import NODE_LIST
 from daemon.api.nodes import NODE_GET
-from daemon.cli.apply.resources import without_volumes
 from daemon.cli.session import Session
 from daemon.compose.edition import OwnNode
 from daemon.compose.storage import Needs
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import PermissionDenied
 from daemon.model.job import Job
+from daemon.model.shared_volumes import without_volumes
 from daemon.model.volume import anonymous_name
 
 #: in a larger cluster, only the nodes that are named after this machine are asked.
