@@ -2,7 +2,7 @@
 
 from typing import Any, ClassVar
 
-from daemon.api.access import InNamespace, Target
+from daemon.api.access import InNamespace, OnVariable, Target
 from daemon.api.base import Answer, Empty, EvalIdResponse, IdQuery, Query, Write
 from daemon.api.job_list import JobChildren
 from daemon.api.operation import Kind, Operation
@@ -18,6 +18,7 @@ from daemon.model.outlook import GroupOutlook
 from daemon.model.project_files import ProjectFiles
 from daemon.model.scaling import ScalingEvent
 from daemon.model.summary import GroupSummary
+from daemon.model.variable import JOBS
 
 
 class JobRequest(Write, frozen=True, kw_only=True):
@@ -166,6 +167,11 @@ class JobFilesRequest(Write, frozen=True, kw_only=True):
 
     id: str
     version: int = -1
+
+    @property
+    def path(self) -> str:
+        """That of the job's variable, which the caller must be able to read."""
+        return f"{JOBS}/{self.id}"
 
 
 class JobFilesResponse(Answer, frozen=True, kw_only=True):
@@ -370,7 +376,7 @@ JOB_SOURCE = Operation(
     needs=InNamespace("read-job", of=Target("job")), http="GET /v1/job/{id}/submission")
 JOB_FILES = Operation(
     "Job.RevealFiles", JobFilesRequest, JobFilesResponse, Kind.IDEMPOTENT,
-    needs=InNamespace("read-job", of=Target("job")), http="PUT /v1/job/{id}/files/reveal")
+    needs=OnVariable("read-variables"), http="PUT /v1/job/{id}/files/reveal")
 JOB_DEREGISTER = Operation(
     "Job.Deregister", JobDeregisterRequest, EvalIdResponse, Kind.WRITE,
     needs=InNamespace("deregister-job"), http="DELETE /v1/job/{id}")

@@ -13,11 +13,11 @@ from daemon.model.encrypted_env import EncryptedValue
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job
 from daemon.model.project_files import TOO_LARGE, ProjectFiles
-from daemon.model.variable import JOBS
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext
 from daemon.server.env_steps import new_value_id
+from daemon.server.queries import namespace_of
 from daemon.server.variables.encrypted_values import EncryptedValues
 
 
@@ -49,15 +49,18 @@ class ProjectFileEndpoints:
     @handles(api.JOB_FILES)
     async def reveal(self, request: api.JobFilesRequest, call: Call) -> api.JobFilesResponse:
         """For whoever may read the variables of the job and of all its groups. Raises: NotFound."""
-        job: Job = call.target
-        call.require("read-variables", variable_name(job.namespace, f"{JOBS}/{job.id}"))
+        namespace = namespace_of(request.namespace)
+        call.require("read-job", namespace)
+        job = self._context.state.job(namespace, request.id)
+        if job is None:
+            raise NotFound(f'the namespace "{namespace}" has no job "{request.id}"')
         versions = self._context.state.job_versions(*job.key)
         number = job.version if request.version < 0 else request.version
         wanted = next((version for version in versions if version.version == number), None)
         if wanted is None or not wanted.files_id:
             raise NotFound(f"{_why_missing(job, number, wanted)}; {_alternative(job, list(versions))}")
         for group in wanted.task_groups:
-            call.require("read-variables", variable_name(job.namespace, f"{JOBS}/{job.id}/{group.name}"))
+            call.require("read-variables", variable_name(job.namespace, f"{request.path}/{group.name}"))
         files = msgspec.json.decode(self._values.open(*job.key, wanted.files_id), type=ProjectFiles)
         return api.JobFilesResponse(index=job.modify_index, version=number, files=files)
 

@@ -201,7 +201,7 @@ Job.Evaluate                        evaluate-job                 operator
 Job.Failures                        read-job                     operator reader
 Job.GetJob                          read-job                     operator reader
 Job.GetJobSubmission                read-job                     operator reader
-Job.RevealFiles                     read-job                     operator reader
+Job.RevealFiles                     read-variables               operator
 Job.GetJobSummary                   read-job                     operator reader
 Job.GetJobVersions                  read-job                     operator reader
 Job.GetServiceRegistrations         read-job                     operator reader

@@ -60,7 +60,7 @@ LEAST = {
         Job.Usage Job.FailureUsage Job.Recommend Route.List Route.Usage Ingress.Root Rebalance.UnmetSpreads
         Alloc.GetAlloc Alloc.List Allocations.Checks Allocations.Stats Deployment.Allocations
         Deployment.GetDeployment Deployment.List Eval.GetEval Eval.List Event.Stream Job.Deployments Job.GetJob
-        Image.Check Job.Failures Job.GetJobSubmission Job.RevealFiles Job.GetJobSummary Job.GetJobVersions
+        Image.Check Job.Failures Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
         Upload.Get Upload.List Env.List
         Job.LatestDeployment Job.Validate Job.Why Service.Get Service.List
         Rollout.Get Allocations.Traffic Connect.Status Vault.GetAuthority Vault.ListGrants""",
@@ -107,7 +107,7 @@ LEAST = {
     "plugin: list": "CSIPlugin.List",
     "plugin: read": "CSIPlugin.Get",
     "variables: list": "Variables.List",
-    "variables: read": "Variables.Read",
+    "variables: read": "Variables.Read Job.RevealFiles",
     "variables: write": "Variables.AcquireLock Variables.Apply Variables.ReleaseLock Variables.RenewLock",
     "variables: destroy": "Variables.Delete",
     "node: read": """Node.Diagnose ClientStats.Stats Node.GetNode Node.List Node.Usage NodeMeta.Read Status.Members
@@ -151,7 +151,10 @@ def rules_for(least):
     if not colon:
         return f'namespace "ours" {{ capabilities = {json.dumps(least.split())} }}'
     if kind == "variables":
-        return f'namespace "ours" {{\nvariables {{\npath "ours" {{ capabilities = ["{word}"] }}\n}}\n}}'
+        paths = "".join(
+            f'path "{path}" {{ capabilities = ["{word}"] }}\n' for path in ("ours", "nomad/jobs/ours")
+        )
+        return f'namespace "ours" {{\nvariables {{\n{paths}}}\n}}'
     if kind == "node_pool":
         return f'node_pool "ours" {{ capabilities = ["{word}"] }}'
     return f'{kind} {{ capabilities = ["{word}"] }}' if "-" in word else f'{kind} {{ policy = "{word}" }}'
