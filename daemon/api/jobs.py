@@ -175,6 +175,8 @@ class JobFilesRequest(Write, frozen=True, kw_only=True):
 
 
 class JobFilesResponse(Answer, frozen=True, kw_only=True):
+    """The Compose files and env files of one version, in clear."""
+
     version: int
     files: ProjectFiles
 
