@@ -174,17 +174,24 @@ def endpoints(parts: Parts) -> list[object]:
         UsageEndpoints(context, parts.to_node, leader),
         VariableEndpoints(context, parts.encrypter, leader),
         VaultEndpoints(context, parts.authorities),
-        VersionEndpoints(context, leader, admission),
-        DataRollbackEndpoints(context, leader, admission),
-        EnvEndpoints(context, admission, parts.tokens),
-        ProjectFileEndpoints(context, parts.tokens),
         LogArchiveEndpoints(context, parts.to_node),
         RemovalPreflightEndpoints(context, leader, parts.to_node, parts.registry_logins),
+        *_version_endpoints(parts, admission),
         *_network_endpoints(parts),
         *_volume_endpoints(parts),
     ]
     served = {each.resource for each in own if isinstance(each, ResourceEndpoints)}
     return [*own, *(PlainEndpoints(context, each) for each in PLAIN_RESOURCES if each not in served)]
+
+
+def _version_endpoints(parts: Parts, admission: JobAdmission) -> list[object]:
+    context = parts.context
+    return [
+        VersionEndpoints(context, parts.leader, admission),
+        DataRollbackEndpoints(context, parts.leader, admission),
+        EnvEndpoints(context, admission, parts.tokens),
+        ProjectFileEndpoints(context, parts.tokens),
+    ]
 
 
 def _network_endpoints(parts: Parts) -> list[object]:
