@@ -22,6 +22,7 @@ from daemon.model.base import Wire
 from daemon.model.job import Job, TaskGroup, VolumeRequest
 from daemon.model.local_data import may_have_anonymous_volume
 from daemon.model.policies import Constraint
+from daemon.model.rehearsal import REHEARSALS_SINCE
 
 SINGLE_WRITER = "single-node-single-writer"
 ACCESS_MODES = ("single-node-reader-only", "single-node-writer", SINGLE_WRITER, "single-node-multi-writer")
@@ -132,6 +133,7 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
     ) | {
         "is_interrupted": INTERRUPTIONS_SINCE,
         **dict.fromkeys(("is_forced", "in_place", "reverted_job"), PATHS_SINCE),
+        "is_rehearsal": REHEARSALS_SINCE,
     }
 
     id: str
@@ -165,6 +167,8 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
     in_place: bool = False
     #: the switch also returns this job to an earlier version, and ends all its allocations.
     reverted_job: str = ""
+    #: it fills the copy of `job rehearse`, which must leave room for real data.
+    is_rehearsal: bool = False
     warning: str = ""
     #: the operation before it, whose caller may not have seen its end yet.
     previous: OperationResult | None = None
@@ -175,6 +179,8 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
 class BackupPolicy(Wire, frozen=True, kw_only=True):
     """The `backup` block of a volume."""
 
+    newer: ClassVar[dict[str, int]] = {"rehearse": REHEARSALS_SINCE}
+
     target: str = ""
     #: "": only on request.
     cron: str = ""
@@ -184,6 +190,8 @@ class BackupPolicy(Wire, frozen=True, kw_only=True):
     #: an action of a job that uses the volume.
     before: str = ""
     stop_tasks: bool = False
+    #: when the jobs that write to the volume are rehearsed, as a cron expression; "": only on request.
+    rehearse: str = ""
 
     @property
     def schedule(self) -> tuple[str, str]:

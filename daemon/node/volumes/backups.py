@@ -28,6 +28,7 @@ from daemon.node.volumes.actions import run_action
 from daemon.node.volumes.mirror import TICK_NS
 from daemon.node.volumes.pause import Volumes
 from daemon.node.volumes.site import Site
+from daemon.node.volumes.spare_room import require_spare_room
 from daemon.restic.client import Progress, Restic, ResticError, is_missing
 
 log = logging.getLogger("encamp.volumes")
@@ -320,6 +321,8 @@ class Backups:
             if self._operation.performer and not self._operation.skips_space_check:
                 needs[path] = await member.restic.restore_size(snapshot)
         await in_thread(directories.require_room, needs)
+        if self._operation.is_rehearsal:
+            await in_thread(require_spare_room, needs)
 
         async def restore(member: _Member) -> None:
             path = await self._path(member)
