@@ -73,6 +73,18 @@ def file_options(function: Callable[..., Any], *, is_required: bool = True) -> C
 
 def compose_options(function: Callable[..., Any], *, is_required: bool = True) -> Callable[..., Any]:
     """The options of `file_options` that apply to a Compose file."""
+    file_argument = click.argument(
+        "file",
+        metavar="FILE" if is_required else "[FILE]",
+        required=False,
+        callback=partial(_main_file, is_required=is_required),
+        shell_complete=_complete_file,
+    )
+    return file_argument(project_options(function))
+
+
+def project_options(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Those of `compose_options` without the argument FILE."""
     repeated: dict[str, Any] = {"multiple": True, "metavar": "FILE"}
     for wrap in (
         option(
@@ -102,13 +114,6 @@ def compose_options(function: Callable[..., Any], *, is_required: bool = True) -
             **repeated,
         ),
         var_option,
-        click.argument(
-            "file",
-            metavar="FILE" if is_required else "[FILE]",
-            required=False,
-            callback=partial(_main_file, is_required=is_required),
-            shell_complete=_complete_file,
-        ),
     ):
         function = wrap(function)
     return function
