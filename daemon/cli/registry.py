@@ -82,6 +82,7 @@ TABLE: tuple[Entry, ...] = (
     Entry(
         "job outdated", "job_outdated:outdated", "List the images that have newer ones in their registries."
     ),
+    Entry("job rehearse", "job_rehearse:rehearse", "Start an isolated copy of a job from its newest backup."),
     Entry("job deployments", "job_versions:deployments", "List the deployments of a job."),
     Entry("job promote", "job_versions:promote", "Promote the canaries of a job."),
     Entry("job revert", "job_versions:revert", "Restore an earlier version of a job."),

@@ -186,6 +186,8 @@ class Assessor:
 
     def satisfies_dependants(self, alloc: Allocation, *, needs_verdict: bool) -> bool:
         """Whether the instance is healthy for `depends_on`, which accepts warnings once its start is over."""
+        if self._job.rehearsal is not None:
+            return alloc.is_healthy  # a copy registers no services
         services = self._state.services.offered(alloc.id)
         if not all(service.is_usable for service in services):
             return False

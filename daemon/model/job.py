@@ -33,6 +33,7 @@ from daemon.model.policies import (
     UpdateStrategy,
 )
 from daemon.model.registry_login import CONTAINER_DRIVERS
+from daemon.model.rehearsal import REHEARSALS_SINCE, CopyOf
 from daemon.model.resources import PRIVATE_MODE, Network, Resources
 from daemon.model.route import PORT_PREFIX, REQUEST_DRAIN_NS, Claim
 from daemon.model.scaling import ScalingPolicy, ScalingTarget, TaskScaling
@@ -477,9 +478,11 @@ class EnvOverride(Wire, frozen=True, kw_only=True):
 class Job(Wire, frozen=True, kw_only=True):
     """A job as the user describes it: groups of tasks, with rules. (namespace, id) identifies it."""
 
-    newer: ClassVar[dict[str, int]] = {"ui": 2, "run": RUNS_SINCE} | dict.fromkeys(
-        ("depends_on", "denied_host_volumes", "multiregion", "colocate"), 3
-    )
+    newer: ClassVar[dict[str, int]] = {
+        "ui": 2,
+        "run": RUNS_SINCE,
+        "rehearsal": REHEARSALS_SINCE,
+    } | dict.fromkeys(("depends_on", "denied_host_volumes", "multiregion", "colocate"), 3)
 
     id: str
     name: str = ""
@@ -507,6 +510,8 @@ class Job(Wire, frozen=True, kw_only=True):
     dispatch_idempotency_token: str = ""
     #: not in Nomad, and set by the servers: this launch runs one group of its parent once.
     run: RunSpec | None = None
+    #: likewise: this job is the isolated, temporary copy of another.
+    rehearsal: CopyOf | None = None
     #: not in Nomad, for a periodic or parameterized job: how many of its children run at once; 0: all.
     max_running: int = 0
     #: not in Nomad: the dependencies of all groups.
@@ -578,6 +583,11 @@ class Job(Wire, frozen=True, kw_only=True):
         return self.id if self.run is None else self.parent_id
 
     @property
+    def principal_id(self) -> str:
+        """The job whose variables and images it may use: that of a launch or a copy, else itself."""
+        return self.rehearsal.job_id if self.rehearsal is not None else self.parent_id or self.id
+
+    @property
     def schedules(self) -> dict[str, Schedule]:
         """By the name of the group."""
         return {group.name: group.schedule for group in self.task_groups if group.schedule is not None}
@@ -619,7 +629,7 @@ class Job(Wire, frozen=True, kw_only=True):
     @property
     def image_owner(self) -> ImageOwner:
         return ImageOwner(
-            namespace=self.namespace, job_id=self.parent_id or self.id, restricted=bool(self.restricted)
+            namespace=self.namespace, job_id=self.principal_id, restricted=bool(self.restricted)
         )
 
     def dependencies(self, group: TaskGroup) -> tuple[Dependency, ...]:

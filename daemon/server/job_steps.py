@@ -59,7 +59,14 @@ def record_submitter(submission: Submission) -> Job:
 
 def clear_parent(submission: Submission) -> Job:
     """Only the servers launch children: a job file that names a parent makes an independent job."""
-    return replace(submission.job, parent_id="", dispatched=False, dispatch_idempotency_token="", run=None)
+    return replace(
+        submission.job,
+        parent_id="",
+        dispatched=False,
+        dispatch_idempotency_token="",
+        run=None,
+        rehearsal=None,
+    )
 
 
 def keep_stored_fields(submission: Submission) -> Job:
@@ -188,6 +195,8 @@ def refuse_change_of_run(submission: Submission) -> None:
     current = submission.current
     if current is not None and current.run is not None:
         raise InvalidInput(f'job "{current.id}" is a run of job "{current.parent_id}", and cannot be changed')
+    if current is not None and current.rehearsal is not None:
+        raise InvalidInput(f'job "{current.id}" is the copy of a rehearsal, and cannot be changed')
 
 
 def require_scalable_count(submission: Submission) -> None:

@@ -54,9 +54,10 @@ from daemon.server.controllers.purges import Purges
 from daemon.server.controllers.quarantine.controller import QuarantineController
 from daemon.server.controllers.quota_region import QuotaRegion
 from daemon.server.controllers.rebalance.controller import RebalanceController
+from daemon.server.controllers.rehearsals.controller import AskAction, RehearsalController
 from daemon.server.controllers.replication import Replication
 from daemon.server.controllers.revocations import Revocations
-from daemon.server.controllers.subscriptions import ChangeRouter
+from daemon.server.controllers.subscriptions import ChangeRouter, Subscription
 from daemon.server.controllers.unused_uploads import UnusedUploads
 from daemon.server.controllers.volumes.controller import VolumeController
 from daemon.server.controllers.volumes.repositories import Repositories
@@ -89,6 +90,7 @@ class Leader:
         encrypter: Encrypter,
         tokens: TokenStore,
         examine: Examine,
+        ask_action: AskAction,
         deliveries: Deliveries,
         routes: RouteController,
         acme: AskAcme,
@@ -118,6 +120,7 @@ class Leader:
         self.volumes = add(
             VolumeController(context, repositories, lambda: self.evaluation.tracker.fleet, self.grants)
         )
+        self.rehearsals = add(RehearsalController(context, self.volumes, encrypter, ask_action))
         self._add_backups(repositories, encrypter, blobs)
         members = self.autopilot.health
         self.alerts = add(AlertController(context, members, pool, examine, routes, self.waits, encrypter))
@@ -129,9 +132,7 @@ class Leader:
         self.rebalance = add(RebalanceController(context))
         self._add_planned_work()
         self._add_housekeeping(config, regions, tokens)
-        self._change_router = ChangeRouter(
-            [each for controller in self._controllers for each in controller.subscriptions()]
-        )
+        self._change_router = ChangeRouter(self._subscriptions())
         self.evaluation = EvaluationService(
             context.state,
             log_.propose_nowait,
@@ -148,6 +149,11 @@ class Leader:
     def _add(self, controller: C) -> C:
         self._controllers.append(controller)
         return controller
+
+    def _subscriptions(self) -> list[Subscription]:
+        return [
+            subscription for controller in self._controllers for subscription in controller.subscriptions()
+        ]
 
     def _add_backups(self, repositories: Repositories, encrypter: Encrypter, blobs: Blobs) -> None:
         self._add(StateBackups(self._context, repositories, encrypter, blobs))

@@ -50,6 +50,7 @@ from daemon.server.endpoints.gossip import GossipEndpoints
 from daemon.server.endpoints.joining import JoinEndpoints
 from daemon.server.endpoints.regions import RegionEndpoints
 from daemon.server.endpoints.registry import Parts, endpoints
+from daemon.server.endpoints.rehearsals import ask_action
 from daemon.server.endpoints.removal import RemovalEndpoints
 from daemon.server.endpoints.servers import ServerEndpoints
 from daemon.server.endpoints.snapshots import SnapshotEndpoints
@@ -206,6 +207,7 @@ class Server:
         for each in (dispatcher, self.back):
             each.find_and_authorize = partial(find_and_authorize, context.state)
             self.to_node.serve_on(each)
+        self._ask_action = partial(ask_action, dispatcher)
         self.blobs = Blobs(context, self.config, log_, self.directory, self.peers)
         self.blobs.start()
         parts = Parts(
@@ -320,6 +322,7 @@ class Server:
             encrypter=self.encrypter,
             tokens=self.tokens,
             examine=self._diagnosis.examine,
+            ask_action=self._ask_action,
             routes=RouteController(self.context, self.config, self.encrypter, self.acl.of_task),
             acme=self.ports.acme,
             blobs=self.blobs,

@@ -44,6 +44,7 @@ from daemon.model.private_network import EnabledNetwork, Member
 from daemon.model.quota import QuotaUsed, StoredQuota
 from daemon.model.rebalance import AutoRebalance, Rebalance
 from daemon.model.registry_login import SealedRegistryLogin
+from daemon.model.rehearsal import JobRehearsals
 from daemon.model.rollout import Rollout
 from daemon.model.scaling import JobScaling
 from daemon.model.scheduler_config import SchedulerConfig
@@ -255,6 +256,7 @@ class Tables:
         self.rollouts = table("rollouts", Rollout, lambda row: row.key, "rollouts")
         self.launches = table("launches", Launches, _job_key, "launches")
         self.schedules = table("schedules", Launches, lambda row: row.schedule_key, "launches")
+        self.rehearsals = table("rehearsals", JobRehearsals, _job_key, "rehearsals", _FEW)
         self.failures = table("failures", JobFailures, _job_key, "failures")
         self.job_logs = table("job_logs", JobLogs, _job_key, "failures")
         self.scaling = table("scaling", JobScaling, _job_key, "scaling")

@@ -44,6 +44,8 @@ class JobAliases(Wire, frozen=True, kw_only=True):
     names: dict[str, tuple[str, ...]] = {}
     #: the clients cannot reach other machines, so their queries must not either.
     is_internal: bool = False
+    #: they belong to the copy of a rehearsal, which resolves no other names.
+    is_sealed: bool = False
     #: for one client with name servers of its own: those, and the path of the namespace from which they are asked.
     servers: tuple[str, ...] = ()
     network: str = ""
@@ -90,6 +92,15 @@ class Aliases:
             for each in found
             if (each.names or each.is_internal or each.servers) and client in ("", *each.clients)
         )
+
+    def is_sealed(self, client: str) -> bool:
+        """Whether the address is that of a rehearsal's copy. Far cheaper than `of_jobs`."""
+        if self.inherited is not None:
+            return any(job.is_sealed and client in job.clients for job in self.inherited)
+        copies = (
+            runner for runner in self._runners() if runner.placed.job.rehearsal and not runner.done.is_set()
+        )
+        return any(runner.placed.network and runner.placed.network.address == client for runner in copies)
 
     def _in_private_network(self, client: str, placed: Placed) -> list[JobAliases]:
         """A guest has these names before those of the bridge."""
@@ -195,6 +206,7 @@ def _of_member(
         is_colocated=True,
         names=names,
         is_internal=joined <= internal,
+        is_sealed=job.rehearsal is not None,
     )
 
 

@@ -240,6 +240,8 @@ class Responder:
             return await self._answer_foreign(
                 question, query, "" if depth else client, port, is_stream=is_stream
             )
+        if self._aliases is not None and self._aliases.is_sealed(client):
+            return question.addresses(())
         self.is_used.set()
         now_s = asyncio.get_running_loop().time
         expiry = Expiry(now_s() + TTL_S)

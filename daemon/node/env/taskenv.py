@@ -136,7 +136,7 @@ def _names(source: EnvInput) -> dict[str, str]:
         "NOMAD_ALLOC_INDEX": str(alloc.index),
         "NOMAD_TASK_NAME": source.task.name,
         "NOMAD_GROUP_NAME": source.group.name,
-        "NOMAD_JOB_ID": job.id,
+        "NOMAD_JOB_ID": job.id if job.rehearsal is None else job.rehearsal.job_id,
         "NOMAD_JOB_NAME": job.name or job.id,
         "NOMAD_NAMESPACE": alloc.namespace,
         "NOMAD_DC": source.facts.datacenter,

@@ -102,6 +102,7 @@ class AllNetworks:
             if (asked := wanted.get(port.label))
             else port
             for port in alloc.allocated_resources.shared.ports
+            if job.rehearsal is None
         ]
         kind, _, name = group.networks[0].mode.partition("/")
         if self._mapped(alloc.id) is None:
@@ -115,7 +116,9 @@ class AllNetworks:
             network = await asyncio.to_thread(self._cni.attach, alloc.id, ports, name, cni_args)
             network = replace(network, name_server=self.on_cni(alloc.id, network))
         else:
-            request = _Request(alloc.id, ports, _membership(alloc, group.networks[0]), TaskSettings.of(group))
+            request = _Request(
+                alloc.id, ports, _membership(alloc, job, group.networks[0]), TaskSettings.of(group)
+            )
             network = await self._attaching.do(request)
         modes = [each.address_mode for each in group.services]
         modes += [check.address_mode for each in group.services for check in each.checks]
@@ -202,10 +205,15 @@ class AllNetworks:
         self._bridge.close()
 
 
-def _membership(alloc: Allocation, network: Network) -> Membership:
+def _membership(alloc: Allocation, job: Job, network: Network) -> Membership:
     scope = f"{alloc.namespace}/"
     # clients such as nginx resolve a name only once
     name = scope + alloc.name if network.aliases or network.segments else ""
+    if job.rehearsal is not None:
+        # no other job can name these segments
+        seal = f"/{scope}{job.id}"
+        segments = tuple(f"{seal}/{segment.name}" for segment in network.segments)
+        return Membership(name=name, segments=segments, internal=segments, seal=seal)
     if network.mode == PRIVATE_MODE:
         # its segments are in the private network. On the bridge, it has one for itself
         alone = (f"/{alloc.id}",)

@@ -42,12 +42,14 @@ from daemon.node.network.plan import (
     legacy_port_name,
     mappings,
     mark_of,
+    namespace_name,
     plug,
 )
 from daemon.node.network.plan import Mapping as PortMapping
 from daemon.node.network.programs import NetworkProblem, has_link
 from daemon.node.network.repair import repair_links
 from daemon.node.network.rules import fewer_ports, more_ports, no_rules, ruleset
+from daemon.node.network.seals import seal_rules
 from daemon.node.network.segments import segment_rules, segment_tables, table_name
 from plugins.private import private_directory, replace_private_file
 
@@ -224,6 +226,7 @@ class Networks:
             new = [each for each in leases if not (each.is_complete and links.is_connected(each))]
             self._mark(new, is_complete=False)
             links.connect(self.bridge, new, settings)
+            self._seal(leases, self._leases.values())
             self._show()
             static = [port for each in new for port in wanted[each.alloc_id] if port.static]
             programs.forget_flows(self.bridge, [port.value for port in static if port.protocol != "tcp"])
@@ -324,6 +327,15 @@ class Networks:
                     f"segments need a kernel with nftables for bridges: {problem}"
                 ) from problem
 
+    def _seal(self, changed: Iterable[Lease], remaining: Collection[Lease]) -> None:
+        """Write the rules inside all remaining allocations that share a seal with a changed one."""
+        seals = {lease.membership.seal for lease in changed} - {""}
+        for lease in remaining if seals else ():
+            # after a reboot, the others get their namespace and their rules when they are attached
+            if lease.membership.seal in seals and links.keep_name(lease):
+                rules = seal_rules(lease, remaining, has_name_server=bool(self.dns_port))
+                programs.nft(rules, namespace=namespace_name(self.bridge, lease.alloc_id))
+
     def _store(self, lease: Lease) -> None:
         directory = self._directory / lease.alloc_id
         private_directory(directory)
@@ -345,6 +357,9 @@ class Networks:
             known = [each for each in dict.fromkeys(alloc_ids) if each in self._leases]
             if not known:
                 return
+            # first, because another job may get these addresses next
+            remaining = [lease for lease in self._leases.values() if lease.alloc_id not in known]
+            self._seal((self._leases[alloc_id] for alloc_id in known), remaining)
             for alloc_id in known:
                 self._attached.pop(alloc_id, None)
                 self._port_addresses.pop(alloc_id, None)
@@ -369,7 +384,8 @@ class Networks:
 
     def _release(self, ended: Iterable[Lease]) -> None:
         """Keep their addresses for their replacements, which may come after a restart of the agent."""
-        if named := {each.address: each.membership.name for each in ended if each.membership.name}:
+        replaced = (lease for lease in ended if not lease.membership.seal)
+        if named := {each.address: each.membership.name for each in replaced if each.membership.name}:
             self._released |= named
             replace_private_file(
                 self._directory / _RELEASED, msgspec.json.encode((self.bridge.subnet, self._released))

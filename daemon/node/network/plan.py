@@ -111,6 +111,8 @@ class Membership(msgspec.Struct, frozen=True, kw_only=True):
     segments: tuple[str, ...] = ()
     #: those of them that it declares as internal.
     internal: tuple[str, ...] = ()
+    #: it reaches only the allocations with the same seal; see seals.py. "": it has none.
+    seal: str = ""
 
 
 class TaskSettings(msgspec.Struct, frozen=True, kw_only=True):

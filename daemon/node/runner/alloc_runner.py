@@ -15,6 +15,7 @@ from collections import deque
 from collections.abc import Callable
 
 from daemon.aio.scope import Scope
+from daemon.api.rehearsals import ActionProgress
 from daemon.model.alloc import Allocation
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.registry_login import CONTAINER_DRIVERS, RegistryCredentials
@@ -106,6 +107,7 @@ class AllocRunner:
         self._scope = Scope(f"alloc {self.alloc_id[:8]}", on_failure=self._part_failed)
         self._failure: BaseException | None = None
         self._task_runners: dict[str, TaskRunner] = {}
+        self._action: asyncio.Task[ActionProgress] | None = None
         self._setup = AllocSetupHook(self.layout, self._deps, self.post)
         self._services = ServiceHook(
             self.core,
@@ -551,6 +553,21 @@ class AllocRunner:
         for name, core in self.core.tasks.items():
             if core.spec.role in SIDECARS and core.record.phase is Phase.BACKOFF:
                 self.post(i.RestartTasks(reason=reason, task=name, is_staggered=True))
+
+    def rehearse_action(self) -> ActionProgress:
+        """Start the action of its rehearsal, unless that has happened, and say how far it is. Raises: Conflict."""
+        from daemon.node.runner.rehearsed_action import run_action
+
+        copy_of = self.placed.job.rehearsal
+        if copy_of is None or not copy_of.action:
+            raise Conflict(f"allocation {self.alloc_id} belongs to no rehearsal with an action")
+        if self._action is None and not self.core.ending:
+            self._action = self._scope.spawn(
+                run_action(self.placed.group, self.running, copy_of.action), "action"
+            )
+        if self._action is None or self._action.cancelled():
+            return ActionProgress(has_ended=True, failure="its allocation has ended")
+        return self._action.result() if self._action.done() else ActionProgress()
 
     async def signal(self, task: str, signal: str, reason: str) -> None:
         """Send a signal to one running task, or to all. Raises NotFound, Conflict, InvalidInput."""

@@ -223,6 +223,13 @@ class NodeEndpoints:
         command = task_runner.action(request.action) if request.action else [*request.command]
         await run_command(task_runner.driver(), id_, command, tty=request.tty, stream=call.stream)
 
+    @handles(api.ALLOC_REHEARSE_ACTION)
+    async def rehearse_action(self, request: api.ExecRequest, call: Call) -> api.ActionProgress:
+        """Allocations.RehearseAction."""
+        if self._exec_disabled:
+            return api.ActionProgress(has_ended=True, failure="the node has client.disable_remote_exec")
+        return self._runner(request.id).rehearse_action()
+
     @handles(api.ALLOC_ATTACH)
     async def attach(self, request: api.AttachRequest, call: Call) -> None:
         """Allocations.Attach. The client may know of the allocation before this node does."""

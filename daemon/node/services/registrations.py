@@ -208,8 +208,8 @@ def _checks(
         if check.expose and placed.network is not None:
             host, number = local_endpoint(placed, service, names)
             probe = replace(probe, host=host, port=number, network=placed.network.namespace)
-        elif service.routes and placed.network is not None and not check.address_mode:
-            # where the requests arrive
+        elif (service.routes or placed.job.rehearsal) and placed.network and not check.address_mode:
+            # where the requests arrive. The node does not reach a copy in any other way
             number = _number(tested, check_label or label, inside=True)
             probe = replace(
                 probe,

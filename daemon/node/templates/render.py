@@ -159,7 +159,7 @@ class Renderer:
             replace(each, source=names.text(each.source), destination=names.text(each.destination))
             for each in context.task.templates
         ]
-        reader = (placed.alloc.namespace, job.parent_id or job.id, placed.alloc.task_group, context.name)
+        reader = (placed.alloc.namespace, job.principal_id, placed.alloc.task_group, context.name)
         return templates, RenderInputs(
             layout=context.layout,
             task=context.name,

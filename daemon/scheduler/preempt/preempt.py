@@ -38,7 +38,9 @@ NODES_MAX = 1024
 
 
 def enabled(config: PreemptionConfig, job: Job) -> bool:
-    """True when jobs of this type may make room for themselves."""
+    """True when jobs of this type may make room for themselves. The copy of a rehearsal never may."""
+    if job.rehearsal is not None:
+        return False
     return {
         JobType.SYSTEM: config.system_scheduler_enabled,
         JobType.SYSBATCH: config.sysbatch_scheduler_enabled,

@@ -340,6 +340,8 @@ class WorkloadTokens:
         job = state.job(alloc.namespace, alloc.job_id) if alloc is not None else None
         if alloc is None or job is None or alloc.client_terminal:
             refuse(operation, f"the token belongs to allocation {claims.alloc_id[:8]}, which has terminated")
+        if job.rehearsal is not None:
+            refuse(operation, "the token belongs to the copy of a rehearsal, which has no identity here")
         job_id = job.parent_id or job.id
         return Task(
             alloc.id,

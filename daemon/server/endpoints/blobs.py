@@ -71,7 +71,7 @@ class BlobEndpoints:
         job = state.job(alloc.namespace, alloc.job_id)
         if upload is None or job is None:
             return None
-        for job_id in filter(None, (job.id, job.parent_id)):
+        for job_id in dict.fromkeys((job.id, job.principal_id)):
             versions = state.job_versions(alloc.namespace, job_id)
             if job_id in upload.job_ids or any(upload.id in uploads_of(version) for version in versions):
                 return upload

@@ -212,6 +212,8 @@ def _require_group(job: Job, name: str) -> None:
 def _require_changeable(state: State, job: Job, request: api.EnvChangeRequest) -> None:
     """Raises: InvalidInput, NotFound, Conflict."""
     quoted = shlex.quote(job.id)
+    if job.rehearsal is not None:
+        raise InvalidInput(f'job "{job.id}" is the copy of a rehearsal, and cannot be changed')
     if is_parent(job) or job.parent_id or job.multiregion is not None:
         raise InvalidInput(
             "`env` is not for periodic, parameterized or multiregion jobs and their launches; give the job a "

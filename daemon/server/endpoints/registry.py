@@ -53,6 +53,7 @@ from daemon.server.endpoints.project_files import ProjectFileEndpoints
 from daemon.server.endpoints.quotas import QuotaEndpoints
 from daemon.server.endpoints.rebalance import RebalanceEndpoints
 from daemon.server.endpoints.registry_logins import RegistryLoginEndpoints
+from daemon.server.endpoints.rehearsals import RehearsalEndpoints
 from daemon.server.endpoints.removal_preflight import RemovalPreflightEndpoints
 from daemon.server.endpoints.resource import PlainEndpoints, ResourceEndpoints
 from daemon.server.endpoints.restarts import RestartEndpoints
@@ -160,6 +161,7 @@ def endpoints(parts: Parts) -> list[object]:
         QuotaEndpoints(context),
         RebalanceEndpoints(context, leader),
         RegistryLoginEndpoints(context, parts.tokens, parts.registry_logins),
+        RehearsalEndpoints(context, leader, admission, parts.tokens),
         RestartEndpoints(context, leader, parts.to_node),
         RoleEndpoints(context),
         RunEndpoints(context, parts.tokens),

@@ -103,7 +103,7 @@ class TemplateEndpoints:
             payload = claims(
                 self._context.region,
                 alloc,
-                job.parent_id or job.id,
+                job.principal_id,
                 task.name,
                 each,
                 now_ns=now_ns,
@@ -264,8 +264,8 @@ class TemplateEndpoints:
         if not runs_on(alloc, node_id):
             return False
         job = self._context.state.job(alloc.namespace, alloc.job_id)
-        # children of periodic and parameterized jobs read what their parent may
-        job_id = job.parent_id if job is not None and job.parent_id else alloc.job_id
+        # launches and copies read what their job may
+        job_id = job.principal_id if job is not None else alloc.job_id
         workload = Workload(namespace=alloc.namespace, job_id=job_id, group=alloc.task_group, task=task)
         rights = self._acl.of_task(workload)
         if rights.has_variable("read-variables", *variable.key, variable.jobs):

@@ -94,7 +94,7 @@ class VaultEndpoints:
         if job is None or task is None or task.vault is None:
             raise PermissionDenied(f"allocation {alloc.id} has no task {request.task!r} with a vault block")
         names = rules.certified_names(request.arguments)
-        job_id = job.parent_id or job.id
+        job_id = job.principal_id
         grants = grants_for(self._grants(), task.vault, job.namespace, job_id)
         if lacking := not_granted(grants, path, names_of(request.arguments)):
             command = grant_command(task.vault, job.namespace, job_id, path, lacking)

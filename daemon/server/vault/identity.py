@@ -29,7 +29,7 @@ def vault_claims(
     vault = task.vault
     assert vault is not None
     facts = {
-        "job.region": job.region, "job.namespace": job.namespace, "job.id": job.parent_id or job.id,
+        "job.region": job.region, "job.namespace": job.namespace, "job.id": job.principal_id,
         "job.node_pool": job.node_pool, "group.name": alloc.task_group, "task.name": task.name, "alloc.id": alloc.id,
         "vault.cluster": vault.cluster, "vault.namespace": vault.namespace, "vault.role": vault.role,
     }  # fmt: skip

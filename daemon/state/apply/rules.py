@@ -23,6 +23,7 @@ from daemon.state.apply import (  # noqa: F401
     quotas,
     rebalance,
     registry_logins,
+    rehearsals,
     resources,
     restore,
     rollouts,

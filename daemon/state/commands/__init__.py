@@ -30,6 +30,7 @@ from daemon.state.commands.private_network import *
 from daemon.state.commands.quotas import *
 from daemon.state.commands.rebalance import *
 from daemon.state.commands.registry_logins import *
+from daemon.state.commands.rehearsals import *
 from daemon.state.commands.resources import PLAIN_COMMANDS as PLAIN_COMMANDS
 from daemon.state.commands.scopes import *
 from daemon.state.commands.uploads import *

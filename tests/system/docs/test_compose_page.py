@@ -18,7 +18,11 @@ pytestmark = [pytest.mark.root, pytest.mark.docker, needs_networks, pytest.mark.
 
 @pytest.fixture
 def agent(private_engine, make_agent, tmp_path):
-    """An agent in the network of its engine."""
+    return start_agent(private_engine, make_agent, tmp_path)
+
+
+def start_agent(private_engine, make_agent, tmp_path, client=""):
+    """An agent in the network of its engine. `client`: further settings."""
     there = ("nsenter", f"--net=/proc/{private_engine._pid('dockerd')}/ns/net")
     links = ("set lo up", "add cable0 type veth", "set cable0 up", "set veth0 up")
     for words in (*(f"link {each}" for each in links), f"address add {HERE}/24 dev cable0"):
@@ -27,7 +31,8 @@ def agent(private_engine, make_agent, tmp_path):
     volumes = f'volumes {{ allowed_paths = ["{tmp_path}/stacks"] }}'
     plugin = f'plugin "docker" {{\n config {{\nendpoint = "{private_engine.endpoint}"\n{volumes}\n}}\n}}\n'
     agent = make_agent(
-        BOTH_ROLES.replace("client {", 'client {\nnetwork_interface = "cable0"') + plugin, dev=False
+        BOTH_ROLES.replace("client {", f'client {{\n{client}\nnetwork_interface = "cable0"') + plugin,
+        dev=False,
     )
     agent.prefix = there
     agent.fetch = lambda url: run(*there, "sh", "-c", f"timeout 20 busybox wget -qO- {url} 2>&1; true")

@@ -194,6 +194,10 @@ Intention.Upsert                    write-intentions             operator
 Job.Deployments                     read-job                     operator reader
 Job.Deregister                      deregister-job               operator
 Job.Dispatch                        dispatch-job                 operator
+Job.Rehearse                        host-volume-restore          operator
+Job.CancelRehearsal                 host-volume-restore          operator
+Job.Rehearsals                      host-volume-read             operator reader
+Allocations.RehearseAction          alloc-exec                   operator
 Job.RunOnce                         dispatch-job                 operator
 Job.WithdrawRun                     dispatch-job                 operator
 Allocations.Attach                  alloc-exec                   operator

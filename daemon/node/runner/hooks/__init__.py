@@ -29,10 +29,11 @@ class HookEntry(NamedTuple):
 #: in the order of their `prestart`; each may use what the earlier ones produced. Tokens and secrets precede all files,
 #: because paths and URLs may refer to them.
 TASK_HOOKS = [
-    HookEntry(".api_socket:ApiSocketHook", lambda c: c.deps.serve_api),
+    HookEntry(".api_socket:ApiSocketHook", lambda c: c.deps.serve_api and not c.placed().job.rehearsal),
     HookEntry(".uploaded_image:UploadedImageHook", lambda c: c.task.image_pin and c.task.image_pin.upload),
     HookEntry(".resources:DeviceHook", lambda c: c.resources.devices),
     HookEntry(".resources:VolumeHook", lambda c: c.placed().group.volumes or data_paths(c.placed().group)),
+    HookEntry(".no_sockets:NoSocketsHook", lambda c: c.placed().job.rehearsal),
     HookEntry(".anonymous_volumes:AnonymousVolumeHook", lambda c: c.task.driver in ("docker", "podman")),
     HookEntry(".csi:CSIVolumeHook", lambda c: c.placed().alloc.allocated_resources.shared.csi_volumes),
     HookEntry(".csi:CSIPluginHook", lambda c: c.task.csi_plugin_config is not None),

@@ -109,7 +109,8 @@ class ServiceHook:
         self._instances = tuple(instances)
         if self._core.spec.has_checks:
             self._report()
-        return self._instances if self._registrations else None
+        # the copy of a rehearsal has services only for their checks
+        return self._instances if self._registrations and placed.job.rehearsal is None else None
 
     def _is_serving(self, task_name: str) -> bool:
         """Whether a task, or the group (""), is in a state in which it offers its services."""

@@ -21,6 +21,7 @@ from daemon.model.kept_data import choices
 from daemon.model.launch import Launches
 from daemon.model.migrations import LONG_MIGRATION_NS
 from daemon.model.policies import MINUTE
+from daemon.model.rehearsal import Result, last_verdict
 from daemon.model.severity import Severity
 from daemon.model.variable import APPLY_RECORDS
 from daemon.model.wording import size
@@ -53,6 +54,12 @@ def of_jobs(state: State, healths: Healths, now_ns: int) -> Iterator[Alert]:
         if job is not None and not job.stop:
             yield from _of_launches(state, job, row, now_ns)
     yield from _oom_kills(state)
+
+
+def is_about_copy(state: State, alert: Alert) -> bool:
+    """Whether it is about the copy of a rehearsal, whose failure is a result and no outage."""
+    job = state.job(alert.namespace, alert.job_id) if alert.job_id else None
+    return job is not None and job.rehearsal is not None
 
 
 def _about(key: tuple[str, str], path: str, text: str, *, group: str = "", **fields: Any) -> Alert:
@@ -178,6 +185,28 @@ def _of_launches(state: State, job: Job, row: Launches, now_ns: int) -> Iterator
         yield about("launch/{}/not-started", text, launch_id=run.job_id, since_ns=run.launch_ns)
     if overdue_launch(state, job, Deadlines(now_ns), row.group) is not None:
         yield about("launch/{}/overdue", "a launch of {} has been running for longer than its period")
+
+
+def of_rehearsals(state: State) -> Iterator[Alert]:
+    """A scheduled rehearsal has failed, or could not begin, and none has passed since."""
+    for row in state.table("rehearsals").values():
+        if not row.schedules:
+            continue
+        verdict = last_verdict(row.rehearsals)
+        if row.refusal:
+            reason, since_ns = row.refusal, row.counted_from_ns
+        elif verdict is not None and verdict.result is Result.FAILED:
+            reason, since_ns = verdict.reason, verdict.day_ns
+        else:
+            continue
+        command = f"encamp job rehearse -namespace {row.namespace} -status {shlex.quote(row.job_id)}"
+        yield _about(
+            row.key,
+            "job/{}/rehearsal",
+            "the rehearsal of {} has failed, so its backup may be unusable",
+            since_ns=since_ns,
+            details=(reason[:500], f"See `{command}`."),
+        )
 
 
 def _oom_kills(state: State) -> Iterator[Alert]:

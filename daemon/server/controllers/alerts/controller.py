@@ -230,13 +230,14 @@ class AlertController(Controller):
             lambda: cluster_conditions.of_notifiers(state),
             lambda: conditions.of_waits(state, self._waits, now_ns),
             lambda: conditions.of_jobs(state, healths, now_ns),
+            lambda: conditions.of_rehearsals(state),
             self._failing_sets,
         )
         was_incomplete = self._is_incomplete
         self._is_incomplete = False
         for source in sources:
             try:
-                yield from source()
+                yield from (alert for alert in source() if not conditions.is_about_copy(state, alert))
             except Exception as error:  # a fault in one rule must not silence the others
                 if not was_incomplete:
                     self.log.exception("internal error in a rule for alerts")

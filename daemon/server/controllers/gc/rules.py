@@ -283,6 +283,8 @@ def _may_delete_job(state: State, job: Job, now_ns: int, ages: Ages) -> bool:
         return False
     if job.is_one_off and now_ns - job.status_time_ns < ages.failed_ns:
         return False  # its result stays as long as its logs
+    if job.rehearsal is not None:
+        return False  # it is stopped until its volumes are filled
     if _stays_until_purged(job) or any(run.status != JobStatus.DEAD for run in state.runs_of(*job.key)):
         return False
     if (children := state.children(*job.key)) and children.active:

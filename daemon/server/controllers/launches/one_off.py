@@ -54,6 +54,8 @@ def check_request(job: Job, request: RunOnceRequest) -> None:
         problems.append("the job is stopped; `encamp job start` starts it")
     if job.parent_id:
         problems.append(f'it is a launch; name its job "{job.parent_id}"')
+    if job.rehearsal is not None:
+        problems.append("it is the copy of a rehearsal; `encamp exec` runs commands in it")
     if request.detach and request.tty:
         problems.append("a detached run cannot have a terminal")
     if request.memory_mb and request.memory_mb not in _MEMORY_MB:

@@ -321,6 +321,8 @@ async def test_each_write_gets_its_first_answer_when_it_comes_twice() -> None:
                 "Alert.SilenceInNamespace",
                 "Alert.Dismiss",
             ),
+            # and tests/unit/server/test_rehearsals.py these
+            *("Job.Rehearse", "Job.CancelRehearsal"),
             # and tests/unit/server/uploads/test_lifetime.py this one
             "Upload.Delete",
             # and tests/unit/server/controllers/ingress/test_routes.py these

@@ -1,0 +1,1 @@
+"""Rehearsals: what may be copied, the copy, its plan, its progress, and the controller."""

@@ -1,0 +1,45 @@
+"""Commands about rehearsals. Pure."""
+
+from __future__ import annotations
+
+from typing import ClassVar
+
+from daemon.model.encrypted_env import EncryptedValue
+from daemon.model.evaluation import Evaluation
+from daemon.model.job import Job
+from daemon.model.rehearsal import REHEARSALS_SINCE, Rehearsal, Stage
+from daemon.model.volume import DynamicVolume
+from daemon.state.commands.base import Command
+
+
+class RehearsalBegin(Command, frozen=True, kw_only=True):
+    """Store a rehearsal with all that it must delete again: its stopped copy, and that one's volumes and values."""
+
+    since: ClassVar[int] = REHEARSALS_SINCE
+
+    rehearsal: Rehearsal
+    copy: Job
+    volumes: tuple[DynamicVolume, ...] = ()
+    values: tuple[EncryptedValue, ...] = ()
+
+
+class RehearsalUpdate(Command, frozen=True, kw_only=True):
+    """Replace a rehearsal that is still at the stage `before`. With an evaluation, its copy starts."""
+
+    since: ClassVar[int] = REHEARSALS_SINCE
+
+    rehearsal: Rehearsal
+    before: Stage
+    evaluation: Evaluation | None = None
+
+
+class RehearsalsSchedule(Command, frozen=True, kw_only=True):
+    """Count a job's schedules from this time of day on. A job that is gone loses its history."""
+
+    since: ClassVar[int] = REHEARSALS_SINCE
+
+    namespace: str
+    job_id: str
+    schedules: tuple[tuple[str, str], ...] = ()
+    day_ns: int = 0
+    refusal: str = ""
