@@ -171,7 +171,7 @@ SERVICE: dict[str, Form] = {
         | forms(f.text, "cron time_zone")
     ),
 }
-_BACKUP = keyed(forms(f.text, "target cron time_zone") | {"keep": named(f.integer)})
+_BACKUP = keyed(forms(f.text, "target cron time_zone rehearse") | {"keep": named(f.integer)})
 _SHARED: dict[str, Form] = {
     **forms(f.text, "name driver"),
     **forms(f.anything, "labels driver_opts"),

@@ -30,7 +30,14 @@ _TEXTS = ("type", "id", "name", "namespace", "plugin_id", "node_id", "node_pool"
 _CAPABILITY = BlockDef("capability", keys(access_mode="string", attachment_mode="string"))
 _BACKUP = BlockDef(
     "backup",
-    keys(target="string", cron="string", time_zone="string", before="string", stop_tasks="bool"),
+    keys(
+        target="string",
+        cron="string",
+        time_zone="string",
+        before="string",
+        stop_tasks="bool",
+        rehearse="string",
+    ),
     (Child("keep", None),),
 )
 _VOLUME = BlockDef(

@@ -18,6 +18,7 @@ from daemon.api.volumes import VOLUME_GET, VOLUME_SUMMARIES, VolumeSummary
 from daemon.cli import complete
 from daemon.cli.following.volume_follow import follow
 from daemon.cli.framework import command, json_option, option
+from daemon.cli.last_starts import rehearsed_starts
 from daemon.cli.session import Session
 from daemon.cli.text import clean, iso, pairs
 from daemon.cli.vacant_volumes import vacant_ids
@@ -93,7 +94,7 @@ def backups(session: Session, name: str, password: bool, as_json: bool) -> None:
     else:
         vacant = vacant_ids(session, (row.volume_name for row in rows), session.namespace)
         report = view.repositories([row for row in rows if row.error or row.volume_id not in vacant], now_ns)
-    session.show(rows, report, as_json=as_json)
+    session.show(rows, report + rehearsed_starts(session, rows, now_ns), as_json=as_json)
 
 
 @command("confirm", example="encamp volume confirm pg")

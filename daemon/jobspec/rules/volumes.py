@@ -100,6 +100,8 @@ def _check_backup(policy: BackupPolicy, report: Report) -> None:
         report.error("cron", problem)
     elif doubt := cron.spec_doubt(policy.cron):
         report.warn("cron", doubt)
+    if policy.rehearse and (problem := cron.spec_problem(policy.rehearse)):
+        report.error("rehearse", problem)
     if problem := cron.zone_problem(policy.time_zone):
         report.error("time_zone", problem)
     for key, count in policy.keep.items():

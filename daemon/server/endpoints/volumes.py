@@ -68,6 +68,8 @@ class VolumeEndpoints:
             find_target(state, wanted.backup.target)
             for capability in wanted.backup.capabilities:
                 call.require(capability, wanted.namespace)
+            if wanted.backup.rehearse:
+                call.require("host-volume-restore", wanted.namespace)
         stored = None if request.is_new else find_volume(state, wanted.namespace, wanted.id)
         if stored is not None and stored.directory:
             # the volume may have moved, so ignore the node and the pool that its specification file still names
