@@ -229,4 +229,7 @@ def test_a_database_passes_unless_it_is_corrupt_or_cannot_be_migrated(shop, agen
 
     shop.shell("db", "echo garbage >$PGDATA/PG_VERSION")
     agent.run("volume", "backup", "-job", "shop", limit_s=90, check=False)
-    assert "db failed" in shop.rehearse(code=1)
+    agent.run("job", "stop", "shop", limit_s=90)
+    wait_for("the end of its containers", lambda: not shop.engine.containers(), 60)
+    output = shop.rehearse(code=1)
+    assert "db failed" in output and "not a valid data directory" in output

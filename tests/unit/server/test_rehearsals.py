@@ -1,6 +1,7 @@
 """Rehearsals on a whole server, with nodes that the test plays."""
 
 import asyncio
+import uuid
 
 import pytest
 from msgspec.structs import replace
@@ -24,6 +25,7 @@ from daemon.model.service import Service
 from daemon.model.snapshots import Snapshot
 from daemon.model.volume import BackupPolicy, Step
 from daemon.server.controllers.rehearsals.obstacles import obstacles
+from daemon.server.controllers.rehearsals.plan import Wish, plan_rehearsal
 from daemon.state.commands import BackupRepositoryUpdate
 from tests.support.aclkit import WITH_ACLS, ask, token_for
 from tests.support.serverkit import Kit, cancelled, make_job, make_node
@@ -253,6 +255,28 @@ async def test_a_failure_has_its_reason_and_leaves_nothing(theatre, size_bytes, 
     rehearsal = await theatre.play(**script)
     assert rehearsal.result is Result.FAILED and reason in rehearsal.reason
     assert theatre.inventory() == before and "job/default/shop/rehearsal" not in await theatre.alerts()
+
+
+async def test_a_new_leader_finishes_it(theatre, kit):
+    await theatre.deploy()
+    await theatre.rehearse()
+    await theatre.play(Stage.SETTLING)
+    async with kit.server.without_services():
+        await asyncio.sleep(1)
+    assert (await theatre.play()).result is Result.PASSED
+    assert "rehearsal" not in str(theatre.inventory())
+
+
+async def test_the_copy_of_a_spread_project_stays_out_of_the_private_network(theatre):
+    await theatre.deploy()
+    job = shop(group={"networks": (Network(mode="private", aliases=("db",)),)})
+    plan = plan_rehearsal(theatre.state, job, Wish(), new_id=lambda: str(uuid.uuid4()), now_ns=1, day_ns=1)
+    [network] = plan.copy.task_groups[0].networks
+    assert plan.copy.colocate and (network.mode, network.aliases, network.is_internal) == (
+        "bridge",
+        ("db",),
+        True,
+    )
 
 
 async def test_a_copy_preempts_nothing(theatre, kit):

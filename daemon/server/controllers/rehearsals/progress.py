@@ -154,7 +154,7 @@ def _failure(state: State, copy: Job) -> tuple[str, str] | None:
     for alloc in sorted(state.allocs_by_job(*copy.key), key=lambda alloc: alloc.create_index):
         group = copy.group(alloc.task_group)
         assert group is not None
-        if alloc.terminal and not _is_finished(group, alloc):
+        if (alloc.terminal or alloc.is_unhealthy) and not _is_finished(group, alloc):
             subject = f"the migration {group.name}" if group.once else group.name
             return f"{subject} failed: {_why_ended(alloc)}", _last_lines(alloc)
         trial = alloc.condition.trial if alloc.condition is not None else None
