@@ -221,8 +221,6 @@ def alloc_spec(
             must_serve=group.may_complete and bool(alloc.deployment_id) and _has_clients(group),
         )
     drains_requests = _drains_requests(group) or any(map(_drains_requests, group.tasks))
-    # a rehearsal, too, ends as soon as a check has given up
-    is_on_trial = job.rehearsal is not None or (group.update is not None and group.update.probation_ns > 0)
     return AllocSpec(
         alloc_id=alloc.id,
         tasks=tuple(
@@ -234,7 +232,7 @@ def alloc_spec(
         shares_routes=bool(group.routed) and (group.count > 1 or job.type is JobType.SYSTEM),
         max_run_ns=group.max_run_duration_ns,
         has_checks=group.has_checks,
-        has_probation=is_on_trial and not group.once,
+        has_probation=group.update is not None and group.update.probation_ns > 0 and not group.once,
         awaits_response=alloc.awaits_probe and group.needs_first_response,
         absence_limit_ns=absence_limit_ns(group),
         health=health,

@@ -12,7 +12,7 @@ import pytest
 
 from tests.support.engine import api
 from tests.support.harness import wait_for
-from tests.support.images import POSTGRES, ensure_busybox, import_image, postgres_image
+from tests.support.images import BUSYBOX, POSTGRES, ensure_busybox, import_image, postgres_image
 from tests.support.own_network import HERE
 from tests.system.agents.test_compose_releases import service
 from tests.system.docs import test_compose_page
@@ -177,6 +177,65 @@ def test_what_fails_a_rehearsal_and_what_outlasts_its_command(shop, agent, tmp_p
     assert "passed" in agent.run("job", "rehearse", "-status", "shop", limit_s=90).stdout
     assert shop.inventory() == before
     assert not list(agent.data_dir.rglob("row"))[1:]
+
+
+JOB_FILE = """
+job "shop" {
+  group "web" {
+    network {
+      port "http" {
+        static = 8080
+        to     = 80
+      }
+    }
+    volume "data" {
+      type   = "host"
+      source = "data"
+    }
+    service {
+      name = "web"
+      port = "http"
+      check {
+        type     = "http"
+        path     = "/%s"
+        interval = "1s"
+        timeout  = "1s"
+      }
+    }
+    task "web" {
+      driver      = "docker"
+      kill_signal = "SIGKILL"
+      config {
+        image = "%s"
+        args  = ["sh", "-c", "touch /data/$WORD; exec httpd -f -p 80 -h /data"]
+        ports = ["http"]
+      }
+      template {
+        data        = "WORD={{ with nomadVar \\"nomad/jobs/shop\\" }}{{ .word }}{{ end }}"
+        destination = "secrets/env"
+        env         = true
+      }
+      volume_mount {
+        volume      = "data"
+        destination = "/data"
+      }
+    }
+  }
+}
+"""
+
+
+@pytest.mark.long
+def test_the_checks_of_a_job_file_ask_the_copy_and_not_the_job(shop, agent):
+    agent.run("var", "put", "nomad/jobs/shop", "word=hunter2")
+    agent.run("volume", "create", agent.job('name = "data"\nbackup { target = "nas" }'))
+    agent.run("job", "run", agent.job(JOB_FILE % ("hunter2", BUSYBOX)), limit_s=90)
+    shop.shell("web", "echo row >/data/old")
+    agent.run("volume", "backup", "data")
+    shop.shell("web", "echo row >/data/new")
+    shop.rehearse(code=0)
+    output = shop.rehearse("-timeout", "15s", "-file", agent.job(JOB_FILE % ("new", BUSYBOX)), code=1)
+    assert "timed out" in output and "404" in output
 
 
 def sql(line):

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.model.alloc import AllocHealth
 from daemon.model.backup import BackupTarget
-from daemon.model.condition import Cause, Condition, Phase, Trial
+from daemon.model.condition import Cause, Condition, Phase
 from daemon.model.enclosure import Enclosure, TaskValues
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
@@ -91,7 +91,7 @@ class Theatre(Site):
                     alloc,
                     client_status=ClientStatus.RUNNING,
                     condition=condition,
-                    deployment_status=AllocHealth(healthy=True) if is_healthy else None,
+                    deployment_status=AllocHealth(healthy=is_healthy),
                 )
                 await self.as_node(alloc.node_id, api.NODE_UPDATE_ALLOC, updates=(update,))
         raise AssertionError(f"it is stuck: {self.history[:1]}")
@@ -243,9 +243,9 @@ STARTING = Condition(phase=Phase.STARTING, since_ns=1, cause=Cause.CHECK, messag
     [
         (0, {}, f'snapshot {SNAPSHOT} of volume "pg" is empty'),
         (9, {"error": "wrong data"}, "wrong data"),
-        (9, {"is_healthy": False}, "g was not ready"),
+        (9, {"is_healthy": None}, "g was not ready"),
         (9, {"condition": STARTING}, "g was not ready (no answer)"),
-        (9, {"condition": replace(STARTING, trial=Trial(failed_check="it gave up"))}, "g failed: it gave up"),
+        (9, {"condition": STARTING, "is_healthy": False}, "g failed: no answer"),
     ],
 )
 async def test_a_failure_has_its_reason_and_leaves_nothing(theatre, size_bytes, script, reason):
@@ -261,8 +261,7 @@ async def test_a_new_leader_finishes_it(theatre, kit):
     await theatre.deploy()
     await theatre.rehearse()
     await theatre.play(Stage.SETTLING)
-    async with kit.server.without_services():
-        await asyncio.sleep(1)
+    await kit.server.without_services(lambda: asyncio.sleep(1))
     assert (await theatre.play()).result is Result.PASSED
     assert "rehearsal" not in str(theatre.inventory())
 

@@ -73,7 +73,6 @@ def derive_copy(
     copy_id: str,
     node_id: str,
     paths: Mapping[str, tuple[str, str]],
-    timeout_ns: int,
     now_ns: int,
 ) -> Job:
     """The copy, which is stopped until its volumes are filled.
@@ -86,7 +85,7 @@ def derive_copy(
     for group in groups:
         group = _with_copied_volumes(group, copy_id, copy_of.volumes, paths)
         depends_on = tuple(_own_dependencies(job, group, names))
-        copies.append(replace(_group(group, copy_id, timeout_ns), depends_on=depends_on))
+        copies.append(replace(_group(group, copy_id), depends_on=depends_on))
     on_node = Constraint(l_target="${node.unique.id}", r_target=node_id)
     return replace(
         fresh(job, copy_id, now_ns),
@@ -150,12 +149,14 @@ def _without_mounts(config: dict[str, Any], entries: list[Any]) -> dict[str, Any
     return config | {key: [entry for entry in listed(config[key]) if entry not in entries] for key in keys}
 
 
-def _group(group: TaskGroup, copy_id: str, timeout_ns: int) -> TaskGroup:
-    # only the rehearsal's own deadline ends a slow start
+def _group(group: TaskGroup, copy_id: str) -> TaskGroup:
+    # it has as much time to become healthy as in a real deployment
+    rules = group.update or UpdateStrategy()
     update = UpdateStrategy(
-        min_healthy_time_ns=SECOND,
-        healthy_deadline_ns=timeout_ns + HOUR,
-        progress_deadline_ns=timeout_ns + 2 * HOUR,
+        min_healthy_time_ns=min(rules.min_healthy_time_ns, SECOND),
+        healthy_deadline_ns=rules.healthy_deadline_ns,
+        progress_deadline_ns=rules.progress_deadline_ns,
+        has_written_deadline=rules.has_written_deadline,
     )
     return TaskGroup(
         name=group.name,

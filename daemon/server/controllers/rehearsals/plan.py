@@ -170,7 +170,6 @@ def plan_rehearsal(
         paths={
             use.host_path: (use.name, use.volume.host_path) for use in copied if use.host_path and use.volume
         },
-        timeout_ns=wish.timeout_ns,
         now_ns=now_ns,
     )
     return Plan(rehearsal, copy, tuple(records.values()))

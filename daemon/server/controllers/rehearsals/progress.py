@@ -157,9 +157,6 @@ def _failure(state: State, copy: Job) -> tuple[str, str] | None:
         if (alloc.terminal or alloc.is_unhealthy) and not _is_finished(group, alloc):
             subject = f"the migration {group.name}" if group.once else group.name
             return f"{subject} failed: {_why_ended(alloc)}", _last_lines(alloc)
-        trial = alloc.condition.trial if alloc.condition is not None else None
-        if trial is not None and trial.failed_check:
-            return f"{group.name} failed: {trial.failed_check}", _last_lines(alloc)
     for evaluation in state.evals_by_job(*copy.key):
         for name, lines in explanations(state, evaluation).items():
             return f"{name} does not fit: {' '.join(line.strip() for line in lines)}", ""
