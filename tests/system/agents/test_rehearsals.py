@@ -182,6 +182,10 @@ def test_what_fails_a_rehearsal_and_what_outlasts_its_command(shop, agent, tmp_p
 JOB_FILE = """
 job "shop" {
   group "web" {
+    update {
+      min_healthy_time = "1s"
+      healthy_deadline = "20s"
+    }
     network {
       port "http" {
         static = 8080
@@ -234,8 +238,8 @@ def test_the_checks_of_a_job_file_ask_the_copy_and_not_the_job(shop, agent):
     agent.run("volume", "backup", "data")
     shop.shell("web", "echo row >/data/new")
     shop.rehearse(code=0)
-    output = shop.rehearse("-timeout", "15s", "-file", agent.job(JOB_FILE % ("new", BUSYBOX)), code=1)
-    assert "timed out" in output and "404" in output
+    output = shop.rehearse("-file", agent.job(JOB_FILE % ("new", BUSYBOX)), code=1)
+    assert "web failed" in output and "404" in output
 
 
 def sql(line):

@@ -9,11 +9,12 @@ from msgspec.structs import replace
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.completion import did_its_work
-from daemon.model.condition import Cause, Phase
+from daemon.model.condition import CHECK_CAUSES, Cause, Phase
 from daemon.model.enums import DeploymentStatus, NodeStatus
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import HOUR
 from daemon.model.rehearsal import Rehearsal, RehearsedVolume, Result, Stage
+from daemon.model.tasks import EventType
 from daemon.model.volume import ANONYMOUS_SUFFIX, DynamicVolume, anonymous_name
 from daemon.model.wording import span
 from daemon.server.why.job import explanations
@@ -170,8 +171,16 @@ def _why_ended(alloc: Allocation) -> str:
     for task in alloc.task_states.values():
         if task.failed and task.cause is not None:
             return task.cause.lines[0]
-    explanation = alloc.condition.explanation if alloc.condition is not None else ""
-    return alloc.desired_description or explanation or alloc.client_description or "it has ended"
+    events = (event for task in alloc.task_states.values() for event in task.events)
+    verdict = next((event.lines[0] for event in events if event.type == EventType.ALLOC_UNHEALTHY), "")
+    return alloc.desired_description or verdict or _why_not_ready(alloc) or "it has ended"
+
+
+def _why_not_ready(alloc: Allocation) -> str:
+    condition = alloc.condition
+    if condition is None:
+        return ""
+    return condition.explanation or ("its checks had not passed" if condition.cause in CHECK_CAUSES else "")
 
 
 def _last_lines(alloc: Allocation) -> str:
@@ -186,9 +195,8 @@ def _waits(state: State, copy: Job) -> Iterator[str]:
         if len(own) < group.count:
             yield f"{group.name} had not begun"
         for alloc in (alloc for alloc in own if not _is_finished(group, alloc)):
-            condition = alloc.condition
             if group.once:
                 yield f"the migration {group.name} had not ended"
             elif not _is_ready(alloc):
-                why = condition.explanation if condition is not None else ""
+                why = _why_not_ready(alloc)
                 yield f"{group.name} was not ready" + (f" ({why})" if why else "")
