@@ -105,6 +105,8 @@ def derive_copy(
         depends_on=(),
         env_overrides=(),
         env_file_tasks=None,
+        files_id=None,
+        mounts=None,
         is_undone_on_failure=False,
         excused_groups=(),
     )
