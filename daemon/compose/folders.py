@@ -30,7 +30,7 @@ SENT_BYTES_MAX = 512 * 1024
 SENT_FILES_MAX = 200
 #: so many files of a folder are searched for edits.
 _EXAMINED_MAX = 10_000
-_IN_PLACE = "a new project keeps its folders if you run it on the node, below one of its `allowed_paths`"
+_IN_PLACE = "A new project keeps its folders if you run it on the node, after `sudo encamp node allow -in-place FILE`"
 #: files that only make git keep a folder.
 _PLACEHOLDERS = {".gitkeep", ".keep", ".gitignore"}
 
@@ -199,7 +199,7 @@ class Homes:
             advice = "add :ro, or set `x-encamp: {stateless: true}` if what the service writes may be lost"
             mount.service.error(mount.entry, f"replicas on several nodes cannot share {source}", advice)
         name = seeded_name(self._project, path)
-        advice = f"what the service writes stays there; add :ro if it only reads. {_IN_PLACE.capitalize()}"
+        advice = f"what the service writes stays there; add :ro if it only reads. {_IN_PLACE}"
         mount.service.warn(mount.entry, f'{source} is copied into the volume "{name}" on the node', advice)
         return self._seeded(mount, path, name)
 

@@ -32,7 +32,7 @@ def backup_advice(path: str, project: str, policy: BackupPolicy, edition: Editio
         return f'to back up the volume "{name}", run: {command}'
     label = re.sub(r"[^a-z0-9]+", "-", PurePath(path).name.lower()).strip("-") or "data"
     node_id = min(node_ids) if len(node_ids) == 1 else "NODE"
-    lookup = "" if len(node_ids) == 1 else ", with the id from `encamp node status` for NODE"
+    lookup = "" if len(node_ids) == 1 else ", with the name of its node for NODE"
     command = _register_command(f"{project}-{label}", node_id, path, policy, options)
     return f"to back it up as a volume, run this{lookup}: {command}"
 

@@ -21,6 +21,7 @@ from plugins.docker_driver.settings import DockerSettings
 from plugins.driver import ConfigError
 
 DOCKER = 'plugin "docker".config'
+ALLOWED_PATHS = f"{DOCKER}.volumes.allowed_paths"
 INGRESS = "client.ingress.enabled"
 _ROOTS = "client.host_volume_roots"
 
@@ -60,7 +61,7 @@ def lacking(
     for volume in _registered(job, volumes):
         is_folder = volume.name.endswith(FOLDER_SUFFIX)
         if not is_below(volume.host_path, (*roots, *(settings.volumes.allowed_paths if is_folder else ()))):
-            key = f"{DOCKER}.volumes.allowed_paths" if is_folder else _ROOTS
+            key = ALLOWED_PATHS if is_folder else _ROOTS
             additions = united(additions, {key: [volume.host_path]})
     if ingress_ports(config, job):
         additions[INGRESS] = False

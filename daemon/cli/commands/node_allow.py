@@ -42,6 +42,8 @@ class _Wish(NamedTuple):
     job: Job
     volumes: tuple[DynamicVolume, ...] = ()
     link_targets: frozenset[str] = frozenset()
+    #: that of a Compose project with relative paths, if it is not allowed yet.
+    folder: str = ""
 
 
 @command("allow", example="sudo encamp node allow compose.yaml\nsudo encamp node allow -job photos")
@@ -53,6 +55,11 @@ class _Wish(NamedTuple):
     metavar="JOB",
     shell_complete=complete.jobs,
     help="A job of the cluster, in place of FILE.",
+)
+@option(
+    "-in-place",
+    is_flag=True,
+    help="Also allow the folder of the Compose file, so that a new project's relative paths are not copied.",
 )
 @option("-yes", is_flag=True, help="Do not ask for confirmation.")
 @option("-dry-run", is_flag=True, help="Only show the settings.")
@@ -69,6 +76,7 @@ def allow(
     /,
     file: str | None,
     job_name: str,
+    in_place: bool,
     yes: bool,
     dry_run: bool,
     folder: Path | None,
@@ -82,7 +90,7 @@ def allow(
     """
     if file and job_name:
         raise InvalidInput("name a file or -job, and not both")
-    if not file and any(given.values()):
+    if not file and (in_place or any(given.values())):
         raise InvalidInput("these options are for a file; name one")
     settings = settings_of(ctx)
     settings.merge_environment(os.environ)
@@ -91,7 +99,7 @@ def allow(
     with machine.locked():
         config = _node_config(machine)
         if file:
-            wishes = [_of_file(console, config, file, given)]
+            wishes = [_of_file(console, config, file, given, in_place=in_place)]
         else:
             with connect.session(settings, console) as session:
                 wishes = _of_cluster(session, job_name)
@@ -114,22 +122,28 @@ def _node_config(machine: Machine) -> AgentConfig:
     return config
 
 
-def _of_file(console: Console, config: AgentConfig, file: str, given: dict[str, Any]) -> _Wish:
+def _of_file(console: Console, config: AgentConfig, file: str, given: dict[str, Any], *, in_place: bool) -> _Wish:
     """As a new project on this node. It asks no server, because root on a node may have no token."""
     roots = allowances.docker_settings(config).volumes.allowed_paths
-    cluster = Deployed(
-        None,
-        LEVEL,
-        common_level=LEVEL,
-        has_private_network=True,
-        find_node=lambda folder, _: config.name if allowances.is_below(folder, roots) else "",
-    )
+    lacking_folder = ""
+
+    def find_node(folder: str, _: object) -> str:
+        nonlocal lacking_folder
+        lacking_folder = "" if allowances.is_below(folder, roots) else folder
+        return config.name if in_place or not lacking_folder else ""
+
+    cluster = Deployed(None, LEVEL, common_level=LEVEL, has_private_network=True, find_node=find_node)
     result = job_file.parse(file, look_up=lambda *_: cluster, **given)
     if result.job is None or result.errors:
         job_file.checked(console, file, result)
     assert result.job is not None
+    if lacking_folder and not in_place:
+        console.line(
+            clean(f"A new project's relative paths are copied. With -in-place, they stay in {lacking_folder}.")
+        )
     needs = getattr(result, "needs", None)
-    return _Wish(result.job, link_targets=frozenset(needs.link_targets if needs else ()))
+    link_targets = frozenset(needs.link_targets if needs else ())
+    return _Wish(result.job, link_targets=link_targets, folder=lacking_folder if in_place else "")
 
 
 def _of_cluster(session: Session, job_name: str) -> list[_Wish]:
@@ -170,8 +184,11 @@ def _show(console: Console, machine: Machine, config: AgentConfig, wishes: list[
     """Returns the settings that it has shown."""
     additions: dict[str, Any] = {}
     lines = []
-    for job, volumes, link_targets in wishes:
-        if lacking := allowances.lacking(config, job, volumes, link_targets):
+    for job, volumes, link_targets, folder in wishes:
+        lacking = allowances.lacking(config, job, volumes, link_targets)
+        if folder:
+            lacking = united(lacking, {allowances.ALLOWED_PATHS: [folder]})
+        if lacking:
             additions = united(additions, lacking)
             where = "" if job.namespace == "default" else f' in the namespace "{job.namespace}"'
             lines += [f'The job "{job.id}"{where} needs:', ""]

@@ -50,6 +50,18 @@ class VolumeEndpoints:
         #: two new volumes of one name would otherwise choose the same node.
         self._placing = asyncio.Lock()
 
+    def _node_id(self, text: str) -> str:
+        """The id of the node with this prefix, or else with this name. Raises: NotFound, InvalidInput."""
+        state = self._context.state
+        try:
+            node: Node = find(state, "node", text)
+        except NotFound:
+            named = [node for node in state.nodes() if node.name == text and not node.lost]
+            if len(named) != 1:
+                raise
+            (node,) = named
+        return node.id
+
     @handles(api.VOLUME_PUT)
     async def put(self, request: api.VolumePutRequest, call: Call) -> Empty:
         """Write what is wanted; the volume is pending until its node has reported. Raises: InvalidInput, Conflict."""
@@ -75,7 +87,7 @@ class VolumeEndpoints:
             # the volume may have moved, so ignore the node and the pool that its specification file still names
             wanted = replace(wanted, node_id="", node_pool="")
         if wanted.node_id:
-            wanted = replace(wanted, node_id=find(state, "node", wanted.node_id).id)
+            wanted = replace(wanted, node_id=self._node_id(wanted.node_id))
         if stored is not None:
             if request.keeps_backup:
                 wanted = replace(wanted, backup=stored.backup)

@@ -75,6 +75,16 @@ def test_it_adds_what_it_shows_and_later_edits_of_the_own_file_still_count(node)
     assert node.config.client.ingress.enabled and not node.config.warnings
 
 
+def test_the_folder_of_a_project_is_allowed_only_on_request(node):
+    assert "With -in-place" in node.allow("volumes: ['./data:/data']", "-yes").out
+    assert node.docker.volumes.allowed_paths == ("/srv/mine",)
+    node.allow("volumes: [/data]", "-in-place", "-yes")
+    assert node.docker.volumes.allowed_paths == ("/srv/mine",)
+    node.allow("volumes: ['./data:/data']", "-in-place", "-yes")
+    assert node.docker.volumes.allowed_paths == ("/srv/mine", str(node.folder / "p"))
+    assert "-in-place" not in node.allow("volumes: ['./data:/data']", "-yes").out
+
+
 @pytest.mark.parametrize(("port", "stays"), [("8080:80", True), ("443:8443", False)])
 def test_the_ingress_is_turned_off_only_for_one_of_its_ports(node, port, stays):
     said = node.allow(f"ports: ['{port}']", "-yes").out
