@@ -107,9 +107,12 @@ def rollback(
         console.progress([f"==> It is restored as version {answer.version}"])
         return 0
     follower = follower_for(session, stub.namespace, verbose=verbose, is_brief=True)
-    verdict = follower.evaluation(answer.eval_id)
-    if verdict.exit_code or target.type not in (JobType.SERVICE, JobType.SYSTEM):
-        return follower.end(verdict).exit_code
+    has_health = target.type in (JobType.SERVICE, JobType.SYSTEM)
+    # after a switch of data, the first evaluation meets the ports of instances whose end is not reported yet
+    if not (with_data and has_health):
+        verdict = follower.evaluation(answer.eval_id)
+        if verdict.exit_code or not has_health:
+            return follower.end(verdict).exit_code
     restored = follower.fetch(JOB_GET, id=stub.id).job
     return follower.health(restored, answer.version, FOLLOW_S, since_index=answer.eval_create_index).exit_code
 

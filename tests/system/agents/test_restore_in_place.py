@@ -95,9 +95,8 @@ class Home:
         return self.run(*verb.split(), *options, self.folder / "compose.yaml", code=code)
 
     def register(self, path, name="m1"):
-        [node] = (node for node in self.agent.json("node", "status", "-json") if node["Name"] == name)
         block = 'backup {\ntarget = "nas"\nstop_tasks = true\n}'
-        text = f'name = "pictures"\nnode_id = "{node["ID"]}"\nhost_path = "{path}"\n{block}'
+        text = f'name = "pictures"\nnode_id = "{name}"\nhost_path = "{path}"\n{block}'
         self.run("volume", "register", self.agent.job(text))
 
     def shell(self, script):
@@ -170,7 +169,7 @@ def test_a_bad_upgrade_is_undone_with_its_data_and_the_projects_own_files_stay(h
         # each start converts the data one way
         script = f"echo {number} >>/data/schema; exec sleep 9999"
         mounts = ["./data:/data", "./config:/config:ro", "named:/named"]
-        home.deploy(mounts, *options, verb="deploy", command=["sh", "-c", script])
+        home.deploy(mounts, *options, verb="deploy", command=["sh", "-c", script], ports=["2283:80"])
 
     (home.folder / "data/album").mkdir(parents=True)
     (home.folder / "config").mkdir()
