@@ -2,14 +2,15 @@
 
 Theory: the repository has a random password, like that of a volume, and one more for each cluster key in use. So the
 cluster key alone opens it, and a rotation can add the new key even after the old one is gone. A snapshot is also taken
-when a password or a root key is new, and after the first backup of a volume, because a recovery needs those, and the
-volume's job.
+when a password or a root key is new, after the first backup of a volume, and after the first under each version of its
+job, because a recovery needs those, and the version that can read the data.
 """
 
 from __future__ import annotations
 
 import logging
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, NamedTuple
 
@@ -134,7 +135,17 @@ class StateBackups(Controller):
             state.variables.root_keys_index,
             *self._first_backup_index.values(),
             *(row.create_index for row in state.volumes.repositories.values()),
+            *self._backed_up_versions(),
         )
+
+    def _backed_up_versions(self) -> Iterator[int]:
+        """The index of each version of a job under which the newest snapshot of a volume was taken."""
+        state = self._context.state
+        for row in state.volumes.repositories.values():
+            for release in row.details[-1].releases if row.details else ():
+                job = state.job_version(row.namespace, release.job_id, release.version)
+                if job is not None and release.is_of(job):
+                    yield job.job_modify_index
 
     async def _store(self, target: BackupTarget, row: BackupRepository) -> BackupRepositoryUpdate:
         """Upload a snapshot of the state. Returns the command that records it."""

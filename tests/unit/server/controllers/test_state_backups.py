@@ -1,4 +1,4 @@
-"""When the leader retries a failed backup of the cluster's state."""
+"""When the leader takes a backup of the cluster's state, and retries a failed one."""
 
 import asyncio
 from itertools import pairwise
@@ -7,9 +7,13 @@ from unittest.mock import create_autospec
 import pytest
 
 from daemon.api import catalog as api
-from daemon.model.backup import BackupTarget
+from daemon.model.backup import BackupRepository, BackupTarget
 from daemon.model.base import NS_PER_S
+from daemon.model.snapshots import Release, Snapshot
 from daemon.restic import client
+from daemon.server.controllers.volumes.repositories import Repositories
+from daemon.state.commands import BackupRepositoryUpdate
+from tests.support.serverkit import make_job
 from tests.support.virtual_time import monotonic
 
 HOUR_S = 3600
@@ -81,3 +85,28 @@ async def test_a_success_resets_the_backoff(kit, storage):
     storage.is_full = True
     await asyncio.sleep(560)
     assert storage.waits_s() == [30, 60, 600, 30]
+
+
+async def test_the_state_is_stored_once_a_snapshot_is_of_a_version_that_it_lacks(kit, storage):
+    context = kit.server.context
+    storage.is_full = False
+    await add_target(kit)
+    row = BackupRepository(target="offsite", folder="pg", namespace="default", volume_id="pg")
+    await Repositories(context, kit.server.tokens).ensure(row)
+    snapshots = []
+
+    async def uploads_after(count, *, backs_up):
+        await kit.run(make_job(count=count))
+        await asyncio.sleep(5)
+        before = len(storage.attempts_s)
+        if backs_up:
+            release = Release.of(context.state.job("default", "web"))
+            snapshots.append(Snapshot(id=str(len(snapshots)), time_ns=len(snapshots), releases=(release,)))
+            await context.propose(BackupRepositoryUpdate(time_ns=1, key=row.key, details=tuple(snapshots)))
+        await asyncio.sleep(5)
+        return len(storage.attempts_s) - before
+
+    assert await uploads_after(1, backs_up=True) == 1
+    assert await uploads_after(1, backs_up=True) == 0
+    assert await uploads_after(2, backs_up=False) == 0
+    assert await uploads_after(2, backs_up=True) == 1
