@@ -9,6 +9,7 @@ from contextlib import suppress
 from msgspec.structs import asdict, replace
 
 from daemon.api.backups import REPOSITORY_LIST
+from daemon.api.jobs import JOB_GET
 from daemon.api.nodes import NODE_GET
 from daemon.api.volumes import VOLUME_GET, VOLUME_LIST, VolumeResponse
 from daemon.cli.following.volume_users import await_lost_jobs, await_users
@@ -31,12 +32,13 @@ from daemon.model.errors import (
 )
 from daemon.model.node import Node
 from daemon.model.stops import StopReason
-from daemon.model.volume import BACKUP, MOVE, READY, DynamicVolume, Step, VolumeOperation
+from daemon.model.volume import BACKUP, MOVE, READY, RESTORE, DynamicVolume, Step, VolumeOperation
 
 #: how long the servers may be unreachable, as during an election.
 _OUTAGE_S = 60.0
 #: a plugin has a minute, and may have to wait for others.
 _WAIT_S = 180.0
+_AFTER_MIGRATION = "If a migration has run since that snapshot, deploy again, or revert the job."
 
 
 class DrainMoves:
@@ -213,6 +215,8 @@ def _report_success(
     with suppress(EncampError):  # the token may lack the right to read nodes
         node += f" ({clean(session.call(NODE_GET, id=latest.volume.node_id).node.name)})"
     session.console.progress(_result(latest, operation, node))
+    if operation.kind == RESTORE and not operation.reverted_job:
+        _warn_of_other_versions(session, latest, operation)
     if operation.kind != BACKUP:
         if initial.companions:
             session.console.progress(
@@ -229,6 +233,26 @@ def _report_success(
             if own is not None and own.id == operation.id and other.volume.id not in vacant:
                 session.console.progress(_result(other, own, node))
     _report_retention(session, initial, latest)
+
+
+def _warn_of_other_versions(session: Session, latest: VolumeResponse, operation: VolumeOperation) -> None:
+    """A restore leaves each job at its version, whose program may expect another form of the data."""
+    listed = latest.repository.listed if latest.repository else []
+    restored = next((snapshot for snapshot in listed if snapshot.id == operation.snapshot[:8]), None)
+    if restored is None or not restored.releases:
+        if operation.jobs:
+            session.console.progress([f"The job keeps its version. {_AFTER_MIGRATION}"])
+        return
+    for release in restored.releases:
+        with suppress(NotFound, PermissionDenied):
+            job = session.call(JOB_GET, id=release.job_id, namespace=latest.volume.namespace).job
+            if release.is_of(job) and release.version != job.version:
+                session.console.warn(
+                    clean(
+                        f'the snapshot is of version {release.version} of job "{job.id}", which stays at version '
+                        f"{job.version}. {_AFTER_MIGRATION}"
+                    )
+                )
 
 
 def _report_retention(session: Session, initial: VolumeResponse, latest: VolumeResponse) -> None:
@@ -261,11 +285,8 @@ def _result(latest: VolumeResponse, operation: VolumeOperation, node: str) -> li
     taken = f" of {iso(snapshots[snapshot])}" if snapshot in snapshots else ""
     done = "has moved to" if operation.kind == MOVE else f"is restored from snapshot {snapshot}{taken} on"
     lines = [f'Volume "{volume.name}" {done} node {node}, at {clean(volume.host_path)}.']
-    lines += [f"`encamp job status {clean(job)}` shows the job starting there." for job in operation.jobs]
-    if operation.kind != MOVE and operation.jobs and not operation.reverted_job:
-        lines.append(
-            "The job keeps its version. If a migration has run since that snapshot, deploy again, or revert the job."
-        )
+    unfollowed = (job for job in operation.jobs if job != operation.reverted_job)
+    lines += [f"`encamp job status {clean(job)}` shows the job starting there." for job in unfollowed]
     if latest.superseded:
         lines.append(f"The earlier data stays until `encamp volume delete {latest.superseded[-1]}`.")
     return lines
