@@ -17,7 +17,7 @@ from daemon.jobspec.cron import next_launch_ns
 from daemon.model.backup import BackupRepository, BackupTarget
 from daemon.model.policies import PeriodicConfig
 from daemon.model.snapshots import BackupWriter
-from daemon.model.volume import UNAVAILABLE
+from daemon.model.volume import DELETING, UNAVAILABLE
 from daemon.model.wording import many, size, some_names
 
 
@@ -154,7 +154,8 @@ def volume_backups(facts: Facts) -> Found:
     }
     own = {(each.target, each.volume_id): each for each in facts.repositories}
     without, waiting, current = [], [], 0
-    for each in (each for each in facts.volumes if not (each.copy_of or each.superseded_by)):
+    kept = (volume for volume in facts.volumes if volume.state != DELETING)
+    for each in (each for each in kept if not (each.copy_of or each.superseded_by)):
         advice = f"`encamp volume backup -namespace {each.namespace} {shlex.quote(each.name)}` tries again."
         if (policy := each.backup) is None or not policy.cron:
             without.append(each.name)
