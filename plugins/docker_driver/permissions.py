@@ -26,7 +26,8 @@ _HARMLESS_OPTIONS = (
 def refuse(what: str, setting: str) -> DriverError:
     """The error for something that the operator has not allowed."""
     return DriverError(
-        f'{what}; the operator can allow it with {setting} in the agent\'s plugin "docker" block'
+        f'{what}; the operator can allow it with {setting} in the agent\'s plugin "docker" block, '
+        "as `encamp node allow` does"
     )
 
 
