@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator
 from typing import Any
 
+from daemon.model.config_mounts import MOUNT_KEYS, listed
 from daemon.model.job import Task, TaskGroup, VolumeRequest
 from daemon.model.seeds import mount_blocks
 
@@ -14,7 +15,6 @@ from daemon.model.seeds import mount_blocks
 OF_THE_SYSTEM = re.compile(
     r"/(dev|proc|sys|run|var/run|lib/modules|etc/localtime|etc/timezone)(/.*)?|.*\.sock"
 )
-_MOUNT_KEYS = ("volumes", "mount", "mounts")
 
 
 def has_local_data(group: TaskGroup) -> bool:
@@ -63,9 +63,9 @@ def config_without_writing(task: Task, sources: Collection[str]) -> dict[str, An
     """Its `config` without the writable mounts of these host paths and engine's volumes."""
     config = dict(task.config)
     removed = [(source, False) for source in sources]
-    for key in _MOUNT_KEYS:
+    for key in MOUNT_KEYS:
         if removed and key in config:
-            config[key] = [entry for entry in _entries(task, key) if _mount(task, entry) not in removed]
+            config[key] = [entry for entry in listed(task.config.get(key, ())) if _mount(task, entry) not in removed]
     return config
 
 
@@ -108,15 +108,10 @@ def _is_shared(volume: VolumeRequest) -> bool:
 
 def _mounts(task: Task) -> Iterator[tuple[str, bool]]:
     """The host paths and named volumes of a container, and whether each is read-only. `config` may be invalid."""
-    for key in _MOUNT_KEYS:
-        for entry in _entries(task, key):
+    for key in MOUNT_KEYS:
+        for entry in listed(task.config.get(key, ())):
             if mount := _mount(task, entry):
                 yield mount
-
-
-def _entries(task: Task, key: str) -> Sequence[Any]:
-    value = task.config.get(key, ())
-    return value if isinstance(value, list | tuple) else (value,)
 
 
 def _mount(task: Task, entry: Any) -> tuple[str, bool] | None:
