@@ -30,7 +30,9 @@ SENT_BYTES_MAX = 512 * 1024
 SENT_FILES_MAX = 200
 #: so many files of a folder are searched for edits.
 _EXAMINED_MAX = 10_000
-_IN_PLACE = "A new project keeps its folders if you run it on the node, after `sudo encamp node allow -in-place FILE`"
+_IN_PLACE = (
+    "A new project keeps its folders if you run it on the node, after `sudo encamp node allow -in-place FILE`"
+)
 #: files that only make git keep a folder.
 _PLACEHOLDERS = {".gitkeep", ".keep", ".gitignore"}
 

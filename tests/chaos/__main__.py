@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 
 from tests import ROOT
-from tests.chaos import django_images, installation, shipping
+from tests.chaos import django_images, installation, self_hosting, shipping
 from tests.chaos.engine import MachineEngine
 from tests.chaos.machine import FIREWALLS
 from tests.chaos.programs import Failure, run
@@ -80,8 +80,10 @@ def main() -> int:
 
 def _fetch_for_recipes(rounds: list[str], cache: Path) -> None:
     """What needs the network, which the sandbox lacks. Raises: Failure."""
-    if {"all", "first-deploy", "ship", "ship-and-lose", "week", "spread"} & {*rounds}:
+    if {"all", "first-deploy", "ship", "ship-and-lose", "week", "spread", "self-hosting"} & {*rounds}:
         django_images.download_wheels(cache)
+    if {"all", "self-hosting"} & {*rounds}:
+        self_hosting.install_compose(cache)
     if {"all", "ship"} & {*rounds}:
         shutil.rmtree(cache / shipping.INSTALLER_FOLDER, ignore_errors=True)
         run("make", "-C", ROOT, "dist", f"OUT={cache.resolve() / shipping.INSTALLER_FOLDER}", timeout_s=1800)

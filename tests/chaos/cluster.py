@@ -222,9 +222,9 @@ class Cluster:
             machine.run("docker", "import", f"{libc}.tar", f"notes:{libc}")
 
     @contextmanager
-    def spare_machine(self, kind: type[Machine] = Machine) -> Iterator[Machine]:
-        """A fourth machine, which is prepared like the others, but is in no cluster."""
-        machine = self._new_machine(kind, len(self.machines) + 1)
+    def spare_machine(self, kind: type[Machine] = Machine, number: int = 4) -> Iterator[Machine]:
+        """A further machine, which is prepared like the others, but is in no cluster."""
+        machine = self._new_machine(kind, number)
         try:
             self._prepare(machine)
             yield machine

@@ -238,8 +238,8 @@ class Machine:
         return self.run("sh", "-c", line, timeout_s=timeout_s)
 
     def write(self, name: str, text: str) -> None:
-        """Save a file where `shell` finds it."""
-        file = self._share / name
+        """Save a file where `shell` finds it. An absolute path is on the first disk."""
+        file = self.root_disk.place / name[1:] if name.startswith("/") else self._share / name
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(text)
 

@@ -18,11 +18,15 @@ from tests.chaos.sandbox import WORK
 REGISTRY = f"{network.OUTSIDE}:5000"
 
 
+def trust_registry(machine: Machine) -> None:
+    machine.configure(f"docker/certs.d/{REGISTRY}/ca.crt", network.ACME_CERTIFICATE.read_text())
+
+
 @contextmanager
 def registry_for(*machines: Machine) -> Iterator[None]:
     """It is empty, needs no password, and the engines of these machines trust it. Raises: Failure."""
     for machine in machines:
-        machine.configure(f"docker/certs.d/{REGISTRY}/ca.crt", network.ACME_CERTIFICATE.read_text())
+        trust_registry(machine)
     with tempfile.TemporaryDirectory(dir=WORK) as directory:
         tls = {"certificate": str(network.ACME_CERTIFICATE), "key": str(network.ACME_KEY)}
         settings = {

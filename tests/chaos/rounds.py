@@ -9,7 +9,18 @@ from functools import partial
 from itertools import combinations
 from typing import NamedTuple
 
-from tests.chaos import endurance, faults, home, membership, operations, recipes, shipping, spreading, teams
+from tests.chaos import (
+    endurance,
+    faults,
+    home,
+    membership,
+    operations,
+    recipes,
+    self_hosting,
+    shipping,
+    spreading,
+    teams,
+)
 from tests.chaos.cluster import Cluster
 
 TARGETS = ("db", "notes", "ledger", "worker", "leader")
@@ -73,7 +84,7 @@ RECIPES = {
     **_actions(_EVERYTHING, recipes.replace_machine, recipes.remove_machine),
     **_actions(_EVERYTHING, recipes.remove_user, recipes.rehearse, teams.invitation, teams.teams),
     **_actions(_EVERYTHING, shipping.first_deploy, shipping.ship, shipping.ship_and_lose, shipping.week),
-    **_actions(_EVERYTHING, spreading.spread, home.behind_nat),
+    **_actions(_EVERYTHING, spreading.spread, home.behind_nat, self_hosting.self_hosting),
 }
 ACTIONS = OPERATIONS | FAULTS | SIGNALS | ENDURANCE | RECIPES | _actions("", operations.quiet)
 

@@ -122,7 +122,9 @@ def _node_config(machine: Machine) -> AgentConfig:
     return config
 
 
-def _of_file(console: Console, config: AgentConfig, file: str, given: dict[str, Any], *, in_place: bool) -> _Wish:
+def _of_file(
+    console: Console, config: AgentConfig, file: str, given: dict[str, Any], *, in_place: bool
+) -> _Wish:
     """As a new project on this node. It asks no server, because root on a node may have no token."""
     roots = allowances.docker_settings(config).volumes.allowed_paths
     lacking_folder = ""
@@ -139,7 +141,9 @@ def _of_file(console: Console, config: AgentConfig, file: str, given: dict[str, 
     assert result.job is not None
     if lacking_folder and not in_place:
         console.line(
-            clean(f"A new project's relative paths are copied. With -in-place, they stay in {lacking_folder}.")
+            clean(
+                f"A new project's relative paths are copied. With -in-place, they stay in {lacking_folder}."
+            )
         )
     needs = getattr(result, "needs", None)
     link_targets = frozenset(needs.link_targets if needs else ())
