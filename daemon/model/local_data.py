@@ -65,7 +65,9 @@ def config_without_writing(task: Task, sources: Collection[str]) -> dict[str, An
     removed = [(source, False) for source in sources]
     for key in MOUNT_KEYS:
         if removed and key in config:
-            config[key] = [entry for entry in listed(task.config.get(key, ())) if _mount(task, entry) not in removed]
+            config[key] = [
+                entry for entry in listed(task.config.get(key, ())) if _mount(task, entry) not in removed
+            ]
     return config
 
 

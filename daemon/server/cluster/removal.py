@@ -13,6 +13,7 @@ from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job, TaskGroup
 from daemon.model.local_data import writable_mounts
 from daemon.model.node import Node
+from daemon.model.path_mounts import is_reached_by_path, subpath_in
 from daemon.model.server import ServerHealth
 from daemon.model.volume import DELETING, DynamicVolume, bindings_in_force
 from daemon.server.cluster.health import ALIVE, quorum_obstacle
@@ -245,17 +246,32 @@ def _groups_with_history(state: State, node: Node, tied: Sequence[Job]) -> Itera
             yield job, group
 
 
+def _restored_elsewhere(state: State, node: Node) -> list[DynamicVolume]:
+    """The registered directories of other nodes that have left a superseded copy on this one."""
+    copies = [volume for volume in volumes_on(state, node.id) if volume.superseded_by]
+    return [
+        volume
+        for volume in state.table("volumes").values()
+        if volume.node_id != node.id
+        and is_reached_by_path(volume)
+        and any(copy.is_copy_of(volume) for copy in copies)
+    ]
+
+
 def _unmanaged_data(state: State, node: Node, tied: Sequence[Job]) -> Iterator[str]:
     managed = {volume.name for volume in volumes_on(state, node.id)}
     for name, volume in node.host_volumes.items():
         if not volume.read_only and name not in managed:
             yield f'the volume "{name}" of its agent\'s configuration'
+    restored = _restored_elsewhere(state, node)
     for job, group in _groups_with_history(state, node, tied):
         # a system job that runs on other nodes too keeps its own data on each
         if job.type is JobType.SYSTEM and job not in tied:
             continue
+        directories = [volume.host_path for volume in restored if volume.namespace == job.namespace]
         for source in writable_mounts(group):
-            if not source.startswith(_WITHOUT_DATA):
+            is_restored = any(subpath_in(directory, source) is not None for directory in directories)
+            if not (is_restored or source.startswith(_WITHOUT_DATA)):
                 yield f'the mount "{source}" of the job "{job.parent_id or job.id}"'
 
 

@@ -266,3 +266,4 @@ def test_a_project_that_names_a_lost_machine_returns_at_its_paths_on_another(hom
     assert "write m3 instead of m2" in home.run(*restore, "-in-place", "-yes")
     assert home.shell("cat /pictures/row /data/row /named/row") == ["1", "2", "3"]
     assert files_below(home.root) == {"disk/pictures/row", "photos/compose.yaml", "photos/data/row"}
+    home.run("cluster", "remove", "-yes", "m2")
