@@ -151,7 +151,7 @@ def volumes_in_memory(data):
     def is_directory(path):
         return path in data.directories or is_real_directory(path)
 
-    def unchanged(path, *_):
+    def unchanged(path, *_, **__):
         return path
 
     names = ("flush", "mark_for_reading", "require_room", "clear", "unwrap")

@@ -291,4 +291,4 @@ def test_a_folder_that_has_become_a_volume_is_mentioned_again_only_after_an_edit
 
 @pytest.mark.parametrize("files", ["", "--- data/file\nx\n"])
 def test_the_warning_about_a_new_volume_says_how_a_folder_stays(tmp_path, files):
-    assert "allowed_paths" in render(read(tmp_path, project("[./data:/a]", files)).warnings)
+    assert "node allow -in-place" in render(read(tmp_path, project("[./data:/a]", files)).warnings)
