@@ -125,7 +125,7 @@ class MemoryRestic:
     async def forget(self, snapshots):
         self._listed[:] = [each for each in self._listed if each.id not in snapshots]
 
-    async def restore(self, snapshot, folder, progress):
+    async def restore(self, snapshot, folder, progress, shared):
         await self._data.take_time()
         self._data.restored.add(folder)
         self._data.directories[folder] = self._data.snapshots[self._volume][int(snapshot[4:], 16)]
