@@ -11,7 +11,8 @@ from __future__ import annotations
 import errno
 import os
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from plugins import syscalls
@@ -112,6 +113,14 @@ def mount_of(folder: Folder) -> str:
         return next(line for line in file.read(4096).decode().splitlines() if line.startswith("mnt_id:"))
 
 
+def mount_point_of(path: str) -> str:
+    """Where the file system that contains a path is mounted."""
+    path = os.path.realpath(path)
+    while path != "/" and not os.path.ismount(path):
+        path = os.path.dirname(path)
+    return path
+
+
 def file_system_of(folder: Folder) -> str:
     """The type of the file system that contains a directory, such as `ext4`."""
     wanted = mount_of(folder).split()[1].encode()
@@ -148,12 +157,25 @@ def unmount_below(root: Path) -> None:
     Raises OSError for the first mount that stays.
     """
     real = Path(os.path.realpath(root))
-    for target in mounts_below(real):
-        # start from the parent directory, since the root itself may be a mount
-        *parts, last = target.relative_to(real.parent).parts
-        with Folder.at(real.parent) as top, top.reach(parts) as parent:
-            handle = parent.handle(last)
-        try:
-            syscalls.umount(by_descriptor(handle), _MNT_DETACH)
-        finally:
-            os.close(handle)
+    pending = mounts_below(real)
+    while pending:
+        target = pending.pop(0)
+        # A bind mount shares its events with its source, whose own inner mounts would be unmounted too.
+        for outer in {*target.parents}.intersection(pending):
+            with _mount_point(real, outer) as point:
+                syscalls.mount("", point, "", _MS_PRIVATE)
+        with _mount_point(real, target) as point:
+            syscalls.umount(point, _MNT_DETACH)
+
+
+@contextmanager
+def _mount_point(root: Path, target: Path) -> Iterator[str]:
+    """A path for a mount at or below `root` that no link can redirect. Raises OSError."""
+    # start from the parent directory, since the root itself may be a mount
+    *parts, last = target.relative_to(root.parent).parts
+    with Folder.at(root.parent) as top, top.reach(parts) as parent:
+        handle = parent.handle(last)
+    try:
+        yield by_descriptor(handle)
+    finally:
+        os.close(handle)

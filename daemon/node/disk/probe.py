@@ -14,6 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from daemon.api.diagnosis import Disk
+from plugins.mounts import mount_point_of
 from plugins.private import replace_private_file
 
 
@@ -25,13 +26,6 @@ class _Seen(msgspec.Struct, frozen=True):
 
     def is_unmounted(self, present_mount_point: str) -> bool:
         return Path(present_mount_point) in Path(self.mount_point).parents
-
-
-def _mount_point(path: str) -> str:
-    path = os.path.realpath(path)
-    while path != "/" and not os.path.ismount(path):
-        path = os.path.dirname(path)
-    return path
 
 
 class DiskProbe:
@@ -60,7 +54,7 @@ class DiskProbe:
         """Keep a task from writing to a bare mount point, where its data would vanish. Blocking. Raises: OSError."""
         seen = self._load() if self._stored is None else self._seen
         for path in paths:
-            if (former := seen.get(path)) is not None and former.is_unmounted(_mount_point(path)):
+            if (former := seen.get(path)) is not None and former.is_unmounted(mount_point_of(path)):
                 raise OSError(
                     f"the volume at {path} was on {former.mount_point}, which is not mounted; mount it or, if you "
                     f"have moved the data, delete {self._memory} and restart the agent"
@@ -123,7 +117,7 @@ class DiskProbe:
             return {}
 
     def _problem(self, path: str, found: os.statvfs_result) -> str:
-        mount_point = _mount_point(path)
+        mount_point = mount_point_of(path)
         former = self._seen.get(path, _Seen(mount_point))
         if former.is_unmounted(mount_point):
             return f"{former.mount_point} is no longer mounted"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -12,7 +13,7 @@ from plugins.docker_driver.create import container_name
 from plugins.docker_driver.driver import DockerDriver
 from plugins.docker_driver.pins import sees_our_mounts
 from plugins.driver import DriverError
-from plugins.mounts import mounts_below
+from plugins.mounts import make_shared, mounts_below, unmount_below
 from tests.support.dockerkit import Drivers, MakeTask, log_text
 from tests.support.images import BUSYBOX
 from tests.system.plugins.docker_driver.test_features import END_S, output
@@ -40,6 +41,23 @@ async def test_directories_and_files_of_the_allocation(driver: DockerDriver, mak
     assert len(mounts_below(binds)) == 3
     await driver.destroy(task.id)
     assert mounts_below(binds) == [] and list(binds.iterdir()) == []
+
+
+async def test_a_disk_below_a_source_stays_mounted_when_the_container_is_gone(driver, make_task, tmp_path):
+    # as under systemd, where all mounts are shared
+    make_shared(tmp_path)
+    try:
+        task = make_task("cat /shared/disk/photo", config={"volumes": ["../alloc/data:/shared"]})
+        disk = Path(task.alloc_dir) / "data/disk"
+        disk.mkdir(parents=True)
+        subprocess.run(["mount", "-t", "tmpfs", "disk", disk], check=True)
+        (disk / "photo").write_text("beach\n")
+        assert await output(driver, task) == "beach\n"
+        await driver.destroy(task.id)
+        assert mounts_below(driver.context.data_dir / "binds") == []
+        assert (disk / "photo").exists()
+    finally:
+        unmount_below(tmp_path)
 
 
 async def test_a_link_that_comes_after_the_look_leads_nowhere(
