@@ -3,34 +3,42 @@
 from __future__ import annotations
 
 import os
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import click
 
+from daemon.api.agent import AGENT_HEALTH
 from daemon.api.job_list import JOB_LIST
 from daemon.api.jobs import JOB_GET
+from daemon.api.nodes import NODE_GET
 from daemon.api.volumes import VOLUME_LIST
 from daemon.cli import complete, connect, job_file, resolve
 from daemon.cli.cluster import allowances
-from daemon.cli.cluster.machine import Machine
+from daemon.cli.cluster.machine import Machine, wait_until
 from daemon.cli.confirm import confirm
 from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of
 from daemon.cli.session import Session
+from daemon.cli.settings import Settings
 from daemon.cli.text import clean
 from daemon.compose.edition import Deployed
 from daemon.config.allowed import ALLOWED_FILE, HEAD, dotted, united
 from daemon.config.generated import as_hcl
 from daemon.config.load import read_layer
 from daemon.config.settings import AgentConfig
+from daemon.model.enums import NodeStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import Job
 from daemon.model.levels import LEVEL
 from daemon.model.volume import DynamicVolume
+from daemon.rpc.local_agents import answers
+from plugins.docker_driver.grants import GRANTS_ATTRIBUTE, grants_of
 from plugins.private import replace_private_file
 
+_KNOWN_S = 30.0
 #: what a setting allows beyond the job's own needs.
 _WIDE = {
     f"{allowances.DOCKER}.volumes.enabled": "volumes.enabled lets jobs mount every path of this machine.",
@@ -110,6 +118,7 @@ def allow(
             confirm()
         _add(machine, additions)
     console.line("The agent has restarted with these settings.")
+    _await_servers(console, machine)
 
 
 def _node_config(machine: Machine) -> AgentConfig:
@@ -231,6 +240,27 @@ def _add(machine: Machine, additions: dict[str, Any]) -> None:
         else:
             _write(path, before)
         raise
+
+
+def _await_servers(console: Console, machine: Machine) -> None:
+    """The next command decides by what the servers know of the node, and may copy a folder that could stay."""
+    config = machine.config()
+    if not answers(machine.socket(config)):
+        return
+    grants = grants_of(allowances.docker_settings(config))
+    settings = Settings(f"ipc://{machine.socket(config)}")
+    with closing(connect.open_to(settings.address, settings)) as connection:
+        session = Session(connection, settings, console)
+
+        def is_known() -> bool:
+            node = session.call(NODE_GET, id=session.call(AGENT_HEALTH).node_id, allow_stale=False).node
+            return node.status == NodeStatus.READY and node.attributes.get(GRANTS_ATTRIBUTE) == grants
+
+        with console.patience("the servers"):
+            if not wait_until(is_known, _KNOWN_S):
+                console.warn(
+                    "the servers do not have these settings yet; is Docker running? See `encamp node status`"
+                )
 
 
 def _write(path: Path, content: bytes) -> None:
