@@ -76,6 +76,7 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True):
         these. With any of them, `host_path` is also read-only already if the task shall have it so.
     populate: if the directory is empty, it first gets the files that the task's image has at `task_path`.
     subpath: only this file or folder below `host_path` is mounted. Only the built-in container drivers get one.
+    is_confined: refuse a subpath that is a link to a place outside `host_path`, even if the agent allows that place.
     selinux_label: `z` or `Z`, if an engine that uses SELinux shall relabel it.
     """
 
@@ -87,6 +88,7 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True):
     populate: bool = False
     selinux_label: str = ""
     subpath: str = ""
+    is_confined: bool = False
 
 
 class DeviceNode(msgspec.Struct, frozen=True, kw_only=True):

@@ -23,6 +23,8 @@ class CopyOf(Wire, frozen=True, kw_only=True):
     action: str = ""
     #: the names of the volumes that were made for it. It only reads all others.
     volumes: tuple[str, ...] = ()
+    #: it is made from a file, which may mount folders that no backup has.
+    is_upgrade: bool = False
 
 
 class Stage(StrEnum):

@@ -112,6 +112,8 @@ def _subpath(task: TaskConfig, mount: Mount, settings: DockerSettings, ways: tup
     real = PurePosixPath(resolve(f"{root}/{mount.subpath}"))
     if not real.is_relative_to(root):
         what = f"mount of {mount.task_path}: {mount.subpath} is a link that leaves its volume"
+        if mount.is_confined:
+            raise DriverError(f"{what}, which a rehearsal does not follow; mount {real} in its place")
         # a task may have planted it, so `enabled` is not enough
         strict = replace(settings, volumes=replace(settings.volumes, enabled=False))
         return _host_path(task, str(real), what, strict, ways, read_only=mount.read_only)

@@ -260,8 +260,12 @@ def _mounts(
     group = placed.group
     index = placed.alloc.index
     host_volumes = {**start.volumes, **node.host_volumes}
+    of_volumes = volume_mounts(task, group, host_volumes, names, index, start.csi_volumes)
+    if placed.job.rehearsal is not None:
+        # a link may lead to the real job's data
+        of_volumes = tuple(msgspec.structs.replace(mount, is_confined=True) for mount in of_volumes)
     return (
-        *volume_mounts(task, group, host_volumes, names, index, start.csi_volumes),
+        *of_volumes,
         *csi_mounts(task, group, start.csi_volumes, names, index, start.capabilities),
         *start.mounts,
     )

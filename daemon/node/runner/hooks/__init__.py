@@ -34,6 +34,7 @@ TASK_HOOKS = [
     HookEntry(".resources:DeviceHook", lambda c: c.resources.devices),
     HookEntry(".resources:VolumeHook", lambda c: c.placed().group.volumes or data_paths(c.placed().group)),
     HookEntry(".no_sockets:NoSocketsHook", lambda c: c.placed().job.rehearsal),
+    HookEntry(".restored_folders:RestoredFoldersHook", lambda c: c.placed().job.rehearsal),
     HookEntry(".anonymous_volumes:AnonymousVolumeHook", lambda c: c.task.driver in ("docker", "podman")),
     HookEntry(".csi:CSIVolumeHook", lambda c: c.placed().alloc.allocated_resources.shared.csi_volumes),
     HookEntry(".csi:CSIPluginHook", lambda c: c.task.csi_plugin_config is not None),

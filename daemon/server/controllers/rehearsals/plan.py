@@ -164,6 +164,7 @@ def plan_rehearsal(
             job_id=job.id,
             action=wish.action,
             volumes=tuple(sorted(record.name for record in records.values())),
+            is_upgrade=wish.is_upgrade,
         ),
         copy_id=copy_id,
         node_id=node.id,

@@ -15,7 +15,7 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import HOUR
 from daemon.model.rehearsal import Rehearsal, RehearsedVolume, Result, Stage
 from daemon.model.tasks import EventType
-from daemon.model.volume import ANONYMOUS_SUFFIX, DynamicVolume, anonymous_name
+from daemon.model.volume import DynamicVolume, anonymous_name
 from daemon.model.wording import span
 from daemon.server.why.job import explanations
 from daemon.state.state import State
@@ -95,10 +95,9 @@ def after_restore(state: State, rehearsal: Rehearsal, now_ns: int) -> Rehearsal:
 
 
 def _was_never_used(state: State, volume: RehearsedVolume) -> bool:
-    """An image may declare a volume that its service leaves alone, as a database's image does in a migration."""
+    """Many projects have a volume that stays empty, such as one for plugins."""
     row = state.volumes.repositories.get(volume.repository)
-    is_anonymous = volume.name.endswith(ANONYMOUS_SUFFIX)
-    return is_anonymous and row is not None and not any(snapshot.size_bytes for snapshot in row.listed)
+    return row is not None and not any(snapshot.size_bytes for snapshot in row.listed)
 
 
 def failed_restore(rehearsal: Rehearsal, error: str, now_ns: int) -> Rehearsal:
