@@ -150,6 +150,8 @@ class RepositoryOrder(Wire, frozen=True, kw_only=True):
     #: the retention, and the tag filters of the snapshots that it applies to; (): all.
     keep: dict[str, int] = {}
     removable: tuple[str, ...] = ()
+    #: the tags of snapshots that stay, whatever `keep` says.
+    spared: tuple[str, ...] = ()
 
 
 class ArrivingTask(Wire, frozen=True, kw_only=True):

@@ -142,10 +142,16 @@ def _of_mounts(before: list[Mount], after: list[Mount]) -> Iterator[str]:
             is_kept = any(new.is_seeded or new.kind is MountKind.COPY for new in same)
         else:
             # a volume or a path that is merely no longer mounted stays where it is, and nothing takes its place
-            is_kept = not same or any(new.origin == old.origin for new in same)
+            is_kept = not same or any(new.origin == old.origin or _is_link(old, new) for new in same)
         if not is_kept:
             instead = f"would get {_in_words(same[0])}" if same else "would lose it"
             yield f'"{old.service}" has {_in_words(old)} at {old.target}, and {instead}'
+
+
+def _is_link(old: Mount, new: Mount) -> bool:
+    """Whether a link has been replaced by its target. Only a command on the node can see that."""
+    are_paths = old.kind is MountKind.HOST_PATH and new.kind is MountKind.HOST_PATH
+    return are_paths and os.path.realpath(old.source) == new.source
 
 
 def _of_anonymous(before: Job, after: Job, edition: Edition) -> Iterator[str]:

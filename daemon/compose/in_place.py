@@ -87,7 +87,8 @@ def _recorded(project: Project, services: list[Service], edition: Edition, direc
         and record.path != os.path.realpath(project.folder)
         and not directory
     ):
-        mount.service.warn(mount.entry, f"the relative paths stay in {record.path} on the node")
+        advice = 'if that has moved, see "Change the folder of a project" in `encamp help compose`'
+        mount.service.warn(mount.entry, f"the relative paths stay in {record.path} on the node", advice)
     return InPlace(record.path if record is not None else directory, volume, is_elsewhere=is_elsewhere)
 
 

@@ -224,13 +224,21 @@ class Storage:
             real = os.path.realpath(mount["local"])
             folder = os.path.realpath(self.service.project.folder)
             if not Path(real).is_relative_to(folder):
-                self._warn_of_no_backup(entry, mount, real)
+                self._warn_of_link(entry, mount, real)
                 if folder == place.directory:
                     self.needs.link_targets.add(real)
         elif place.directory:
             self._host_path(entry, path, mount)
         else:
             forms.refuse(entry, "the project's folder on its node is unknown", "use an absolute path")
+
+    def _warn_of_link(self, entry: Value, mount: dict[str, Any], target: str) -> None:
+        """A service uses a registered directory only if it names that."""
+        if self.needs.backup is not None and not mount.get("read_only"):
+            advice = f"write {target} in place of this link; that path can be registered as a volume"
+            self.service.warn(
+                entry, f"the data in {mount['source']} is not backed up with the project", advice
+            )
 
     def _warn_of_no_backup(self, entry: Value, mount: dict[str, Any], path: str) -> None:
         """`path`: where the data is on the node; "": in a network share."""

@@ -23,8 +23,11 @@ def backup_advice(path: str, project: str, policy: BackupPolicy, edition: Editio
         for name, volume in edition.registered.items()
         if PurePath(path).is_relative_to(volume.path) and (not node_ids or volume.node_id in node_ids)
     }
-    if any(volume.has_backup and not volume.is_superseded for volume in covering.values()):
-        return ""
+    for name, volume in covering.items():
+        if volume.has_backup and not volume.is_superseded:
+            # other nodes may have the same path
+            node = f"node {volume.node_id[:8]}"
+            return "" if node_ids else f'the volume "{name}" backs it up only if the project runs on {node}'
     for name, volume in covering.items():
         if volume.is_superseded:
             return f'the volume "{name}" has another directory now, which `encamp volume status {name}` shows'

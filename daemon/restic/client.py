@@ -196,6 +196,10 @@ class Restic:
         found = _backups(each for each in await self._listed() if each["paths"] == [folder])
         return next((each for each in reversed(found) if each.cluster in (cluster, UNNAMED)), None)
 
+    async def tags_of(self, snapshot_id: str) -> list[str]:
+        listed = (snapshot for snapshot in await self._listed() if snapshot["id"].startswith(snapshot_id))
+        return [tag for snapshot in listed for tag in snapshot.get("tags") or ()]
+
     async def with_sizes(
         self, snapshots: Sequence[Snapshot], measured: Collection[str], stored: Snapshot | None
     ) -> list[Snapshot]:
@@ -299,10 +303,16 @@ class Restic:
         """Write one file of a snapshot, or a tar archive of one folder."""
         await self._run(_Run(stdout=file), "dump", "--no-lock", snapshot, name)
 
-    async def prune(self, keep: Mapping[str, int], filters: Iterable[str]) -> None:
-        """Of the snapshots that match a tag filter, remove those that no rule keeps. Without rules, all are kept."""
+    async def prune(
+        self, keep: Mapping[str, int], filters: Iterable[str], spared: Iterable[str] = ()
+    ) -> None:
+        """Of the snapshots that match a tag filter, remove those that no rule keeps, and that have no `spared` tag.
+
+        Without rules, all are kept.
+        """
         if keep:
-            rules = (f"--keep-{name}={count}" for name, count in keep.items())
+            rules = [f"--keep-{name}={count}" for name, count in keep.items()]
+            rules += (f"--keep-tag={tag}" for tag in spared)
             await self._run(_Run(), "forget", "--prune", "--group-by=", *rules, *_tag_options(filters))
 
     async def set_other_passwords(self, passwords: Iterable[str], *, keeps_earlier: bool = False) -> None:

@@ -100,10 +100,19 @@ class Volumes:
         own = (row for row in on_node if row.namespace == job.namespace and self._has_path_users(row))
         return [row for row in own if written_by_path(group, row)]
 
-    def written_subpaths(self, volume: DynamicVolume) -> set[str]:
-        """What the jobs that have their data in a volume write there; "": all of it."""
+    def jobs_with_data_in(self, volume: DynamicVolume) -> list[Job]:
         job_ids = {*self.bound_jobs(volume), *(writer.job_id for writer in self.writers(volume))}
-        jobs = filter(None, (self._tables.jobs.get((volume.namespace, job_id)) for job_id in job_ids))
+        return list(filter(None, (self._tables.jobs.get((volume.namespace, job_id)) for job_id in job_ids)))
+
+    def written_subpaths(self, volume: DynamicVolume, reverted: Job | None = None) -> set[str]:
+        """What the jobs that have their data in a volume write there; "": all of it, also if no job is known.
+
+        `reverted`: a version that is about to replace the current one of its job.
+        """
+        current = self.jobs_with_data_in(volume)
+        jobs = [reverted if reverted is not None and reverted.id == job.id else job for job in current]
+        if not jobs:
+            return {""}
         return {path for job in jobs for group in job.task_groups for path in written_subpaths(group, volume)}
 
     def is_left_by(self, volume: DynamicVolume, job_id: str) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack
@@ -168,7 +169,9 @@ def confirm(session: Session, volume: str) -> None:
     metavar="DIR",
     help="With -path: the folder on this machine. Default: the current one.",
 )
-@option("-yes", is_flag=True, help="Do not ask before a job that names a lost node gets another one.")
+@option(
+    "-yes", is_flag=True, help="Do not ask before a job gets another node, or a project leaves its folder."
+)
 @_detach_option
 @with_session
 def restore(
@@ -202,12 +205,13 @@ def restore(
         if not with_linked:
             _require_unlinked(session, job, own)
         _warn_of_lost_exclusions(session, options["excluded"])
-        if not options["in_place"]:
-            _warn_of_new_folder(session, own)
+        _warn_of_other_folder(session, wanted, in_place=options["in_place"], yes=yes)
         _run_one_at_a_time(_one_of_each_set(session, volumes), restore_set)
         return
+    details = session.call(VOLUME_GET, id=volume)
+    _warn_of_other_folder(session, [details.volume], in_place=options["in_place"], yes=yes)
     session.call(api.VOLUME_RESTORE, id=volume, **options)
-    if others := session.call(VOLUME_GET, id=volume).backed_up_with:
+    if others := details.backed_up_with:
         session.console.warn(
             f"its job also writes to {', '.join(others)}, which keep their present data; -job restores all together"
         )
@@ -331,13 +335,23 @@ def _without_leftovers(
     return wanted
 
 
-def _warn_of_new_folder(session: Session, volumes: Sequence[DynamicVolume]) -> None:
-    for volume in volumes:
-        if volume.name.endswith(FOLDER_SUFFIX) and not volume.plugin_id:
-            path = clean(volume.host_path)
+def _warn_of_other_folder(
+    session: Session, volumes: Sequence[DynamicVolume], *, in_place: bool, yes: bool
+) -> None:
+    """A project that has left its folder does not return by itself, so a person is asked. Raises: click.Abort."""
+    for volume in (volume for volume in volumes if volume.name.endswith(FOLDER_SUFFIX)):
+        path = clean(volume.host_path)
+        if in_place and volume.plugin_id:
+            session.console.warn(
+                f'the project has left its folder for {path}, and -in-place does not bring it back; see "Change the '
+                'folder of a project" in `encamp help compose`'
+            )
+        elif not (in_place or volume.plugin_id):
             session.console.warn(
                 f"without -in-place, the project leaves {path}, and edits there have no effect"
             )
+            if sys.stdin.isatty() and not yes:
+                click.confirm("Continue?", abort=True, err=True)
 
 
 def _warn_of_lost_exclusions(session: Session, excluded: Sequence[str]) -> None:

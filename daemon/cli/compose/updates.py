@@ -13,6 +13,7 @@ from daemon.api.acl import ACL_CHECK
 from daemon.api.allocs import ALLOC_LIST, ALLOC_PULL, PULL_SINCE, Pulled
 from daemon.api.autopilot import SERVER_MEMBERS
 from daemon.api.jobs import JOB_GET, JOB_PLAN, JOB_VALIDATE
+from daemon.api.node_list import NODE_LIST
 from daemon.api.volumes import VOLUME_LIST
 from daemon.cli.compose.mount_data import is_vacant, node_with
 from daemon.cli.ports import features
@@ -93,9 +94,15 @@ def _may_register(session: Session, namespace: str) -> bool:
 
 
 def _running_nodes(session: Session, namespace: str, name: str) -> frozenset[str]:
+    """If it does not run, the node on which it must run, because the cluster has no other."""
     with suppress(NotFound, InvalidInput, PermissionDenied):
         pages = session.pages(ALLOC_LIST, job=name, namespace=namespace)
-        return frozenset(alloc.node_id for page in pages for alloc in page.allocations if not alloc.terminal)
+        if node_ids := {alloc.node_id for page in pages for alloc in page.allocations if not alloc.terminal}:
+            return frozenset(node_ids)
+    with suppress(PermissionDenied):
+        nodes = session.call(NODE_LIST, per_page=2).nodes
+        if len(nodes) == 1:
+            return frozenset({nodes[0].id})
     return frozenset()
 
 

@@ -215,24 +215,21 @@ def _report_success(
     with suppress(EncampError):  # the token may lack the right to read nodes
         node += f" ({clean(session.call(NODE_GET, id=latest.volume.node_id).node.name)})"
     session.console.progress(_result(latest, operation, node))
-    if operation.kind == RESTORE and not operation.reverted_job:
-        _warn_of_other_versions(session, latest, operation)
-    if operation.kind != BACKUP:
-        if initial.companions:
-            session.console.progress(
-                [
-                    "The other volumes leave superseded copies too; `encamp volume delete -superseded` clears all."
-                ]
-            )
-        return
     vacant = vacant_ids(session, initial.companions, latest.volume.namespace)
-    for name in initial.companions:
+    for name in initial.companions if operation.kind != MOVE else ():
         with suppress(EncampError):  # other nodes may have a volume of that name
             other = session.call(VOLUME_GET, id=name, namespace=latest.volume.namespace)
             own = other.volume.operation
             if own is not None and own.id == operation.id and other.volume.id not in vacant:
-                session.console.progress(_result(other, own, node))
-    _report_retention(session, initial, latest)
+                session.console.progress(_result(other, own, node)[:1])
+    if operation.kind == BACKUP:
+        _report_retention(session, initial, latest)
+    elif initial.companions:
+        session.console.progress(
+            ["The other volumes leave superseded copies too; `encamp volume delete -superseded` clears all."]
+        )
+    if operation.kind == RESTORE and not operation.reverted_job:
+        _warn_of_other_versions(session, latest, operation)
 
 
 def _warn_of_other_versions(session: Session, latest: VolumeResponse, operation: VolumeOperation) -> None:

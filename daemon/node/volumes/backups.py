@@ -6,11 +6,12 @@ import asyncio
 import logging
 import os
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from urllib.parse import quote, unquote
 
 from daemon.aio.futures import all_or_cancel
 from daemon.aio.threads import in_thread
@@ -19,6 +20,7 @@ from daemon.model.backup import not_removed
 from daemon.model.base import NS_PER_S
 from daemon.model.directories import is_inner_copy
 from daemon.model.errors import Conflict
+from daemon.model.job import TaskGroup
 from daemon.model.local_data import data_paths
 from daemon.model.path_mounts import written_subpaths
 from daemon.model.snapshots import PAUSED, RAN_BEFORE, Snapshot
@@ -30,6 +32,7 @@ from daemon.node.volumes.pause import Volumes
 from daemon.node.volumes.site import Site
 from daemon.node.volumes.spare_room import require_spare_room
 from daemon.restic.client import Progress, Restic, ResticError, is_missing
+from plugins.mounts import mount_point_of
 
 log = logging.getLogger("encamp.volumes")
 
@@ -41,6 +44,8 @@ _PASSES_MAX = 3
 #: a page may have been dirty for this long before a snapshot began.
 _DIRTY_NS = 600 * NS_PER_S
 _AT_ONCE = 3
+#: followed by the mount point of a registered directory.
+_DISK_TAG = "disk="
 
 
 @dataclass
@@ -160,14 +165,21 @@ class Backups:
         groups = (user.placed.group for user in self._site.users(record))
         return {subpath for group in groups for subpath in written_subpaths(group, record)} - {""}
 
+    def _written_paths(self, namespace: str, group: TaskGroup) -> Iterator[str]:
+        """The paths of the node that a group mounts writable, by their names or as parts of volumes."""
+        yield from (path for path, is_read_only in data_paths(group) if not is_read_only)
+        for request in group.volumes.values():
+            volume = self._volumes.named(namespace, request.source or request.name)
+            if volume is not None and not volume.plugin_id:
+                yield from (f"{volume.host_path}/{subpath}" for subpath in written_subpaths(group, volume))
+
     async def _writers_through_links(self, namespace: str, directory: str) -> list[str]:
         """A sentence for each job that writes to a directory without being known as its user."""
         job_ids = {
             path: user.placed.job.id
             for user in self._site.allocations()
             if user.placed.job.namespace == namespace and not user.done.is_set()
-            for path, is_read_only in data_paths(user.placed.group)
-            if not is_read_only
+            for path in self._written_paths(namespace, user.placed.group)
         }
         linked = await asyncio.to_thread(directories.linked_into, directory, job_ids) if job_ids else {}
         return [
@@ -268,6 +280,8 @@ class Backups:
             parent = await self._parent_snapshot(member, path)
         if tags and member.ran_before:
             tags.append(RAN_BEFORE)
+        if tags and not member.record.plugin_id:
+            tags.append(_DISK_TAG + quote(await asyncio.to_thread(mount_point_of, path)))
         stall_s = 0.0 if step is Step.BACKUP else _OFFLINE_STALL_S
         member.stored = await member.restic.back_up(
             path, parent, tags, partial(self._note_progress, member), stall_s
@@ -293,7 +307,7 @@ class Backups:
         directory = await asyncio.to_thread(directories.look_at, await self._path(member))
         if not directory.is_empty and not order.append_only:
             try:
-                await member.restic.prune(order.keep, order.removable)
+                await member.restic.prune(order.keep, order.removable, order.spared)
             except ResticError as error:
                 self.warnings.append(not_removed(error.message))
         await self._list(member)
@@ -318,6 +332,8 @@ class Backups:
                 snapshot,
                 await in_thread(directories.clear, path, is_registered=not record.plugin_id),
             )
+            if not record.plugin_id:
+                self.warnings += await in_thread(_other_disk, path, await member.restic.tags_of(snapshot))
             if self._operation.performer and not self._operation.skips_space_check:
                 needs[path] = await member.restic.restore_size(snapshot)
         await in_thread(directories.require_room, needs)
@@ -340,6 +356,9 @@ class Backups:
             if path not in sources or is_swapped:
                 return
             await in_thread(directories.unwrap, path)
+            original = self._volumes.named(record.namespace, record.copy_of)
+            if original is not None and (subpaths := self._written_subpaths(original)):
+                self.warnings += await in_thread(_lacking_in, path, subpaths)
             if folder := self._volumes.project_folder(record):
                 await in_thread(directories.retarget_links, folder, path)
 
@@ -354,12 +373,33 @@ class Backups:
         return snapshots[-1].id
 
 
+def _other_disk(path: str, tags: Sequence[str]) -> list[str]:
+    """A warning if the directory had a disk of its own, and now has none. A new machine may have only one. Blocking."""
+    present = Path(mount_point_of(path))
+    earlier = (Path(unquote(tag.removeprefix(_DISK_TAG))) for tag in tags if tag.startswith(_DISK_TAG))
+    return [
+        f"{path} was on a disk at {disk}, but none is mounted there on this node, so it is on that of {present}"
+        for disk in earlier
+        if present in disk.parents
+    ]
+
+
+def _lacking_in(restored: str, subpaths: set[str]) -> list[str]:
+    """A warning for each subpath that the snapshot lacks. Blocking."""
+    return [
+        f"the snapshot has no {subpath}, which a service mounts, and now finds empty"
+        for subpath in sorted(subpaths)
+        if not os.path.lexists(f"{restored}/{subpath}")
+    ]
+
+
 def _links_out_of(volume: str, subpaths: set[str]) -> list[str]:
     """A warning for each subpath that is a link to a place outside the volume. Blocking."""
     root = os.path.realpath(volume)
     targets = {subpath: Path(os.path.realpath(f"{root}/{subpath}")) for subpath in sorted(subpaths)}
     return [
-        f"the snapshot lacks the data of {subpath}, which is a link to {target}; register that as a volume"
+        f"the snapshot lacks the data of {subpath}, which is a link to {target}; mount that in its place, and "
+        "register it as a volume"
         for subpath, target in targets.items()
         if not target.is_relative_to(root)
     ]

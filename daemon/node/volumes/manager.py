@@ -235,6 +235,12 @@ class VolumeManager:
         """The latest record of a volume. Raises: Unavailable."""
         return self._known(storage_id).record
 
+    def named(self, namespace: str, name: str) -> DynamicVolume | None:
+        records = (volume.record for volume in self._volumes.values())
+        return next(
+            (record for record in records if (record.namespace, record.name) == (namespace, name)), None
+        )
+
     def project_folder(self, copy: DynamicVolume) -> str:
         """The folder of a Compose project on this node whose place this copy takes, or ""."""
         for volume in self._volumes.values():

@@ -128,7 +128,8 @@ class Steps:
             for storage_id, written in grant.written.items() if step is Step.RESTORE else ():
                 await self._volumes.swap(storage_id, written, is_trial=True)
         elif step is Step.SWAP:
-            if written := grant.written.get(self._record.storage_id, ()):
+            if self._record.storage_id in grant.written:
+                written = grant.written[self._record.storage_id]
                 warnings = list(await self._volumes.swap(self._record.storage_id, written, is_trial=False))
                 self._report = replace(self._report, warning="; ".join(warnings)[:2000])
         elif step is Step.STOP and self._operation.pauses:

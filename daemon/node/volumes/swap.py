@@ -23,7 +23,8 @@ from plugins import mounts
 from plugins.folder import Folder
 
 _COMPOSE_FILE = re.compile(r"(docker-)?compose(\..+)?\.ya?ml")
-_ENV_FILE = ".env"
+#: what else describes a project, and must still match its Compose file.
+_SOURCE = re.compile(r"\.git|\.env\..+|.*\.env")
 
 
 class Entry(Wire, frozen=True, kw_only=True):
@@ -61,16 +62,14 @@ def plan(
         if not present or "" in written:
             names = present | _names(restored)
             if is_project:
-                names -= {name for name in present if name == _ENV_FILE or _COMPOSE_FILE.fullmatch(name)}
+                names -= {
+                    name for name in present if _SOURCE.fullmatch(name) or _COMPOSE_FILE.fullmatch(name)
+                }
             paths: list[Names] = [(os.fsencode(name),) for name in sorted(names)]
-            warnings = []
+            lacking = (path for path in sorted(written) if path and not _may_exist(restored, path))
+            warnings = [f"the snapshot has no {path}, which a service mounts" for path in lacking]
         else:
-            subpaths = [path for path in _outermost(written) if not _COMPOSE_FILE.fullmatch(path)]
-            linked = {path for path in subpaths if _leads_out(directory, path)}
-            warnings = [
-                f"{path} is a link that leaves the volume, and stays as it is" for path in sorted(linked)
-            ]
-            paths = [tuple(os.fsencode(path).split(b"/")) for path in subpaths if path not in linked]
+            paths, warnings = _written_paths(directory, restored, written)
         _require_no_mounts(directory, paths)
         entries = (
             Entry(path=path, was_present=_exists(live, path), is_restored=_exists(restored, path))
@@ -84,6 +83,41 @@ def plan(
             was_empty=not present,
             warnings=tuple(warnings),
         )
+
+
+def _written_paths(
+    directory: str, restored: Folder, written: Collection[str]
+) -> tuple[list[Names], list[str]]:
+    """The paths to swap, and a warning for each that stays. Raises: Conflict.
+
+    One that the snapshot lacks was added or renamed since. Its files may be the only ones, so they stay in use.
+    """
+    mounted = [path for path in _outermost(written) if not _COMPOSE_FILE.fullmatch(path)]
+    if not mounted:
+        return [], [f"no service writes to {directory}, so its files stay; -path fetches single ones"]
+    linked = [path for path in mounted if _leads_out(directory, path)]
+    lacking = [path for path in mounted if path not in linked and not _may_exist(restored, path)]
+    swapped = [path for path in mounted if path not in (*linked, *lacking)]
+    if lacking and not swapped:
+        raise Conflict(
+            f"the snapshot has nothing that the services write in {directory}: it lacks {', '.join(lacking)}. If that "
+            "had another name, -path fetches it. If it is new, leave this volume out with -exclude"
+        )
+    warnings = [f"{path} is a link that leaves the volume, and stays as it is" for path in linked]
+    warnings += [f"the snapshot has no {path}, which stays as it is" for path in lacking]
+    return list(map(_split, swapped)), warnings
+
+
+def _split(subpath: str) -> Names:
+    return tuple(os.fsencode(subpath).split(b"/"))
+
+
+def _may_exist(restored: Folder, subpath: str) -> bool:
+    """Also true if the path passes through a link, which is not followed."""
+    try:
+        return _exists(restored, _split(subpath))
+    except NotADirectoryError:
+        return True
 
 
 def _names(folder: Folder) -> set[str]:

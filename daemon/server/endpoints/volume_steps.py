@@ -82,11 +82,11 @@ class VolumeStepEndpoints:
         return api.StepGrant(index=state.index, orders=orders, tasks=tasks, written=written)
 
     def _to_swap(self, operation: VolumeOperation) -> dict[str, tuple[str, ...]]:
-        """A directory that no known job writes is restored whole."""
         volumes = self._context.state.volumes
         records = volumes.in_operation(operation.id) if Step.SWAP in operation.steps else ()
+        reverted = self._leader().volumes.reverted_job(operation.id) if records else None
         return {
-            record.storage_id: tuple(sorted(volumes.written_subpaths(record) or {""}))
+            record.storage_id: tuple(sorted(volumes.written_subpaths(record, reverted)))
             for record in records
             if record.operation is not None and record.operation.in_place and not record.copy_of
         }
@@ -147,6 +147,7 @@ class VolumeStepEndpoints:
                 snapshots = members.stored()
             elif not error and report.step is Step.LIST and record.operation.kind == RESTORE:
                 snapshots, warning = members.to_restore()
+                warning = "; ".join(filter(None, (warning, *members.readers_left_behind())))
         except (Conflict, NotFound) as refusal:
             error = refusal.message
         return await self._leader().volumes.end_step(

@@ -23,6 +23,7 @@ from daemon.model.volume import (
     BACKUP,
     DELETING,
     MOVE,
+    PATHS_SINCE,
     PAUSES_SINCE,
     READY,
     RESTORE,
@@ -48,6 +49,8 @@ from daemon.state.commands import (
     VolumeSwitch,
 )
 from daemon.state.volumes import Volumes
+
+_WARNING_CHARS_MAX = 4000
 
 
 @applies(VolumeOperationBegin)
@@ -115,6 +118,8 @@ def apply_step_end(draft: Draft, command: VolumeStepEnd) -> None:
         fail(draft, records, command.error, is_interrupted=command.is_interrupted)
         needs_evaluations = was_offline
     else:
+        if draft.tables.feature_level >= PATHS_SINCE:
+            command = _with_earlier_warning(command, records[0])
         records = [_with_result(record, command) for record in records]
         if command.awaits_budget:
             for record in records:
@@ -124,6 +129,14 @@ def apply_step_end(draft: Draft, command: VolumeStepEnd) -> None:
     if needs_evaluations:
         for evaluation in command.evaluations:
             draft.put_eval(evaluation)
+
+
+def _with_earlier_warning(command: VolumeStepEnd, record: DynamicVolume) -> VolumeStepEnd:
+    """Each step of a restore reports only its own warnings, whereas those of a backup repeat what still holds."""
+    operation = record.operation
+    if operation is None or operation.kind != RESTORE or not (operation.warning and command.warning):
+        return command
+    return replace(command, warning=f"{operation.warning}; {command.warning}"[:_WARNING_CHARS_MAX])
 
 
 def _with_result(record: DynamicVolume, command: VolumeStepEnd) -> DynamicVolume:

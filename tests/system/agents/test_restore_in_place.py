@@ -267,3 +267,109 @@ def test_a_project_that_names_a_lost_machine_returns_at_its_paths_on_another(hom
     assert home.shell("cat /pictures/row /data/row /named/row") == ["1", "2", "3"]
     assert files_below(home.root) == {"disk/pictures/row", "photos/compose.yaml", "photos/data/row"}
     home.run("cluster", "remove", "-yes", "m2")
+
+
+@pytest.mark.long
+def test_a_link_to_another_disk_is_never_followed_and_its_advice_works(home):
+    pictures = home.root / "pictures"
+    pictures.mkdir()
+    (home.folder / "media").symlink_to(pictures)
+    logging = {"command": ["sh", "-c", "hostname >>/media/starts; exec sleep 9999"]}
+    mounts = ["./data:/data", "named:/named"]
+    assert f"write {pictures} in place" in home.deploy(["./media:/media", *mounts], **logging)
+    home.register(pictures)
+    home.shell("echo row >/data/row")
+    assert "is a link to" in home.run("volume", "backup", "-job", "photos")
+    assert "through the link" in home.run("volume", "backup", "pictures")
+    assert "through the link" in home.run("volume", "restore", "-in-place", "pictures", code=1)
+    starts = (pictures / "starts").read_text()
+    assert "a rehearsal does not follow" in home.run("job", "rehearse", "photos", code=1)
+    assert (pictures / "starts").read_text() == starts
+
+    assert "warning" not in home.deploy([f"{pictures}:/media", *mounts], **logging)
+    assert "link" not in home.run("volume", "backup", "-job", "photos")
+    starts = (pictures / "starts").read_text()
+    # the named volume has always been empty
+    home.run("job", "rehearse", "photos")
+    assert (pictures / "starts").read_text() == starts
+
+
+@pytest.mark.long
+def test_a_folder_that_the_backup_lacks_is_never_replaced_by_nothing(home):
+    home.deploy(["./data:/data"], verb="deploy")
+    home.shell("echo old >/data/row")
+    home.deploy(["./data:/data", "./added:/added"], "-backup", verb="deploy")
+    home.shell("echo new >/data/row; echo new >/added/row")
+    assert "has no added" in home.run("volume", "restore", "-in-place", "-job", "photos")
+    assert home.shell("cat /data/row /added/row") == ["old", "new"]
+    home.run("job", "stop", "photos")
+    (home.folder / "data").rename(home.folder / "storage")
+    home.deploy(["./storage:/data"], "-discard", verb="deploy")
+    assert "the backup has no storage" in home.run("job", "rehearse", "photos", code=1)
+    assert "it lacks storage" in home.run("volume", "restore", "-in-place", "-job", "photos", code=1)
+    assert home.shell("cat /data/row") == ["old"]
+
+
+@pytest.mark.long
+def test_the_backup_from_before_an_update_outlasts_the_retention(home):
+    settings = {"backup": {"target": "nas", "keep": {"last": 1}}}
+    mounts = ["./config:/config:ro", "named:/named"]
+    (home.folder / "config").mkdir()
+    home.deploy(mounts, verb="deploy", settings=settings)
+    home.shell("echo old >/named/row")
+    home.deploy(mounts, "-backup", verb="deploy", settings=settings, command="sleep 8888")
+    home.shell("echo new >/named/row")
+    (home.folder / "config/app.conf").write_text("edited")
+    home.run("volume", "backup", "-job", "photos")
+    assert "Removed the old" in home.run("volume", "backup", "photos-named")
+    home.run("rollback", "-with-data", "-yes", "photos")
+    assert home.shell("cat /named/row /config/app.conf") == ["old", "edited"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("was_restored", [True, False])
+def test_the_steps_that_change_the_folder_of_a_project(home, was_restored):
+    home.deploy(["./data:/data"])
+    home.shell("echo old >/data/row")
+    home.run("volume", "backup", "-job", "photos")
+    if was_restored:
+        home.run("volume", "restore", "-job", "photos")
+        assert "has left its folder" in home.run("volume", "restore", "-in-place", "-job", "photos")
+    home.shell("echo new >/data/row")
+    home.run("job", "stop", "photos")
+    if was_restored:
+        shutil.copytree(home.volumes()["photos..folder"]["HostPath"], home.folder, dirs_exist_ok=True)
+    else:
+        (home.root / "moved").mkdir()
+        home.folder = home.folder.rename(home.root / "moved/photos")
+    home.run("volume", "delete", "-superseded", "-job", "photos", "-yes")
+    home.run("volume", "delete", "photos..folder")
+    home.deploy(["./data:/data"], "-discard", settings=BACKUP | {"directory": str(home.folder)})
+    assert home.shell("cat /data/row; echo newer >/data/row") == ["new"]
+    assert (home.folder / "data/row").read_text() == "newer\n"
+    home.run("volume", "backup", "-job", "photos")
+
+
+@pytest.mark.long
+def test_a_restore_says_when_a_library_lands_on_the_system_disk(home):
+    home.run("node", "eligibility", "-disable", "m1")
+    old = home.machine("m2")
+    with disk(home.root / "disk", 64) as second:
+        pictures = second.place / "pictures"
+        pictures.mkdir()
+        home.deploy([f"{pictures}:/data"], settings={})
+        home.register(pictures, "m2")
+        home.shell("echo 1 >/data/row")
+        home.run("volume", "backup", "pictures")
+        home.run("job", "stop", "photos")
+        gallery = {
+            "name": "gallery",
+            "services": {"web": IDLE | {"volumes": [f"{pictures}:/p:ro"], "scale": 0}},
+        }
+        (home.folder / "gallery.yaml").write_text(json.dumps(gallery))
+        home.run("job", "run", home.folder / "gallery.yaml")
+    home.lose(old)
+    home.machine("m3")
+    said = home.run("volume", "restore", "-force", "-in-place", "-node", "m3", "pictures")
+    assert f"was on a disk at {second.place}, but none is mounted" in said
+    assert f'job "gallery" reads {pictures} by its path' in said

@@ -38,9 +38,9 @@ def test_only_a_service_that_may_have_anonymous_volumes_gets_a_volume_for_them(
     assert targets == ({"p.app.anonymous": "nas"} if is_backed_up else {})
 
 
-def warnings(folder, **registered):
+def warnings(folder, node_ids=(NODE_ID,), **registered):
     deployed = Deployed(
-        None, 6, common_level=6, registered=registered, running_nodes=lambda: frozenset({NODE_ID})
+        None, 6, common_level=6, registered=registered, running_nodes=lambda: frozenset(node_ids)
     )
     result = read(folder, one("volumes: ['/mnt/data/pictures:/a']", BACKUP), lambda *_: deployed)
     return [warning for warning in result.warnings if "not backed up" in warning.summary]
@@ -68,3 +68,8 @@ def test_the_advice_for_a_host_path_is_a_complete_volume_file(tmp_path):
 def test_the_warning_ends_when_a_volume_backs_the_path_up(tmp_path, volume, advice):
     text = render(warnings(tmp_path, pics=volume))
     assert advice in text and bool(text) == bool(advice)
+
+
+def test_a_volume_of_one_node_does_not_end_the_warning_for_a_project_that_may_run_on_another(tmp_path):
+    volume = Registered(NODE_ID, "/mnt/data", has_backup=True)
+    assert "only if the project runs on node 3c9e0000" in render(warnings(tmp_path, (), pics=volume))

@@ -13,6 +13,7 @@ from daemon.model.disruption import BUDGET_SINCE, Disruption
 from daemon.model.enums import JobStatus, Trigger
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.evaluation import Evaluation
+from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.volume import (
     BACKUP,
@@ -284,6 +285,11 @@ class VolumeController(Controller):
             time_ns=self._context.clock.now_ns(), volumes=records, room=self.planner().room(records)
         )
         return (await self._context.propose(command)).index
+
+    def reverted_job(self, operation_id: str) -> Job | None:
+        """The version that the switch of an operation registers."""
+        revert = self._reverts.get(operation_id)
+        return revert.job if revert is not None else None
 
     async def begin_with_revert(self, records: tuple[DynamicVolume, ...], revert: JobRegister) -> int:
         """Like `begin`, for a restore whose switch also registers an earlier version of a job."""

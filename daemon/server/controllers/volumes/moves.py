@@ -234,7 +234,7 @@ class Planner:
         """Plan the restore of volumes of one node. `repositories`: their keys, by volume name. Raises: Conflict."""
         for each in volumes:
             require_idle(self.state, each, needs_data=False)
-            _require_visible_restore(self.state, each, in_place=request.in_place)
+            _require_visible_restore(self.state, each, in_place=request.in_place, is_alone=len(volumes) == 1)
         away = out_of_reach(self.state, volumes[0])
         if away and not request.force:
             advice = "Power the old machine off first, or the job may go on writing to the old copy there"
@@ -555,7 +555,7 @@ def _near_their_paths(records: Sequence[DynamicVolume], in_place: set[str]) -> t
     return tuple(placed)
 
 
-def _require_visible_restore(state: State, volume: DynamicVolume, *, in_place: bool) -> None:
+def _require_visible_restore(state: State, volume: DynamicVolume, *, in_place: bool, is_alone: bool) -> None:
     """Raises Conflict, if a job would not get the restored data, or if it is unknown which files are data."""
     if not in_place and (job_ids := state.volumes.path_writers(volume)):
         raise Conflict(
@@ -563,10 +563,17 @@ def _require_visible_restore(state: State, volume: DynamicVolume, *, in_place: b
             "see a restore into a new directory; add -in-place"
         )
     is_project = in_place and not volume.plugin_id and volume.name.endswith(FOLDER_SUFFIX)
-    if is_project and not out_of_reach(state, volume) and not state.volumes.written_subpaths(volume):
+    if not is_project or out_of_reach(state, volume):
+        return
+    if not state.volumes.jobs_with_data_in(volume):
         raise Conflict(
-            f"no service writes to {volume.host_path}, so a restore in place would replace nothing; run the "
-            f"project first, or leave the folder out with -exclude {volume.name}"
+            f"no job uses {volume.host_path}, so it is unknown which files are data; run the project first, or leave "
+            f"the folder out with -exclude {volume.name}"
+        )
+    if is_alone and not state.volumes.written_subpaths(volume):
+        raise Conflict(
+            f"no service writes to {volume.host_path}, so a restore in place would replace nothing; -path fetches "
+            "single files"
         )
 
 

@@ -10,9 +10,10 @@ from functools import cached_property
 from msgspec.structs import replace
 
 from daemon.api.volume_data import RepositoryOrder
-from daemon.model.backup import BackupRepository, RepositoryAccess
+from daemon.model.backup import DAY_NS, BackupRepository, RepositoryAccess
 from daemon.model.errors import Conflict, NotFound
-from daemon.model.local_data import leaves_anonymous_volume_unused
+from daemon.model.local_data import data_paths, leaves_anonymous_volume_unused
+from daemon.model.path_mounts import is_reached_by_path, subpath_in
 from daemon.model.snapshots import (
     OWN_SCHEDULE,
     RELEASES_SINCE,
@@ -26,6 +27,8 @@ from daemon.model.wording import iso
 from daemon.server.controllers.volumes.repositories import find_target
 from daemon.state.state import State
 
+#: for so long, the backup from before an update outlasts `keep`.
+_ROLLBACK_DAYS = 14
 _CORRUPT = re.compile("ciphertext verification|invalid data|wrong data|corrupt")
 
 
@@ -73,7 +76,19 @@ class Members:
             append_only=target.append_only,
             keep=keep if self._may_remove() else {},
             removable=writer.removable(target.name, row.listed, schedule),
+            spared=self._for_rollbacks(row, today),
         )
+
+    def _for_rollbacks(self, row: BackupRepository, today: int) -> tuple[str, ...]:
+        """The tags of the last backup under each earlier version that its job still has, unless that is old."""
+        backup_ids = {}
+        for snapshot in row.listed:
+            if snapshot.backup_id and snapshot.time_ns // DAY_NS + _ROLLBACK_DAYS >= today:
+                for release in snapshot.releases:
+                    earlier = self._state.job_versions(row.namespace, release.job_id)[1:]
+                    if any(release.is_of(job) and release.version == job.version for job in earlier):
+                        backup_ids[release.job_id, release.version] = snapshot.backup_id
+        return tuple(sorted({f"backup={backup_id}" for backup_id in backup_ids.values()}))
 
     def _release_tags(self, record: DynamicVolume) -> list[str]:
         """The current versions, also during a deployment: a migration may have converted the data already."""
@@ -158,6 +173,23 @@ class Members:
         for name in listings.keys() - chosen.keys():
             snapshots[name] = _closest_to(listings[name], chosen)
         return dict(sorted(snapshots.items())), warning
+
+    def readers_left_behind(self) -> list[str]:
+        """A warning for each job that only reads a directory by its path, which is restored on another node."""
+        copies = {record.copy_of: record for record in self.records}
+        warnings = []
+        for volume in self._all:
+            if is_reached_by_path(volume) and copies[volume.name].node_id != volume.node_id:
+                writers = self._state.volumes.path_writers(volume)
+                for job in self._state.jobs(volume.namespace):
+                    paths = (path for group in job.task_groups for path, _ in data_paths(group))
+                    reads = any(subpath_in(volume.host_path, path) is not None for path in paths)
+                    if reads and job.id not in writers and not job.parent_id:
+                        warnings.append(
+                            f'job "{job.id}" reads {volume.host_path} by its path, and does not follow it to another '
+                            "node; name that node in the job"
+                        )
+        return warnings
 
     @cached_property
     def _unused(self) -> set[str]:

@@ -35,8 +35,9 @@ RESTORED = {
     "data/deleted": "old",
     "deep/er/uploads/file": "old",
     "app.db": "old",
+    "recent/file": "new",
 }
-PREVIOUS = {name: text for name, text in LIVE.items() if text == "new"}
+PREVIOUS = {name: text for name, text in LIVE.items() if text != RESTORED.get(name)}
 
 
 def write(folder, contents):
@@ -105,6 +106,28 @@ def test_a_project_that_mounts_its_whole_folder_keeps_its_compose_files(tmp_path
     assert place.live.stat().st_ino == identity
 
 
+def test_a_project_that_mounts_its_whole_folder_keeps_its_env_files_and_its_history(tmp_path):
+    sources = dict.fromkeys(["prod.env", ".env.local", ".git/HEAD"], "edited")
+    place = Place(tmp_path, sources)
+    write(place.snapshot, dict.fromkeys(sources, "old"))
+    place.restore([""])
+    assert read(place.live) == SNAPSHOT | sources
+
+
+def test_a_folder_that_the_snapshot_lacks_keeps_its_files_and_is_never_the_whole_restore(tmp_path):
+    place = Place(tmp_path)
+    with pytest.raises(Conflict, match="it lacks recent"):
+        place.plan(["recent"])
+    assert place.restore(["data", "recent"]).warnings == ("the snapshot has no recent, which stays as it is",)
+    assert read(place.live)["recent/file"] == "new"
+
+
+def test_a_project_that_only_reads_its_folder_keeps_all_of_it(tmp_path):
+    place = Place(tmp_path)
+    assert "no service writes" in place.restore([]).warnings[0]
+    assert read(place.live) == LIVE
+
+
 def test_a_directory_that_is_gone_gets_everything_and_its_mode(tmp_path):
     place = Place(tmp_path, {})
     place.live.rmdir()
@@ -113,17 +136,17 @@ def test_a_directory_that_is_gone_gets_everything_and_its_mode(tmp_path):
     assert read(place.live) == SNAPSHOT and place.live.stat().st_mode & 0o777 == 0o750
 
 
-@pytest.mark.parametrize("renames", range(1, 8))
+@pytest.mark.parametrize("renames", range(1, 7))
 def test_a_swap_that_was_cut_off_can_be_finished(tmp_path, monkeypatch, renames):
     place = Place(tmp_path)
-    assert is_cut_off(monkeypatch, renames, swap.perform, place.plan(), place.file) == (renames < 7)
+    assert is_cut_off(monkeypatch, renames, swap.perform, place.plan(), place.file) == (renames < 6)
     assert swap.is_needed(str(place.copy), [place.file])
     swap.perform(swap.read(place.file), place.file)
     swap.finish(swap.read(place.file), place.file)
     assert (read(place.live), read(place.copy)) == (RESTORED, PREVIOUS)
 
 
-@pytest.mark.parametrize("renames", range(1, 8))
+@pytest.mark.parametrize("renames", range(1, 7))
 def test_a_swap_that_was_cut_off_can_be_undone_although_that_is_cut_off_too(tmp_path, monkeypatch, renames):
     for undone in range(7):
         place = Place(tmp_path / str(undone))
@@ -138,7 +161,7 @@ def test_a_link_that_leaves_the_directory_stays_and_nothing_is_written_behind_it
     write(tmp_path / "outside", {"db": "other", "er/uploads/file": "other"})
     for name in ("data", "deep"):
         (place.live / name).symlink_to(tmp_path / "outside")
-    assert len(place.restore().warnings) == 2
+    assert sum("is a link" in warning for warning in place.restore().warnings) == 2
     assert read(tmp_path / "outside") == {"db": "other", "er/uploads/file": "other"}
     assert (place.live / "data").is_symlink()
 
