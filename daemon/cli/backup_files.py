@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+import tarfile
 import tempfile
 from pathlib import Path
 
@@ -36,6 +37,8 @@ def fetch(session: Session, volume: str, path: str, folder: Path, *, snapshot: s
         if file.is_folder:
             result = _unpack(result, file)
         else:
+            if os.geteuid() == 0:
+                os.chown(result, file.uid, file.gid)
             result.chmod(file.mode & 0o777)
             os.utime(result, ns=(file.modified_ns, file.modified_ns))
         _require_free(destination)
@@ -73,4 +76,17 @@ def _unpack(archive: Path, file: BackedUpFile) -> Path:
     if not folder.resolve().is_relative_to(top.resolve()):
         raise Conflict(f"nothing was restored: {file.path!r} leaves the archive")
     folder.mkdir(parents=True, exist_ok=True)
+    if os.geteuid() == 0:
+        os.chown(folder, file.uid, file.gid, follow_symlinks=False)
+        _restore_owners(archive, top)
     return folder
+
+
+def _restore_owners(archive: Path, top: Path) -> None:
+    """It walks the files, and not the archive, whose paths could pass through a link."""
+    with tarfile.open(archive) as members:
+        owners = {top / member.name.lstrip("/"): (member.uid, member.gid) for member in members}
+    for parent, folders, files in os.walk(top):
+        for path in (Path(parent, name) for name in (*folders, *files)):
+            if path in owners:
+                os.chown(path, *owners[path], follow_symlinks=False)

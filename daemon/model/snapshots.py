@@ -129,6 +129,8 @@ class BackedUpFile(Wire, frozen=True, kw_only=True):
     is_folder: bool = False
     mode: int = 0o600
     modified_ns: int = 0
+    uid: int = 0
+    gid: int = 0
 
 
 def without_repeated_images(snapshots: Sequence[Snapshot]) -> list[Snapshot]:

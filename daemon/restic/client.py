@@ -296,6 +296,8 @@ class Restic:
                 is_folder=node["type"] == "dir",
                 mode=node.get("mode", 0) & 0o777,
                 modified_ns=int(datetime.fromisoformat(node["mtime"]).timestamp() * NS_PER_S),
+                uid=node.get("uid", 0),
+                gid=node.get("gid", 0),
             )
         return None
 
