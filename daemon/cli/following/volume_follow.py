@@ -31,6 +31,7 @@ from daemon.model.errors import (
     Unavailable,
 )
 from daemon.model.node import Node
+from daemon.model.snapshots import Release
 from daemon.model.stops import StopReason
 from daemon.model.volume import BACKUP, MOVE, READY, RESTORE, DynamicVolume, Step, VolumeOperation
 
@@ -240,10 +241,15 @@ def _warn_of_other_versions(session: Session, latest: VolumeResponse, operation:
         if operation.jobs:
             session.console.progress([f"The job keeps its version. {_AFTER_MIGRATION}"])
         return
+    # only the newest snapshot of a release lists its images
+    releases = (release for snapshot in listed for release in snapshot.releases)
+    images = {(release.job_id, release.version): release.images for release in releases}
     for release in restored.releases:
         with suppress(NotFound, PermissionDenied):
             job = session.call(JOB_GET, id=release.job_id, namespace=latest.volume.namespace).job
-            if release.is_of(job) and release.version != job.version:
+            earlier = set(images[release.job_id, release.version])
+            has_same_images = earlier and earlier <= set(Release.of(job).images)
+            if release.is_of(job) and release.version != job.version and not has_same_images:
                 session.console.warn(
                     clean(
                         f'the snapshot is of version {release.version} of job "{job.id}", which stays at version '

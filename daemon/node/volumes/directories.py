@@ -130,12 +130,22 @@ def clear(path: str, *, is_registered: bool) -> str:
         names = set(root.names())
         if is_registered:
             names.discard(files.LOST_AND_FOUND)
-            if others := sorted(names - {files.RESTORING}):
+            # a container that only reads it may have started first, and has had its mount points created
+            others = sorted(name for name in names - {files.RESTORING} if not _is_bare(Path(path, name)))
+            if others:
                 raise Conflict(f"{path} is not empty on this node: it has {others[0]!r}; move that away")
         for name in names:
             root.remove(name)
         root.make(files.RESTORING, 0o700).close()
     return f"{path}/{files.RESTORING}"
+
+
+def _is_bare(path: Path) -> bool:
+    return (
+        not path.is_symlink()
+        and not mounts.mounts_below(path)
+        and has_only_folders(str(path), files.DEPTH_MAX)
+    )
 
 
 def unwrap(path: str) -> None:

@@ -175,7 +175,7 @@ def test_a_bad_upgrade_is_undone_with_its_data_and_the_projects_own_files_stay(h
     (home.folder / "config").mkdir()
     (home.folder / "config/app.conf").write_text("first")
     release(1, "-backup")
-    home.shell("echo old >/named/row; echo sun >/data/album/beach")
+    home.shell("echo old >/named/row; echo sun >/data/album/beach; chown -R 7:8 /data/album")
     release(2, "-backup")
     home.shell("echo new >/named/row; rm -r /data/album")
     (home.folder / "config/app.conf").write_text("edited")
@@ -183,6 +183,8 @@ def test_a_bad_upgrade_is_undone_with_its_data_and_the_projects_own_files_stay(h
 
     home.run("volume", "restore", "-path", "data/album", "-to", tmp_path / "out", "photos..folder")
     assert files_below(tmp_path / "out") == {"album/beach"}
+    home.run("volume", "restore", "-path", "data/album/beach", "-to", tmp_path / "out", "photos..folder")
+    assert {(path.stat().st_uid, path.stat().st_gid) for path in (tmp_path / "out").rglob("*")} == {(7, 8)}
     asked = home.run("rollback", "-with-data", "photos", code=1)
     assert "are given up" in asked and "-yes" in asked and home.shell("cat /named/row") == ["new"]
     assert "is up" in home.run("rollback", "-with-data", "-yes", "photos")
@@ -370,6 +372,7 @@ def test_a_restore_says_when_a_library_lands_on_the_system_disk(home):
         home.run("job", "run", home.folder / "gallery.yaml")
     home.lose(old)
     home.machine("m3")
+    (pictures / "inbox").mkdir(parents=True)
     said = home.run("volume", "restore", "-force", "-in-place", "-node", "m3", "pictures")
     assert f"was on a disk at {second.place}, but none is mounted" in said
     assert f'job "gallery" reads {pictures} by its path' in said

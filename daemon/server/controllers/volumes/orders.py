@@ -187,7 +187,7 @@ class Members:
                     if reads and job.id not in writers and not job.parent_id:
                         warnings.append(
                             f'job "{job.id}" reads {volume.host_path} by its path, and does not follow it to another '
-                            "node; name that node in the job"
+                            "node; name that node in the job, and restart it"
                         )
         return warnings
 
