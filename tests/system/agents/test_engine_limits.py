@@ -1,5 +1,6 @@
 """What an engine cannot do is said before a job fails of it."""
 
+import shutil
 import subprocess
 import tempfile
 from contextlib import closing, contextmanager
@@ -70,7 +71,11 @@ def test_an_engine_that_does_not_see_the_data_dir_is_unhealthy_until_it_does(mak
     root = short_folder()
     agent = make_agent(PLUGIN % Dockerd(root).endpoint)
     agent.data_dir.mkdir()
-    hide = ("unshare", "--mount", "sh", "-c", 'mount -t tmpfs none "$0" && exec "$@"', str(agent.data_dir))
+    # a process named dockerd with mounts of its own would make the drivers of all other tests doubt their engines
+    renamed = root / "hidden-dockerd"
+    renamed.symlink_to(shutil.which("dockerd"))
+    script = f'mount -t tmpfs none "$0" && shift && exec {renamed} "$@"'
+    hide = ("unshare", "--mount", "sh", "-c", script, str(agent.data_dir))
 
     def docker():
         return agent.json("node", "status", "-json")[0]["Drivers"]["docker"]

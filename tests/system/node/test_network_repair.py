@@ -77,7 +77,7 @@ from daemon.node.network.networks import Networks
 from daemon.node.network.plan import Bridge, Membership
 networks = Networks({BRIDGE!r}, Path(sys.argv[1]))
 networks.open()
-networks.attach({PORTS!r}, {MEMBERS!r})
+networks.attach({PORTS!r}, dict.fromkeys({list(MEMBERS)!r}, Membership(segments=("back",))))
 """
 
 
