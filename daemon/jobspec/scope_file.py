@@ -23,6 +23,7 @@ _CAPABILITIES = block("capabilities", "", *keys(*Capabilities.__struct_fields__)
 _POOL_LIMITS = block("node_pool_config", "", *keys("default", "allowed", "denied"), struct=PoolLimits)
 _NAMESPACE = block("namespace", "",
     *keys("name", "description", "quota", "restricted", "max_priority", "route_hosts"),
+    *keys("allowed_devices", "allowed_plugin_drivers"),
     Child("meta", None), Child("capabilities", _CAPABILITIES),
     Child("node_pool_config", _POOL_LIMITS, field="node_pool_configuration"),
     struct=Namespace,

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from daemon.model.base import Wire
 from daemon.model.patterns import matches
+from daemon.model.quota import DEVICE, device_dimensions
 from daemon.model.scheduler_config import SchedulerConfig
 
 DEFAULT = "default"
@@ -48,7 +49,7 @@ class Namespace(Wire, frozen=True, kw_only=True):
 
     newer: ClassVar[dict[str, int]] = dict.fromkeys(
         ("quota", "capabilities", "node_pool_configuration", "restricted"), 3
-    ) | {"max_priority": 4, "route_hosts": 4}
+    ) | {"max_priority": 4, "route_hosts": 4, "allowed_devices": 6, "allowed_plugin_drivers": 6}
 
     name: str
     description: str = ""
@@ -63,6 +64,9 @@ class Namespace(Wire, frozen=True, kw_only=True):
     max_priority: int = 0
     #: patterns of the host names of its routes; (): none if it is restricted, and otherwise any.
     route_hosts: tuple[str, ...] = ()
+    #: what its jobs may use although it is restricted: devices, named as in a `device` block, and drivers of others.
+    allowed_devices: tuple[str, ...] = ()
+    allowed_plugin_drivers: tuple[str, ...] = ()
     create_index: int = 0
     modify_index: int = 0
 
@@ -80,6 +84,11 @@ class Namespace(Wire, frozen=True, kw_only=True):
         return (
             any(matches(each, host) for each in self.route_hosts) if self.route_hosts else not self.restricted
         )
+
+    def allows_device(self, name: str) -> bool:
+        """Whether every device that a request of this name could get is among `allowed_devices`."""
+        covering = device_dimensions(name)
+        return any(DEVICE + allowed in covering for allowed in self.allowed_devices)
 
     def may_use(self, pool: str) -> bool:
         """Whether its jobs and volumes may ask for the node pool."""

@@ -25,6 +25,7 @@ description = "The jobs of one team"
 
 # Allow only drivers and settings that cannot reach the host: see `encamp help namespaces`.
 restricted = true
+# allowed_devices = ["gpu"]
 
 meta {
   owner = "team@example.com"

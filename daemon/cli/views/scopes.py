@@ -25,6 +25,7 @@ def namespace(space: Namespace) -> Report:
         ("Quota", space.quota),
         ("Restricted", str(space.restricted).lower()),
         *([("Route Hosts", ", ".join(space.route_hosts))] if space.route_hosts else []),
+        *(_exceptions(space) if space.restricted else []),
         ("Max Priority", str(space.priority_limit or "")),
         ("Enabled Drivers", ", ".join(may.enabled_task_drivers) or "*"),
         ("Disabled Drivers", ", ".join(may.disabled_task_drivers)),
@@ -35,6 +36,13 @@ def namespace(space: Namespace) -> Report:
         ("Denied Node Pools", ", ".join(pools.denied)),
     ]
     return pairs(items) + section("Metadata", pairs(sorted(space.meta.items())))
+
+
+def _exceptions(space: Namespace) -> list[tuple[str, str]]:
+    return [
+        ("Allowed Devices", ", ".join(space.allowed_devices)),
+        ("Allowed Plugin Drivers", ", ".join(space.allowed_plugin_drivers)),
+    ]
 
 
 def node_pool(pool: NodePool) -> Report:

@@ -32,7 +32,7 @@ def check_limits(job: Job, space: Namespace, *, is_exempt: bool = False) -> list
     if space.restricted:
         from daemon.jobspec.rules.restricted import check_restricted
 
-        check_restricted(job, report, is_exempt=is_exempt)
+        check_restricted(job, space, report, is_exempt=is_exempt)
     return report.problems
 
 

@@ -2,7 +2,9 @@
 
 Theory: the lists name what is allowed, so a new key or a driver of a third party is refused until somebody has judged
 it. Nodes expand `${...}` later, with values that the job controls. Therefore a key allows either every value, or only
-some literal ones. The rules do not depend on the plugin settings of any node.
+some literal ones. The rules do not depend on the plugin settings of any node. An administrator may vouch for devices,
+and for the drivers of third parties with all their `config`. Nothing is known about the sandbox of such a driver, so it
+gets the rules of those that share the node's users and network.
 
 Not here: which keys are allowed, limited or refused (schema/tables.py). This module has the rules of the limited ones.
 """
@@ -21,6 +23,7 @@ from daemon.jobspec.schema.tables import JOB
 from daemon.model.connect import PROXY_SUFFIX
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.resources import PRIVATE_MODE
+from daemon.model.scopes import Namespace
 from daemon.model.service import ALLOC_MODES, Service
 
 Test = Callable[[Any], bool]
@@ -97,17 +100,20 @@ ALLOWED: dict[str, dict[str, Test]] = {
     "podman": _CONTAINER | _any("working_dir tmpfs dns"),
     "mock_driver": _any("run_for exit_code stdout_string stderr_string"),
 }
-#: these share the node's users, and with the network mode `host` its network. A container has its own in any case.
-_ON_HOST = ("exec", "java")
+#: others may share the node's users, and with the network mode `host` its network. A container has its own in any case.
+_APART_FROM_HOST = ("docker", "podman", "mock_driver")
+#: no setting allows this driver.
+RAW_EXEC = "raw_exec"
+RAW_EXEC_REASON = "it runs programs on the node without any sandbox"
 _HTTPS = re.compile(r"(git::)?https://|(github|gitlab)\.com/")
 
 
-def check_restricted(job: Job, report: Report, *, is_exempt: bool) -> None:
+def check_restricted(job: Job, space: Namespace, report: Report, *, is_exempt: bool) -> None:
     """Report all that a job may not use. `is_exempt`: see `check_limits`."""
     _check_refused(JOB, job, report)
     for group in job.task_groups:
         inner = report.below(step("group", group.name))
-        _check_group(group, inner)
+        _check_group(group, space, inner)
         if not is_exempt:
             _check_registrations(group, inner)
 
@@ -141,7 +147,7 @@ def _leading_to_refusals(definition: BlockDef) -> list[tuple[str, Key | Child]]:
     ]
 
 
-def _check_group(group: TaskGroup, report: Report) -> None:
+def _check_group(group: TaskGroup, space: Namespace, report: Report) -> None:
     modes = [network.mode for network in group.networks] or ["host"]
     for mode in modes:
         report.need(
@@ -156,20 +162,46 @@ def _check_group(group: TaskGroup, report: Report) -> None:
     _check_services(group.services, labels, report)
     for task in group.tasks:
         inner = report.below(step("task", task.name))
-        _check_driver(task, inner)
-        _check_files(task, inner)
+        _check_driver(task, space, inner)
+        _check_devices(task, space, inner)
+        _check_files(task, space, inner)
         _check_services(task.services, labels, inner)
-        if task.driver in _ON_HOST:
+        if _is_on_host(task, space):
             message = f"{task.driver} may not use the node's network {_WHERE}"
             inner.need("host" not in modes, "", message, 'add network { mode = "bridge" } to the group')
-            advice = "remove it: the allocation gets a user of its own"
+            advice = (
+                "remove it: the allocation gets a user of its own" if task.driver in ALLOWED else "remove it"
+            )
             inner.need(not task.user, "user", f"the node's users are not allowed {_WHERE}", advice)
 
 
-def _check_driver(task: Task, report: Report) -> None:
+def _is_on_host(task: Task, space: Namespace) -> bool:
+    """False for a driver that is refused anyway."""
+    is_usable = task.driver in ALLOWED or task.driver in space.allowed_plugin_drivers
+    return is_usable and task.driver not in _APART_FROM_HOST
+
+
+def _check_devices(task: Task, space: Namespace, report: Report) -> None:
+    for request in task.resources.devices:
+        if space.allows_device(request.name):
+            continue
+        advice = f'an administrator can add "{request.name[:140]}" to the namespace\'s allowed_devices'
+        if space.allowed_devices:
+            advice += f", which has {', '.join(space.allowed_devices)}"
+        place = report.below("resources").below(step("device", request.name))
+        place.error("", f"these devices are not allowed {_WHERE}", advice)
+
+
+def _check_driver(task: Task, space: Namespace, report: Report) -> None:
+    refusal = f'"{task.driver}" is not allowed {_WHERE}'
+    advice = "use exec, java, docker or podman"
+    if task.driver == RAW_EXEC:
+        report.error("driver", f"{refusal}: {RAW_EXEC_REASON}", advice)
+        return
     allowed = ALLOWED.get(task.driver)
     if allowed is None:
-        report.error("driver", f'"{task.driver}" is not allowed {_WHERE}', "use exec, java, docker or podman")
+        advice += ", or ask an administrator to add it to the namespace's allowed_plugin_drivers"
+        report.need(task.driver in space.allowed_plugin_drivers, "driver", refusal, advice)
         return
     for key, value in task.config.items():
         if key not in allowed or not allowed[key](value):
@@ -181,7 +213,7 @@ def _check_driver(task: Task, report: Report) -> None:
             report.below("config").error(key, f"{what} is not allowed {_WHERE}", advice)
 
 
-def _check_files(task: Task, report: Report) -> None:
+def _check_files(task: Task, space: Namespace, report: Report) -> None:
     """Paths need no rule: in every namespace, nodes keep templates and artifacts inside the allocation."""
     for mount in task.volume_mounts:
         report.need(
@@ -198,7 +230,7 @@ def _check_files(task: Task, report: Report) -> None:
             f"the source must begin with https://, without `insecure`, {_WHERE}",
         )
     for template in task.templates:
-        is_plain = task.driver not in _ON_HOST or template.uid == template.gid == -1
+        is_plain = not _is_on_host(task, space) or template.uid == template.gid == -1
         report.need(is_plain, "template", f"uid and gid are not allowed with {task.driver} {_WHERE}")
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from daemon.jobspec.rules.problem import Problem, Report
+from daemon.jobspec.rules.restricted import ALLOWED, RAW_EXEC, RAW_EXEC_REASON
 from daemon.jobspec.validate import PRIORITY_MAX
 from daemon.model.acl import TEXT_MAX
 from daemon.model.patterns import matches
@@ -25,6 +26,7 @@ _NAME = re.compile(r"[A-Za-z0-9-]{1,128}")
 _POOL_PATTERN = re.compile(r"[A-Za-z0-9_*-]{1,128}")
 _HOST_PATTERN = re.compile(r"[a-z0-9.*-]{1,253}")
 _DRIVER = re.compile(r"[A-Za-z0-9_.-]{1,128}")
+_DEVICE = re.compile(r"[^/*]{1,128}(/[^/*]{1,128}){0,2}")
 _MODE = re.compile(r"host|bridge|none|cni/[A-Za-z0-9_.-]{1,128}")
 _POOL_ADVICE = "use 1 to 128 letters, digits, - and _"
 
@@ -38,6 +40,9 @@ def check_namespace_spec(space: Namespace) -> list[Problem]:
     _check_list(
         space.route_hosts, "route_hosts", _HOST_PATTERN, "a host name or pattern in lower case", report
     )
+    device_forms = "the name of a device: TYPE, VENDOR/TYPE or VENDOR/TYPE/MODEL"
+    _check_list(space.allowed_devices, "allowed_devices", _DEVICE, device_forms, report)
+    _check_plugin_drivers(space.allowed_plugin_drivers, report)
     if space.capabilities is not None:
         _check_capabilities(space.capabilities, report.below("capabilities"))
     if space.node_pool_configuration is not None:
@@ -69,6 +74,19 @@ def _check_list(words: tuple[str, ...], key: str, form: re.Pattern[str], what: s
     report.need(len(words) <= LIST_MAX, key, f"the list has more than {LIST_MAX} entries")
     for word in words[:LIST_MAX]:
         report.need(bool(form.fullmatch(word)), key, f"{word[:140]!r} is not {what}")
+
+
+def _check_plugin_drivers(drivers: tuple[str, ...], report: Report) -> None:
+    key = "allowed_plugin_drivers"
+    _check_list(drivers, key, _DRIVER, "the name of a driver", report)
+    if RAW_EXEC in drivers:
+        advice = "run such jobs in a namespace that is not restricted"
+        report.error(key, f'"{RAW_EXEC}" cannot be allowed: {RAW_EXEC_REASON}', advice)
+    for driver in sorted(ALLOWED.keys() & drivers):
+        message = (
+            f'"{driver}" is built in: it is allowed already, but only with the keys that are known to be safe'
+        )
+        report.error(key, message, "remove it; `encamp help namespaces` lists the keys")
 
 
 def _check_capabilities(found: Capabilities, report: Report) -> None:

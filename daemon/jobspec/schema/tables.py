@@ -71,7 +71,7 @@ from daemon.model.vault import Vault
 IN_PLACE, DESTRUCTIVE, CONDITIONAL = Update.IN_PLACE, Update.DESTRUCTIVE, Update.CONDITIONAL
 ALLOWED, LIMITED = Permitted.ALLOWED, Permitted.LIMITED
 _WRITABLE_PATH = "in a Compose file, add :ro to a relative path, or use a named volume for data"
-NO_DEVICES, NO_CSI_PLUGINS = Refused("devices"), Refused("CSI plugins")
+NO_CSI_PLUGINS = Refused("CSI plugins")
 
 
 def job_block(
@@ -639,7 +639,7 @@ LIFECYCLE = job_block("lifecycle", Lifecycle, DESTRUCTIVE, "Runs the task before
 )
 DEVICE = job_block("device", DeviceRequest, DESTRUCTIVE,
     "Devices that the task needs. The label is `TYPE`, `VENDOR/TYPE` or `VENDOR/TYPE/MODEL`.",
-    Key("count", "How many devices of one model.", NO_DEVICES),
+    Key("count", "How many devices of one model.", ALLOWED),
     Child("constraint", CONSTRAINT, update=DESTRUCTIVE),
     Child("affinity", AFFINITY, field="affinities", update=DESTRUCTIVE),
     label="name",
@@ -650,7 +650,7 @@ RESOURCES = job_block("resources", Resources, DESTRUCTIVE, "What the scheduler r
     Key("memory", "Memory in MB. It is also the limit, unless `memory_max` is set.", ALLOWED),
     Key("memory_max", "A higher memory limit in MB, which the scheduler does not reserve; -1 means no limit.",
         LIMITED, default="`memory`"),
-    Child("network", TASK_NETWORK, field="", api="Networks", many=True), Child("device", DEVICE, NO_DEVICES),
+    Child("network", TASK_NETWORK, field="", api="Networks", many=True), Child("device", DEVICE, LIMITED),
 )
 IMAGE_PIN = job_block("image_pin", ImagePin, CONDITIONAL, "",
     *(Key(field, "", ALLOWED, hidden=True) for field in ImagePin.__struct_fields__),

@@ -50,7 +50,10 @@ NAMED = {
     "Registry.Login": "registry | username",
     "Registry.Logout": "registry",
     "Connect.Rotate": "| revoke",
-    "Namespace.UpsertNamespace": "spec.name | spec.restricted keeps_restricted spec.max_priority spec.quota",
+    "Namespace.UpsertNamespace": (
+        "spec.name | spec.restricted keeps_restricted spec.max_priority spec.quota spec.allowed_devices "
+        "spec.allowed_plugin_drivers"
+    ),
     "Namespace.DeleteNamespace": "name",
     "NodePool.UpsertNodePool": "pool.name | pool.require_join_key keeps_require_join_key force",
     "NodePool.DeleteNodePool": "name",

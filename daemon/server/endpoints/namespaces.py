@@ -50,6 +50,8 @@ class NamespaceEndpoints(ResourceEndpoints):
                 restricted=stored.restricted,
                 max_priority=spec.max_priority or stored.max_priority,
                 route_hosts=spec.route_hosts or stored.route_hosts,
+                allowed_devices=spec.allowed_devices or stored.allowed_devices,
+                allowed_plugin_drivers=spec.allowed_plugin_drivers or stored.allowed_plugin_drivers,
             )
         command = NamespaceUpsert(time_ns=self._context.clock.now_ns(), namespace=spec)
         changes = await self._context.propose(command)
@@ -60,6 +62,8 @@ class NamespaceEndpoints(ResourceEndpoints):
         state = self._context.state
         if state.scopes.node_pool(space.default_pool) is None:
             yield f"the default node pool {space.default_pool!r} does not exist; `encamp node pool apply` creates it"
+        if not space.restricted and (space.allowed_devices or space.allowed_plugin_drivers):
+            yield "without restricted = true, allowed_devices and allowed_plugin_drivers limit nothing"
         for key, job, _ in state.jobs_from((space.name, ""), children=False):
             if key[0] != space.name:
                 return

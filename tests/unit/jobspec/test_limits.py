@@ -94,6 +94,61 @@ def test_all_other_drivers_are_refused():
         assert f'"{driver}" is not allowed' in refused(RESTRICTED, driver)[0]
 
 
+@pytest.mark.parametrize(
+    ("allowed", "usable"),
+    [
+        ((), ""),
+        (("gpu",), "gpu nvidia/gpu nvidia/gpu/t4 nvidia/gpu/a100 amd/gpu"),
+        (("nvidia/gpu",), "nvidia/gpu nvidia/gpu/t4 nvidia/gpu/a100"),
+        (("nvidia/gpu/t4", "usb"), "nvidia/gpu/t4 usb gpu/usb acme/usb/gpu"),
+        (("nvidia", "t4", "gp"), ""),
+    ],
+)
+def test_an_allowed_device_covers_only_requests_that_can_get_nothing_else(allowed, usable):
+    space = Namespace(name="web", restricted=True, allowed_devices=allowed)
+    names = "gpu nvidia/gpu nvidia/gpu/t4 nvidia/gpu/a100 amd/gpu usb gpu/usb acme/usb/gpu"
+    for name in names.split():
+        problems = refused(space, resources=Resources(devices=(DeviceRequest(name=name, count=2),)))
+        assert len(problems) == (name not in usable.split()), name
+        assert all(f'add "{name}" to the namespace\'s allowed_devices' in problem for problem in problems)
+
+
+WITH_PLUGIN = Namespace(name="web", restricted=True, allowed_plugin_drivers=("vm",), allowed_devices=("gpu",))
+
+
+def test_an_allowed_plugin_driver_judges_its_own_config():
+    assert refused(WITH_PLUGIN, "vm", config={"kernel": "${NOMAD_META_x}", "privileged": True}) == []
+    [problem] = refused(WITH_PLUGIN, "other")
+    assert "allowed_plugin_drivers" in problem
+
+
+@pytest.mark.parametrize(
+    "task",
+    [
+        {"user": "root"},
+        {"templates": (Template(data="x", uid=0),)},
+        {"networks": ()},
+        {"networks": (Network(mode="cni/flat"),)},
+        {"networks": (Network(mode="bridge", reserved_ports=(Port(label="ssh", value=22),)),)},
+        {"volume_mounts": (VolumeMount(volume="v", destination="/v", propagation_mode="bidirectional"),)},
+        {"artifacts": (Artifact(source="http://files.example/a"),)},
+        {"services": (Service(name="s", port_label="4646"),)},
+        {"resources": Resources(devices=(DeviceRequest(name="gpu"), DeviceRequest(name="usb")))},
+    ],
+)
+def test_all_other_rules_hold_for_an_allowed_plugin_driver(task):
+    assert len(refused(WITH_PLUGIN, "vm", **task)) == 1
+
+
+def test_no_setting_opens_a_built_in_driver():
+    space = msgspec.structs.replace(WITH_PLUGIN, allowed_plugin_drivers=("raw_exec", "docker"))
+    [problem] = refused(space, "raw_exec")
+    assert "without any sandbox" in problem and "allowed_plugin_drivers" not in problem
+    assert refused(space, config={"privileged": True})
+    assert refused(space, config={"devices": [{"host_path": "/dev/nvidia0"}]})
+    assert refused(space, config={"runtime": "nvidia"})
+
+
 def gateway(**kind):
     return (Service(name="gate", connect=Connect(gateway=Gateway(**kind))),)
 

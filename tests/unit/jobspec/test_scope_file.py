@@ -21,6 +21,8 @@ from tests.support.harness import ROOT
 NAMESPACE = b"""name = "web"
 quota = "small"
 restricted = true
+allowed_devices = ["nvidia/gpu/Tesla T4"]
+allowed_plugin_drivers = ["vm"]
 meta { Name = "x" }
 capabilities {
   enabled_task_drivers   = ["docker"]
@@ -42,6 +44,8 @@ WEB = Namespace(
     name="web",
     quota="small",
     restricted=True,
+    allowed_devices=("nvidia/gpu/Tesla T4",),
+    allowed_plugin_drivers=("vm",),
     meta={"Name": "x"},
     capabilities=Capabilities(enabled_task_drivers=("docker",), disabled_network_modes=("cni/flat",)),
     node_pool_configuration=PoolLimits(default="gpu", allowed=()),

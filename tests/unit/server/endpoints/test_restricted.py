@@ -12,12 +12,13 @@ from daemon.model.errors import InvalidInput
 from daemon.model.node import DriverInfo
 from daemon.model.policies import ParameterizedConfig
 from daemon.model.quota import QuotaLimit, QuotaResources, QuotaSpec
-from daemon.model.resources import DeviceRequest, Resources
+from daemon.model.resources import DeviceRequest, Network, Resources
 from daemon.model.scopes import Namespace
 from daemon.model.service import Service
 from daemon.server.config import ServerConfig
 from daemon.state.commands import JobRegister
 from tests.support.aclkit import add_node
+from tests.support.httpkit import HttpKit
 from tests.support.serverkit import Kit, make_job
 
 
@@ -51,6 +52,48 @@ async def test_a_job_is_checked_after_its_resources_are_preserved(kit):
     await restrict(kit)
     with pytest.raises(InvalidInput, match="devices are not allowed"):
         await do(kit, api.JOB_REGISTER, job=red(count=2), preserve_resources=True)
+
+
+async def test_devices_and_plugin_drivers_are_accepted_while_they_are_allowed(kit):
+    task = {"driver": "vm", "resources": Resources(devices=(DeviceRequest(name="nvidia/gpu"),))}
+    job = red(group={"networks": (Network(mode="none"),)}, task=task)
+    with pytest.raises(InvalidInput, match=r"allowed_plugin_drivers.*allowed_devices"):
+        await kit.run(job)
+    await restrict(kit, allowed_devices=("gpu",), allowed_plugin_drivers=("vm",))
+    await kit.run(job)
+    [warning] = (await restrict(kit, allowed_plugin_drivers=("vm",))).warnings
+    assert "keeps running" in warning and "allowed_devices" in warning
+    with pytest.raises(InvalidInput, match="allowed_devices"):
+        await do(kit, api.JOB_SCALE, job_id="web", count=2)
+
+
+@pytest.mark.parametrize(
+    ("settings", "reason"),
+    [
+        ({"allowed_plugin_drivers": ("vm", "raw_exec")}, "without any sandbox"),
+        ({"allowed_plugin_drivers": ("docker",)}, "is built in"),
+        ({"allowed_plugin_drivers": ("*",)}, "not the name of a driver"),
+        *(({"allowed_devices": (name,)}, "not the name of a device") for name in ("", "*", "a/", "a/b/c/d")),
+    ],
+)
+async def test_a_namespace_cannot_allow(kit, settings, reason):
+    with pytest.raises(InvalidInput, match=reason):
+        await restrict(kit, **settings)
+
+
+async def test_allowed_devices_without_a_restriction_get_a_warning(kit):
+    [warning] = (await restrict(kit, restricted=False, allowed_devices=("gpu",))).warnings
+    assert "limit nothing" in warning
+
+
+async def test_a_client_that_knows_only_nomad_keeps_what_is_allowed(kit):
+    http = HttpKit(kit)
+    allowed = {"AllowedDevices": ["gpu"], "AllowedPluginDrivers": ["vm"]}
+    await http.put("/v1/namespace/red", {"Restricted": True, **allowed})
+    await http.put("/v1/namespace/red", {"Description": "changed"})
+    assert (await http.get("/v1/namespace/red")).items() >= allowed.items()
+    await http.put("/v1/namespace/red", {"Restricted": True})
+    assert not (await http.get("/v1/namespace/red"))["AllowedDevices"]
 
 
 async def test_a_job_is_checked_after_its_counts_are_preserved(kit):
