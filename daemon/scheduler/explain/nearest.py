@@ -25,6 +25,7 @@ from daemon.scheduler.explain.unit_lack import core_words, device_words
 from daemon.scheduler.fit.feasible import Check
 from daemon.scheduler.fit.operators import holds
 from daemon.scheduler.fit.targets import column_of
+from daemon.scheduler.fit.unit_ask import UnitAsk, would_offer
 
 _UNITS = {"cpu": "MHz", "memory": "MB", "disk": "MB", "allocations": "allocations"}
 _MOST = 6
@@ -219,11 +220,23 @@ class Shortfall:
             return f"let {name} join the private network; `encamp cluster network status` shows what it lacks"
         if kind == "free_cores":
             return f"free {many(check.subject, 'core')} on {name}, or add a node"
+        if kind == "device":
+            return self._device_change(check.subject, opened)
         if kind == "port":
             return f"free port {check.subject} on {name}, or use a dynamic port"
         if kind == "ports":
             return f"widen the dynamic port range of {name}, or request fewer ports"
         return _SIMPLE[kind].format(subject=check.subject, name=name, nodes=nodes)
+
+    def _device_change(self, ask: UnitAsk, opened: Mask) -> str:
+        offered = self.fleet.units.devices.items()
+        repairable = [row for row, devices in offered if opened[row] and would_offer(devices, ask)]
+        if not repairable:
+            return "add a node with the devices"
+        return (
+            f"add a node with the devices, or repair the unhealthy devices of {self._name(min(repairable))} "
+            f"({many(len(repairable), 'node')} would be feasible)"
+        )
 
     def _name(self, row: int) -> str:
         return f'node "{self.fleet.names[row] or self.fleet.ids[row][:8]}"'
@@ -263,7 +276,6 @@ _SIMPLE = {
     ),
     "volume_access": 'request host volume "{subject}" read-only, or make it writable on {name}',
     "cores": "request fewer cores, or add a node that has {subject} ({nodes} would be feasible)",
-    "device": "add a node with the devices, or repair those of {name} ({nodes} would be feasible)",
     "free_device": "free the devices that are in use on {name}, or add a node with more",
     "host_network": 'configure host_network "{subject}" on {name} ({nodes} would be feasible)',
     "nat": "name {name} in a constraint, or give it a node pool and name that: it is behind NAT",

@@ -111,6 +111,12 @@ def offers(devices: tuple[NodeDevice, ...], ask: UnitAsk) -> bool:
     return _assign(ask, {device.key: healthy(device) for device in devices}, devices) is not None
 
 
+def would_offer(devices: tuple[NodeDevice, ...], ask: UnitAsk) -> bool:
+    """Like `offers`, if all instances were healthy."""
+    instances = {device.key: [instance.id for instance in device.instances] for device in devices}
+    return _assign(ask, instances, devices) is not None
+
+
 def choose_units(working: Working, row: int, ask: UnitAsk) -> AssignedUnits | None:
     """Cores and devices for one more allocation; None when too few are free."""
     offered, book = working.fleet.units, working.units

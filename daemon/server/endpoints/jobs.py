@@ -329,6 +329,7 @@ class JobEndpoints:
     async def why(self, request: api.IdQuery, call: Call) -> api.JobWhyResponse:
         """Say in plain words why the job does not run as it should."""
         from daemon.server.why.job import why, with_namespace_in_commands
+        from daemon.server.why.overtaking import with_overtakers
         from daemon.server.why.traffic import with_proxies, with_routes
 
         quotes = call.rights.has("read-logs", call.target.namespace)
@@ -338,6 +339,15 @@ class JobEndpoints:
         answer = why(
             self._context.state, call.target, self._context.clock.now_ns(), quotes=quotes, current=current
         )
+        with suppress(NotLeader):
+            answer = with_overtakers(
+                answer,
+                self._context.state,
+                self._leader().evaluation.tracker.fleet,
+                call.target,
+                self._context.clock.now_ns(),
+                may_read=lambda namespace: call.rights.has("read-job", namespace),
+            )
         if call.target.has_targets and self._context.is_leader():
             status = self._leader().autoscaler.status
             groups = (replace(each, autoscaling=status(call.target, each.group)) for each in answer.groups)
