@@ -30,6 +30,7 @@ from daemon.api.job_list import *
 from daemon.api.jobs import *
 from daemon.api.joining import *
 from daemon.api.keys import *
+from daemon.api.launches import *
 from daemon.api.log_archive import *
 from daemon.api.login import *
 from daemon.api.namespaces import *

@@ -27,3 +27,16 @@ class JobSummary(Wire, frozen=True, kw_only=True):
     summary: dict[str, GroupSummary] = {}
     create_index: int = 0
     modify_index: int = 0
+
+
+class LaunchCounts(Wire, frozen=True, kw_only=True):
+    """The launches that the servers still have, by their latest outcome. Garbage collected ones do not count."""
+
+    queued: int = 0
+    running: int = 0
+    complete: int = 0
+    failed: int = 0
+    stopped: int = 0
+
+
+LAUNCH_OUTCOMES = LaunchCounts.__struct_fields__

@@ -1,14 +1,26 @@
-"""Writes how a launch ended into the history of its parent, when the child has ended. Pure."""
+"""Decides the outcome of a launch, and keeps it in the history of its parent. Pure.
+
+Theory: the history is written when a child ends. A launch that runs again ends once more, and replaces its entry. In
+between, the stored entry is out of date, so readers get the history from `with_restarts`.
+"""
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Iterable
+
 from msgspec.structs import replace
 
-from daemon.model.enums import ClientStatus, JobType
+from daemon.model.alloc import Allocation
+from daemon.model.completion import did_its_work
+from daemon.model.enums import ClientStatus, JobStatus, JobType
 from daemon.model.job import Job
-from daemon.model.launch import Launches
+from daemon.model.launch import Launches, Run
 from daemon.model.summary import GroupSummary
 from daemon.state.tables import Tables
+
+#: the feature level from which only the latest version that each allocation has run counts.
+_LATEST_ONLY_SINCE = 6
 
 
 def with_end(tables: Tables, child: Job, day_ns: int, index: int) -> Launches | None:
@@ -28,10 +40,87 @@ def with_end(tables: Tables, child: Job, day_ns: int, index: int) -> Launches | 
     return replace(row, runs=(*row.runs[:place], run, *row.runs[place + 1 :]), modify_index=index)
 
 
+def with_restarts(tables: Tables, row: Launches) -> Launches:
+    """The history, in which a launch that runs again has not ended."""
+
+    def current(run: Run) -> Run:
+        child = tables.jobs.get((row.namespace, run.job_id)) if run.ended_ns else None
+        if child is None or child.status is JobStatus.DEAD:
+            return run
+        return replace(run, outcome="", ended_ns=0)
+
+    return replace(row, runs=tuple(map(current, row.runs)))
+
+
+def launch_outcome(tables: Tables, child: Job) -> str:
+    """Queued until its first allocation is placed, then running, and at its end as `outcome_of` says."""
+    if child.status is JobStatus.DEAD:
+        return outcome_of(tables, child)
+    has_begun = any(group.complete or group.failed or group.lost for group in _counts(tables, child).values())
+    return "running" if has_begun or child.status is JobStatus.RUNNING else "queued"
+
+
+def undone_allocations(child: Job, allocs: Iterable[Allocation]) -> list[Allocation]:
+    """For each piece of work that was tried and has not succeeded, the last allocation."""
+    attempts = _latest_attempts(child, allocs)
+    return [tried[-1] for tried in attempts if not any(map(_has_succeeded, tried))]
+
+
+def _counts(tables: Tables, child: Job) -> dict[str, GroupSummary]:
+    summary = tables.summaries.get(child.key)
+    return summary.summary if summary is not None else {}
+
+
+def _latest_attempts(child: Job, allocs: Iterable[Allocation]) -> list[list[Allocation]]:
+    """For each piece of the job's work, the allocations of the last version that has tried it, the oldest first."""
+    wanted = {group.name: group.count for group in child.task_groups}
+    is_per_node = child.type == JobType.SYSBATCH
+    attempts: dict[tuple[str, str], list[Allocation]] = {}
+    for alloc in sorted(allocs, key=lambda alloc: (alloc.job_version, alloc.create_index)):
+        if alloc.index >= wanted.get(alloc.task_group, 0):
+            continue
+        tried = attempts.setdefault((alloc.name, alloc.node_id if is_per_node else ""), [])
+        if tried and tried[-1].job_version < alloc.job_version:
+            tried.clear()
+        tried.append(alloc)
+    return list(attempts.values())
+
+
+def _has_succeeded(alloc: Allocation) -> bool:
+    """An allocation whose tasks were killed is `complete` too."""
+    if alloc.client_status != ClientStatus.COMPLETE or alloc.server_terminal:
+        return False
+    may_be_cut_off = alloc.next_allocation or alloc.desired_transition.migrate_disable_placement
+    return not may_be_cut_off or did_its_work(alloc)
+
+
+def _is_done(tables: Tables, child: Job) -> bool:
+    allocs = list(tables.allocs.by_job(child.key))
+    attempts = _latest_attempts(child, allocs)
+    if not all(any(map(_has_succeeded, tried)) for tried in attempts):
+        return False
+    if child.type == JobType.SYSBATCH:
+        return bool(attempts) or not child.stop
+    done = Counter(tried[0].task_group for tried in attempts)
+    if not child.stop:
+        # the complete allocations of earlier versions may have been collected, but the summary still counts them
+        done.update({name: group.complete for name, group in _counts(tables, child).items()})
+        done.subtract(alloc.task_group for alloc in allocs if alloc.client_status == ClientStatus.COMPLETE)
+    return all(done[group.name] >= group.count for group in child.task_groups)
+
+
 def outcome_of(tables: Tables, child: Job) -> str:
     """Of a launch that has ended: complete, failed or stopped."""
-    summary = tables.summaries.get(child.key)
-    counts = summary.summary if summary is not None else {}
+    if child.run is not None or tables.feature_level < _LATEST_ONLY_SINCE:
+        # a run has only one version; and all servers must write the same history
+        return _outcome_of_all_versions(tables, child)
+    if _is_done(tables, child):
+        return "complete"
+    return "stopped" if child.stop else "failed"
+
+
+def _outcome_of_all_versions(tables: Tables, child: Job) -> str:
+    counts = _counts(tables, child)
     trouble = any(group.failed or group.lost for group in counts.values())
     if child.type == JobType.SYSBATCH:
         done = not trouble

@@ -332,9 +332,14 @@ class State:
     def outcome_of(self, run: Job) -> str:
         return run_history.outcome_of(self._tables, run)
 
+    def launch_outcome(self, launch: Job) -> str:
+        """Queued, running, complete, failed or stopped."""
+        return run_history.launch_outcome(self._tables, launch)
+
     def launches(self, namespace: str, job_id: str) -> Launches | None:
         """When a job was and will be launched, and how its launches ended."""
-        return self._tables.launches.get((namespace, job_id))
+        row = self._tables.launches.get((namespace, job_id))
+        return run_history.with_restarts(self._tables, row) if row is not None else None
 
     def scaling(self, namespace: str, job_id: str) -> JobScaling | None:
         """The last changes of count of a job's groups."""

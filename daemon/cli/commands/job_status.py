@@ -14,14 +14,25 @@ from daemon.cli.session import PAGE, Session
 from daemon.cli.shaping import filtered
 from daemon.cli.views import jobs as view
 from daemon.cli.with_session import with_session
-from daemon.model.errors import EncampError, NotFound
+from daemon.model.errors import EncampError, InvalidInput, NotFound
+from daemon.model.summary import LAUNCH_OUTCOMES
 from daemon.model.wording import some_names
 
 
-@command("status", example="encamp job status\nencamp job status -evals web")
+@command(
+    "status",
+    example="encamp job status\nencamp job status -evals web\nencamp job status -launches -failed encode",
+)
 @click.argument("job", required=False, shell_complete=complete.jobs)
 @option("-evals", "with_evals", is_flag=True, help="Also show the job's evaluations.")
 @option("-all-allocs", is_flag=True, help="Also show terminated allocations of earlier versions.")
+@option(
+    "-launches",
+    is_flag=True,
+    help="List all launches of a periodic or parameterized job, with outcome and meta.",
+)
+@option("-outcome", type=click.Choice(LAUNCH_OUTCOMES), help="List only the launches with this outcome.")
+@option("-failed", is_flag=True, help="Short for -outcome failed.")
 @short_option
 @filter_option
 @verbose_option
@@ -32,6 +43,9 @@ def status(
     job: str | None,
     with_evals: bool,
     all_allocs: bool,
+    launches: bool,
+    outcome: str | None,
+    failed: bool,
     is_short: bool,
     verbose: bool,
     as_json: bool,
@@ -41,7 +55,11 @@ def status(
     JOB is an id or a unique prefix of one; JOB/GROUP lists only that group's allocations. `encamp status` also takes
     the id of an allocation, a node, an evaluation or a deployment.
     """
-    if job is None:
+    if failed and outcome not in (None, "failed"):
+        raise InvalidInput(f"-failed contradicts -outcome {outcome}; give only one of them")
+    if launches or outcome or failed:
+        _list_launches(session, job, "failed" if failed else outcome or "", as_json)
+    elif job is None:
         _list(session, as_json)
     else:
         from daemon.cli.commands import one_job
@@ -66,6 +84,14 @@ def _list(session: Session, as_json: bool) -> None:
     session.show(stubs, partial(view.job_list, all_namespaces=everywhere), as_json=as_json)
     if not (stubs or everywhere or as_json):
         _note_other_namespaces(session)
+
+
+def _list_launches(session: Session, job: str | None, outcome: str, as_json: bool) -> None:
+    from daemon.cli.commands import job_launches
+
+    if job is None:
+        raise InvalidInput("name the job whose launches to list; `encamp job status` lists the jobs")
+    job_launches.show(session, job, outcome, as_json=as_json)
 
 
 def _note_other_namespaces(session: Session) -> None:

@@ -13,6 +13,7 @@ from daemon.api.allocs import ALLOC_LIST, EVAL_GET, EVAL_LIST
 from daemon.api.deployments import JOB_LATEST_DEPLOYMENT
 from daemon.api.jobs import JOB_GET
 from daemon.cli import targets
+from daemon.cli.commands import job_launches
 from daemon.cli.session import Session
 from daemon.cli.text import many
 from daemon.cli.views import deployments as deployment_view
@@ -22,6 +23,7 @@ from daemon.cli.views import runs as run_view
 from daemon.cli.views.failures import recent
 from daemon.cli.views.metrics import failures
 from daemon.model.errors import EncampError
+from daemon.model.job import Job
 
 
 def show(
@@ -43,11 +45,7 @@ def show(
     evals = [each for page in session.pages(EVAL_LIST, job=stub.id, **at) for each in page.evaluations]
     latest = session.call(JOB_LATEST_DEPLOYMENT, id=stub.id, **at).deployment
     console = session.console
-    if answer.job.periodic is not None and not answer.job.stop:
-        from daemon.jobspec.cron import changed_meanings
-
-        for warning in changed_meanings(answer.job.periodic):
-            console.warn(warning)
+    _warn_of_schedule(session, answer.job)
     if as_json:
         whole = {
             "Job": answer.job,
@@ -57,6 +55,7 @@ def show(
             "Launches": answer.launches,
             "NextLaunch": answer.next_launch_ns,
             "Children": answer.children,
+            "LaunchCounts": job_launches.counts_of(session, answer.job),
             "Schedules": answer.schedules,
             "Runs": answer.runs,
             "Summary": answer.summary,
@@ -69,7 +68,8 @@ def show(
     console.lines(view.job_pairs(answer))
     if is_short:
         return
-    console.lines(launch_view.launches(answer, time.time_ns()))
+    outcomes = job_launches.counts_of(session, answer.job)
+    console.lines(launch_view.launches(answer, outcomes, time.time_ns()))
     console.section("Launches", launch_view.runs(answer, all_=verbose))
     console.lines(run_view.of_run(answer.job, allocs) + run_view.of_job(answer, time.time_ns(), all_=verbose))
     console.section("Summary", view.summary(answer.summary))
@@ -94,6 +94,14 @@ def show(
     if hidden := len(allocs) - len(shown):
         rows = [*rows, f"{many(hidden, 'terminated allocation')} of older versions: -all-allocs"]
     console.section("Allocations", rows or ["No allocations placed"])
+
+
+def _warn_of_schedule(session: Session, job: Job) -> None:
+    if job.periodic is not None and not job.stop:
+        from daemon.jobspec.cron import changed_meanings
+
+        for warning in changed_meanings(job.periodic):
+            session.console.warn(warning)
 
 
 def show_regions(session: Session, namespace: str, job_id: str, regions: list[str], verbose: bool) -> None:

@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 from datetime import tzinfo
 
+from msgspec.structs import asdict
+
 from daemon.api.jobs import JobResponse
+from daemon.api.launches import LaunchStub
 from daemon.cli.text import Cell, Report, iso, pairs, span, status, table
 from daemon.model.base import NS_PER_S
 from daemon.model.launch import Run
+from daemon.model.summary import LaunchCounts
+
+_COVERAGE = "Launches that were garbage collected are not counted."
 
 
 def next_launch(at_ns: int, now_ns: int, zone: tzinfo | None = None) -> str:
@@ -19,7 +26,9 @@ def next_launch(at_ns: int, now_ns: int, zone: tzinfo | None = None) -> str:
     return f"{iso(at_ns, zone)} ({f'in {span(left_s)}' if left_s > 0 else 'due now'})"
 
 
-def launches(answer: JobResponse, now_ns: int, *, zone: tzinfo | None = None) -> Report:
+def launches(
+    answer: JobResponse, outcomes: LaunchCounts | None, now_ns: int, *, zone: tzinfo | None = None
+) -> Report:
     """The time of the next launch, and the numbers of child jobs."""
     items: list[tuple[str, Cell]] = []
     if answer.job.periodic is not None and answer.job.parameterized_job is None:
@@ -28,7 +37,42 @@ def launches(answer: JobResponse, now_ns: int, *, zone: tzinfo | None = None) ->
         counts = answer.children
         text = f"{counts.pending} pending, {counts.running} running, {counts.dead} dead"
         items.append(("Children Job Summary", text))
-    return pairs(items)
+    if outcomes is None:
+        return pairs(items)
+    lines = [*pairs([*items, ("Launch Outcomes", _counted(outcomes))]), _COVERAGE]
+    if outcomes.failed:
+        lines.append(
+            f"`encamp job status -launches -failed {shlex.quote(answer.job.id)}` lists the failed launches."
+        )
+    return lines
+
+
+def _counted(counts: LaunchCounts) -> str:
+    return ", ".join(f"{count} {outcome}" for outcome, count in asdict(counts).items())
+
+
+def launch_list(listed: Sequence[LaunchStub], counts: LaunchCounts | None) -> Report:
+    """The table of launches, and the counts of all that the job has."""
+    header = ["ID", "Launched", "Outcome"]
+    rows: list[list[Cell]] = [
+        [launch.id, iso(launch.submit_time_ns), status(launch.outcome)] for launch in listed
+    ]
+    optional_columns = {
+        "Meta": [_meta_words(launch.meta) for launch in listed],
+        "Cause": [launch.cause for launch in listed],
+    }
+    for title, cells in optional_columns.items():
+        if any(cells):
+            header.append(title)
+            rows = [[*row, cell] for row, cell in zip(rows, cells, strict=True)]
+    lines: Report = table(header, rows) if rows else ["No such launches"]
+    if counts is not None:
+        lines += ["", f"All launches: {_counted(counts)}.", _COVERAGE]
+    return lines
+
+
+def _meta_words(meta: dict[str, str]) -> str:
+    return shlex.join(f"{key}={value}" for key, value in sorted(meta.items()))
 
 
 def runs(answer: JobResponse, *, all_: bool = False, zone: tzinfo | None = None) -> Report:

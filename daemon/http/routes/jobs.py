@@ -11,6 +11,7 @@ from daemon.api import deployments, jobs
 from daemon.api.allocs import ALLOC_LIST
 from daemon.api.base import Answer
 from daemon.api.job_list import JOB_LIST, JobStub, WholeJobStub
+from daemon.api.launches import JOB_LAUNCHES
 from daemon.api.operation import Operation
 from daemon.http.bodies import read_body
 from daemon.http.encoded import EncodedCache
@@ -310,3 +311,10 @@ def _deployment_status(deployment: Deployment) -> dict[str, Any]:
         "AllAutoPromote": bool(with_canaries) and all(group.auto_promote for group in with_canaries),
         "RequiresPromotion": deployment.active and any(not group.promoted for group in with_canaries),
     }
+
+
+serve(
+    JOB_LAUNCHES,
+    summary="The launches of a job, all or those with an `outcome`, and their counts. Only in encamp.",
+    missing=_NO_JOB,
+)

@@ -198,7 +198,7 @@ class JobListEndpoints:
 
         def waits(run: Run) -> bool:
             child = self._context.state.job(row.namespace, run.job_id) if not run.outcome else None
-            return child is not None and child.status == JobStatus.PENDING
+            return child is not None and self._context.state.launch_outcome(child) == "queued"
 
         runs = tuple(replace(run, outcome="pending") if waits(run) else run for run in row.runs)
         return replace(row, runs=runs)

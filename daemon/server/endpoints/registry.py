@@ -40,6 +40,7 @@ from daemon.server.endpoints.job_admission import JobAdmission
 from daemon.server.endpoints.job_list import JobListEndpoints
 from daemon.server.endpoints.jobs import JobEndpoints
 from daemon.server.endpoints.keys import KeyEndpoints
+from daemon.server.endpoints.launch_list import LaunchListEndpoints
 from daemon.server.endpoints.launches import LaunchEndpoints
 from daemon.server.endpoints.log_archive import LogArchiveEndpoints
 from daemon.server.endpoints.login import LoginEndpoints
@@ -151,6 +152,7 @@ def endpoints(parts: Parts) -> list[object]:
         JobListEndpoints(context),
         KeyEndpoints(context, parts.keyring, parts.leader),
         LaunchEndpoints(context, leader),
+        LaunchListEndpoints(context, leader),
         LoginEndpoints(context, parts.tokens),
         NamespaceEndpoints(context),
         NodeEndpoints(context, parts.watch, parts.handover, leader),

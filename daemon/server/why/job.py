@@ -57,6 +57,7 @@ from daemon.server.why.reasons import (
     with_held,
 )
 from daemon.server.why.unavailable import count_unavailable, with_unavailable
+from daemon.state.run_history import undone_allocations
 from daemon.state.state import State
 
 #: task events that say why something does not run, the most important first.
@@ -533,6 +534,23 @@ def _failure_lines(alloc: Allocation) -> list[str]:
     if ending := alloc.imposed_ending:
         return [ending]
     return _main_event_lines(alloc) or [alloc.client_description]
+
+
+def cause_of_failure(state: State, launch: Job) -> str:
+    """Why a launch has failed, in one line without the output of its tasks."""
+    undone = undone_allocations(launch, state.allocs_by_job(*launch.key))
+    if not undone:
+        evals = sorted(state.evals_by_job(*launch.key), key=lambda evaluation: evaluation.modify_index)
+        reasons = evals[-1].abandoned.values() if evals else ()
+        return next(iter(reasons), "it has ended without completing its work")
+    first = min(undone, key=lambda alloc: alloc.modify_index)
+    if first.client_status == ClientStatus.FAILED:
+        cause = _failure_lines(first)[0]
+    else:
+        cause = first.desired_description or first.client_description or "it was cut off"
+    if sum(group.count for group in launch.task_groups) > 1:
+        cause = f"{first.task_group}[{first.index}]: {cause}"
+    return cause if len(undone) == 1 else f"{cause} (and {len(undone) - 1} more)"
 
 
 def _main_event_lines(alloc: Allocation) -> list[str]:

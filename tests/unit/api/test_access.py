@@ -210,6 +210,7 @@ Job.GetJobSummary                   read-job                     operator reader
 Job.GetJobVersions                  read-job                     operator reader
 Job.GetServiceRegistrations         read-job                     operator reader
 Job.LatestDeployment                read-job                     operator reader
+Job.Launches                        read-job                     operator reader
 Job.List                            list-jobs                    operator reader
 Job.Parse                           parse-job                    operator reader
 Job.Plan                            plan-job                     operator reader

@@ -19,6 +19,7 @@ from daemon.model.job import JobSource, Task
 from daemon.model.launch import Launches, Run
 from daemon.model.metrics import AllocMetric
 from daemon.model.policies import PeriodicConfig
+from daemon.model.summary import LaunchCounts
 from daemon.model.tasks import TaskState
 from tests.support.cli.records import (
     ALLOC_2,
@@ -604,11 +605,42 @@ def test_status_of_a_periodic_job_shows_its_launches(agent: ScriptedAgent, encam
     agent.on(api.ALLOC_LIST, api.AllocListResponse())
     agent.on(api.EVAL_LIST, api.EvalListResponse())
     agent.on(api.JOB_LATEST_DEPLOYMENT, api.DeploymentResponse())
+    agent.on(api.JOB_LAUNCHES, api.LaunchListResponse(counts=LaunchCounts(running=1, complete=3, failed=1)))
     out = encamp("job", "status", "nightly").out
+    assert "0 queued, 1 running, 3 complete, 1 failed, 0 stopped" in out and "garbage collected" in out
+    assert "`encamp job status -launches -failed nightly`" in out
+    assert json.loads(encamp("job", "status", "-json", "nightly").out)["LaunchCounts"]["Failed"] == 1
     assert "Next Periodic Launch = 2065-01-24T05:20:00Z (in" in out
     assert "0 pending, 1 running, 4 dead" in out
     assert "nightly/periodic-2" in out and "the last launch still runs" in out
     assert max(len(line) for line in out.splitlines()) <= 100
+
+    agent.on(api.JOB_LAUNCHES, unknown_method)
+    agent.on(api.SERVER_MEMBERS, api.MembersResponse())
+    done = encamp("job", "status", "nightly")
+    assert done.code == 0 and "4 dead" in done.out and "Outcomes" not in done.out
+
+
+def test_status_lists_all_pages_of_launches(agent: ScriptedAgent, encamp: Encamp) -> None:
+    def page(request):
+        number = request.next_token or "1"
+        launch = api.LaunchStub(
+            id=f"fan/{number}", outcome="failed", meta={"in": f"a {number}"}, cause="Exit Code: 7"
+        )
+        if request.next_token:
+            return api.LaunchListResponse(launches=(launch,))
+        return api.LaunchListResponse(launches=(launch,), next_token="2", counts=LaunchCounts(failed=2))
+
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(id="fan"),)))
+    agent.on(api.JOB_LAUNCHES, page)
+    _, first, second, _, counts, _ = encamp("job", "status", "-launches", "-failed", "fan").out.splitlines()
+    assert "'in=a 1'" in first and "'in=a 2'" in second and "Exit Code: 7" in second and "2 failed" in counts
+    listed = json.loads(encamp("job", "status", "-outcome", "stopped", "-json", "fan").out)
+    assert [launch["Meta"] for launch in listed] == [{"in": "a 1"}, {"in": "a 2"}]
+    encamp("job", "status", "-launches", "fan")
+    assert [request.outcome for request in agent.called(api.JOB_LAUNCHES)][::2] == ["failed", "stopped", ""]
+    assert "name the job" in encamp("job", "status", "-launches").err
+    assert "contradicts" in encamp("job", "status", "-failed", "-outcome", "queued", "fan").err
 
 
 def test_a_busy_leader_is_asked_again_and_other_refusals_are_not(

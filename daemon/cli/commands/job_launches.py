@@ -1,0 +1,35 @@
+"""The launches of a job by outcome, for `encamp job status`."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from daemon.api.launches import JOB_LAUNCHES
+from daemon.cli import targets
+from daemon.cli.session import Session
+from daemon.cli.shaping import filtered
+from daemon.cli.views import launches as view
+from daemon.model.errors import Unavailable
+from daemon.model.job import Job
+from daemon.model.job_kinds import is_parent
+from daemon.model.summary import LaunchCounts
+
+
+def show(session: Session, typed: str, outcome: str, *, as_json: bool) -> None:
+    """Print the launches that have the outcome; "": all. Raises: EncampError."""
+    stub, _ = targets.locate(session, typed)
+    pages = list(session.pages(JOB_LAUNCHES, id=stub.id, namespace=stub.namespace, outcome=outcome))
+    launches = filtered(launch for page in pages for launch in page.launches)
+    session.show(launches, partial(view.launch_list, counts=pages[0].counts), as_json=as_json)
+
+
+def counts_of(session: Session, job: Job) -> LaunchCounts | None:
+    """None for a job that launches nothing, and from servers that are too old to count."""
+    if not is_parent(job):
+        return None
+    try:
+        return session.call(JOB_LAUNCHES, id=job.id, namespace=job.namespace, per_page=1).counts
+    except Unavailable as error:
+        if not error.details.get("too_old"):
+            raise
+        return None
