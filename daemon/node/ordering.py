@@ -71,7 +71,12 @@ async def await_dependencies(runner: AllocRunner, others: list[AllocRunner], boo
         return not here or any(is_ready(each, condition, boot_ns) for each in here)
 
     wanted = needs(job, runner.placed.group).items()
-    await until(lambda: runner.is_leaving or all(is_met(*each) for each in wanted), RESUME_MAX_S)
+
+    def is_over() -> bool:
+        # those that it needs may be paused with it, until it has confirmed its own pause
+        return runner.is_leaving or runner.has_pause_request or all(is_met(*need) for need in wanted)
+
+    await until(is_over, RESUME_MAX_S)
 
 
 def is_ready(runner: AllocRunner, condition: str, boot_ns: int) -> bool:

@@ -4,8 +4,10 @@ import asyncio
 import dataclasses
 
 import pytest
+from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.model.dependency import Dependency
 from daemon.model.enums import Eligibility
 from daemon.model.volume import Step
 from tests.sim.mixed.applications import LARGE, Application, competing_job, service_job
@@ -200,3 +202,35 @@ async def test_a_move_stops_no_job_that_could_not_start_anew(user, obstacle):
     await user.call(api.VOLUME_MOVE, api.VolumeMoveRequest(id=DATA))
     assert obstacle in (await until_step(user, None)).error
     assert first.responds
+
+
+@thorough
+@story(dataclasses.replace(DB, has_variable=False, start_s=20))
+async def test_a_restore_that_meets_a_boot_does_not_wait_for_the_order_of_paused_groups(user):
+    job = service_job(user.app)
+    (database,) = job.task_groups
+    (task,) = database.tasks
+    reader = replace(
+        database,
+        name="reader",
+        services=(),
+        depends_on=(Dependency(group=database.name),),
+        volumes={name: replace(request, read_only=True) for name, request in database.volumes.items()},
+        tasks=(replace(task, volume_mounts=(), resources=replace(task.resources, cpu=50, memory_mb=50)),),
+    )
+    node = user.node_of(DB, 0)
+    await user.run_job(replace(job, task_groups=(database, reader)))
+    await user.until_deployed()
+    await user.back_up(DB, 0)
+    await user.until(lambda: len(user.tasks) == 2, 60)
+    await asyncio.sleep(40)
+
+    async def reboot():
+        await until_step(user, Step.STOP)
+        node.reboot()
+        user.cluster.faults.boot(node)
+        async with asyncio.timeout(user.app.start_s - 5):
+            await until_step(user, None)
+
+    await asyncio.gather(reboot(), user.restore(DB, 0))
+    await user.until(lambda: len(user.tasks) == 2, 60)

@@ -202,6 +202,11 @@ class AllocRunner:
         """Stop its tasks for a volume operation."""
         self.post(i.Pause(key=key, starts_over=starts_over))
 
+    @property
+    def has_pause_request(self) -> bool:
+        """A pause waits for the runner, which has not looked at its inputs yet."""
+        return any(isinstance(input, i.Pause) for input in self._inputs)
+
     def is_paused_by(self, key: str) -> bool:
         return key in self.core.pauses and self._is_idle
 
