@@ -16,9 +16,7 @@ if TYPE_CHECKING:
     from daemon.compose.storage import Needs
 
 
-def prepare_upgrade(
-    session: Session, job: Job, needs: Needs | None, file: str, *, builds: bool, pulls: bool
-) -> Job:
+def prepare_upgrade(session: Session, job: Job, needs: Needs | None, file: str, *, pulls: bool) -> Job:
     """The job with its uploads and images. The servers make the volumes that it lacks. Raises: EncampError."""
     session.call(JOB_GET, id=job.id)
     if needs is not None:
@@ -26,7 +24,7 @@ def prepare_upgrade(
     job = upload_folders(session, job, file)
     if needs is None and not pulls:
         return job
-    with Shipment(session, job, needs, ImageOptions(builds=builds, pulls=pulls)) as shipment:
+    with Shipment(session, job, needs, ImageOptions(builds=True, pulls=pulls)) as shipment:
         shipment.build()
         return shipment.pin()
 

@@ -46,7 +46,6 @@ _DOING = {
 @option("-file", default="", metavar="FILE", help="Try this job file or Compose file in place of the job.")
 @job_file.var_file_option
 @job_file.project_options
-@option("-build", is_flag=True, help="With -file: build images even if your engine has them.")
 @job_file.pull_option
 @option("-node", default="", metavar="NODE", help="Where the copy runs. Default: the node of the volumes.")
 @option(
@@ -76,7 +75,7 @@ def rehearse(
     given = {name: wishes.pop(name, False) for name in job_file.OPTIONS}
     if (status or cancel) and (file or wishes["action"] or wishes["node"] or status == cancel):
         raise InvalidInput("-status and -cancel begin no rehearsal; use one of them alone")
-    if not file and (any(given.values()) or wishes["build"] or wishes["pull"]):
+    if not file and (any(given.values()) or wishes["pull"]):
         raise InvalidInput("the options for files and images need -file")
     loaded = job_file.load(console, settings, file=file, **given) if file else None
     with connect.session(settings, console) as session:
@@ -90,7 +89,7 @@ def rehearse(
                     f'{file} has the job "{job.id}", and not "{job_id}"; -name names a Compose project'
                 )
             session = session.within(job.namespace)
-            upgrade = prepare_upgrade(session, job, needs, file, builds=wishes["build"], pulls=wishes["pull"])
+            upgrade = prepare_upgrade(session, job, needs, file, pulls=wishes["pull"])
         if cancel:
             session.call(REHEARSAL_CANCEL, job_id=job_id)
         if status or cancel:
