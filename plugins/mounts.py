@@ -11,7 +11,7 @@ from __future__ import annotations
 import errno
 import os
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -134,8 +134,8 @@ def unmount(folder: Folder) -> None:
     syscalls.umount(by_descriptor(folder.fd), _MNT_DETACH)
 
 
-def mounts_below(root: Path) -> list[Path]:
-    """Mount points at or below `root`, the deepest first."""
+def mounts_below(root: Path, types: Collection[str] = ()) -> list[Path]:
+    """Mount points at or below `root`, the deepest first. `types`: only those of such file systems."""
     real = os.path.realpath(root)
     found: list[str] = []
     # a part of the path that the kernel does not escape: most lines need no decoding
@@ -143,6 +143,8 @@ def mounts_below(root: Path) -> list[Path]:
     with open("/proc/self/mountinfo", "rb") as lines:
         for line in lines:
             if plain not in line:
+                continue
+            if types and line.partition(b" - ")[2].split()[0].decode(errors="replace") not in types:
                 continue
             target = os.fsdecode(line.split()[4].decode("unicode_escape").encode("latin-1"))
             if target == real or target.startswith(real + "/"):

@@ -16,6 +16,12 @@ from daemon.model.volume import Adoption, DynamicVolume, VolumeOutcome
 COPY_MARK = ".encamp-"
 #: a volume that is a whole file system has the copies of its restores inside.
 INNER_COPY_GLOB = COPY_MARK + 8 * "[0-9a-f]"
+#: these keep inode numbers and birth times on the disk.
+STABLE_FILE_SYSTEMS = ("ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "bcachefs")
+INNER_DISK_ADVICE = (
+    "mount that disk outside the directory, give the services its new path, and register that as a volume. "
+    "`encamp volume restore -path` fetches its files from older backups"
+)
 
 
 class Directory(NamedTuple):
@@ -23,6 +29,8 @@ class Directory(NamedTuple):
 
     identity: str
     is_empty: bool
+    #: the mount point of a disk that it had inside, and lacks now.
+    missing_disk: str = ""
 
 
 def is_inner_copy(name: str) -> bool:
@@ -46,6 +54,8 @@ def examined(volume: DynamicVolume, made: VolumeOutcome, found: Directory) -> Vo
         problem = "is empty, but its backups are not"
     elif volume.identity and not volume.adoption and not _is_same(volume.identity, found.identity):
         problem = "is not the directory that had its data"
+    elif found.missing_disk:
+        problem = f"had a disk at {found.missing_disk}, which is not mounted"
     else:
         return replace(made, identity=found.identity if volume.adoption else "", is_filled=not found.is_empty)
     return VolumeOutcome(

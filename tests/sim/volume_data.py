@@ -125,6 +125,9 @@ class MemoryRestic:
     async def forget(self, snapshots):
         self._listed[:] = [each for each in self._listed if each.id not in snapshots]
 
+    async def tags_of(self, snapshot_id):
+        return []
+
     async def restore(self, snapshot, folder, progress, shared):
         await self._data.take_time()
         self._data.restored.add(folder)

@@ -18,7 +18,7 @@ from daemon.aio.threads import in_thread
 from daemon.api.volume_data import RepositoryOrder
 from daemon.model.backup import not_removed
 from daemon.model.base import NS_PER_S
-from daemon.model.directories import is_inner_copy
+from daemon.model.directories import INNER_DISK_ADVICE, is_inner_copy
 from daemon.model.errors import Conflict
 from daemon.model.job import TaskGroup
 from daemon.model.local_data import data_paths
@@ -27,6 +27,7 @@ from daemon.model.snapshots import PAUSED, RAN_BEFORE, Snapshot
 from daemon.model.volume import DynamicVolume, Step, VolumeOperation
 from daemon.node.volumes import directories
 from daemon.node.volumes.actions import run_action
+from daemon.node.volumes.inner_disks import inner_disks
 from daemon.node.volumes.mirror import TICK_NS
 from daemon.node.volumes.pause import Volumes
 from daemon.node.volumes.site import Site
@@ -46,6 +47,8 @@ _DIRTY_NS = 600 * NS_PER_S
 _AT_ONCE = 3
 #: followed by the mount point of a registered directory.
 _DISK_TAG = "disk="
+#: followed by the subpath at which it has another disk.
+_INNER_DISK_TAG = "inner-disk="
 
 
 @dataclass
@@ -57,6 +60,7 @@ class _Member:
     restic: Restic
     first_pass: str = ""
     ran_before: bool = False
+    inner_disks: Sequence[str] = ()
     stored: Snapshot | None = None
     done_bytes: int = 0
     total_bytes: int = 0
@@ -194,6 +198,15 @@ class Backups:
         if subpaths := self._written_subpaths(member.record):
             self._warn_of_snapshot(await asyncio.to_thread(_links_out_of, path, subpaths))
         self._warn_of_snapshot(await self._writers_through_links(member.record.namespace, path))
+        if not member.record.plugin_id:
+            member.inner_disks = await asyncio.to_thread(inner_disks, path, [""])
+            self._warn_of_snapshot(
+                [
+                    f"the disk at {path}/{subpath} is backed up, but no restore can put the data back on it; "
+                    f"{INNER_DISK_ADVICE}"
+                    for subpath in member.inner_disks
+                ]
+            )
         if await member.restic.prepare():
             self.listings[member.record.storage_id] = ()
         elif Step.PAUSED_BACKUP in self._operation.steps:
@@ -282,6 +295,7 @@ class Backups:
             tags.append(RAN_BEFORE)
         if tags and not member.record.plugin_id:
             tags.append(_DISK_TAG + quote(await asyncio.to_thread(mount_point_of, path)))
+            tags += (_INNER_DISK_TAG + quote(subpath) for subpath in member.inner_disks)
         stall_s = 0.0 if step is Step.BACKUP else _OFFLINE_STALL_S
         member.stored = await member.restic.back_up(
             path, parent, tags, partial(self._note_progress, member), stall_s
@@ -332,8 +346,10 @@ class Backups:
                 snapshot,
                 await in_thread(directories.clear, path, is_registered=not record.plugin_id),
             )
+            tags = await member.restic.tags_of(snapshot)
+            self.warnings += _merged_disks(tags)
             if not record.plugin_id:
-                self.warnings += await in_thread(_other_disk, path, await member.restic.tags_of(snapshot))
+                self.warnings += await in_thread(_other_disk, path, tags)
             if self._operation.performer and not self._operation.skips_space_check:
                 needs[path] = await member.restic.restore_size(snapshot)
         await in_thread(directories.require_room, needs)
@@ -381,6 +397,13 @@ def _other_disk(path: str, tags: Sequence[str]) -> list[str]:
         f"{path} was on a disk at {disk}, but none is mounted there on this node, so it is on that of {present}"
         for disk in earlier
         if present in disk.parents
+    ]
+
+
+def _merged_disks(tags: Sequence[str]) -> list[str]:
+    subpaths = (unquote(tag.removeprefix(_INNER_DISK_TAG)) for tag in tags if tag.startswith(_INNER_DISK_TAG))
+    return [
+        f"{subpath} had a disk of its own, and is now on the same disk as the rest" for subpath in subpaths
     ]
 
 

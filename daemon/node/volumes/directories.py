@@ -10,15 +10,13 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from daemon.model.directories import Directory, is_inner_copy
+from daemon.model.directories import INNER_DISK_ADVICE, STABLE_FILE_SYSTEMS, Directory, is_inner_copy
 from daemon.model.errors import Conflict
 from daemon.model.wording import size
 from daemon.node.volumes import files
 from plugins import mounts, syscalls
 from plugins.folder import Folder
 
-#: these keep inode numbers and birth times on the disk.
-_STABLE = ("ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "bcachefs")
 #: a restore leaves a twentieth of the free space to the jobs that are running, but no more than this.
 _SPARE_BYTES = 256 << 20
 
@@ -29,7 +27,7 @@ def look_at(path: str) -> Directory:
         return Directory("device", is_empty=False)
     with Folder.at(path) as root:
         identity = mounts.file_system_of(root)
-        if identity in _STABLE and (birth_ns := syscalls.birth_time_ns(root.fd)):
+        if identity in STABLE_FILE_SYSTEMS and (birth_ns := syscalls.birth_time_ns(root.fd)):
             identity += f":{os.fstat(root.fd).st_ino}:{birth_ns}"
     try:
         with os.scandir(path) as entries:
@@ -132,6 +130,11 @@ def clear(path: str, *, is_registered: bool) -> str:
             names.discard(files.LOST_AND_FOUND)
             # a container that only reads it may have started first, and has had its mount points created
             others = sorted(name for name in names - {files.RESTORING} if not _is_bare(Path(path, name)))
+            if others and (mounted := mounts.mounts_below(Path(path, others[0]))):
+                raise Conflict(
+                    f"a restore cannot write to the disk that is mounted at {mounted[-1]}, inside {path}; "
+                    f"{INNER_DISK_ADVICE}"
+                )
             if others:
                 raise Conflict(f"{path} is not empty on this node: it has {others[0]!r}; move that away")
         for name in names:

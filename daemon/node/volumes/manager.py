@@ -34,7 +34,7 @@ from daemon.api.volume_data import (
 )
 from daemon.api.volumes import NODE_REPORT_VOLUME, VolumeReportRequest
 from daemon.model.alloc import Allocation
-from daemon.model.directories import examined, is_stable
+from daemon.model.directories import Directory, examined, is_stable
 from daemon.model.errors import (
     Conflict,
     EncampError,
@@ -44,7 +44,7 @@ from daemon.model.errors import (
 )
 from daemon.model.job import TaskGroup
 from daemon.model.node import HostVolume, Node
-from daemon.model.path_mounts import reads_by_path, written_by_path
+from daemon.model.path_mounts import reads_by_path, written_by_path, written_subpaths
 from daemon.model.volume import (
     ANONYMOUS_SUFFIX,
     DELETING,
@@ -52,6 +52,7 @@ from daemon.model.volume import (
     MKDIR,
     READY,
     RESTORE,
+    Adoption,
     DynamicVolume,
     Role,
     Step,
@@ -64,6 +65,7 @@ from daemon.model.volume import (
 from daemon.node.disk.volumes import CreatedVolume
 from daemon.node.store import NodeStore
 from daemon.node.volumes.in_place import InPlace
+from daemon.node.volumes.inner_disks import InnerDisks
 from daemon.node.volumes.pause import Pause
 from daemon.node.volumes.plugins import VolumePlugins, VolumeProblem
 from daemon.node.volumes.site import Site
@@ -142,6 +144,7 @@ class VolumeManager:
         self._store = store
         self._plugins = plugins
         self._in_place = InPlace(plugins)
+        self._inner_disks = InnerDisks(site.config.state_path / "inner-disks.json")
         self._attributes: dict[str, str] = {}
         #: the anonymous volumes that are being registered.
         self._adding: set[str] = set()
@@ -268,7 +271,7 @@ class VolumeManager:
         depends_on_directory = record.identity or record.adoption or record.is_unfilled
         if made is not None and made.host_path and depends_on_directory:
             try:
-                outcome = examined(record, made, await self._plugins.look_at(record, made.host_path))
+                outcome = examined(record, made, await self._look_at(record, made.host_path))
             except OSError as error:
                 why = (
                     f"its directory {made.host_path} cannot be opened: {error.strerror}; is the disk mounted?"
@@ -281,6 +284,18 @@ class VolumeManager:
         if made is volume.made and outcome != volume.outcome:
             volume.outcome = outcome
             volume.changed.notify()
+
+    async def _look_at(self, record: DynamicVolume, path: str) -> Directory:
+        """Raises: OSError."""
+        directory = await self._plugins.look_at(record, path)
+        if record.plugin_id or record.copy_of:
+            return directory
+        if record.adoption is Adoption.ACCEPTED:
+            await asyncio.to_thread(self._inner_disks.forget, record.storage_id)
+        groups = (user.placed.group for user in self._site.users(record))
+        written = {subpath for group in groups for subpath in written_subpaths(group, record)}
+        missing = await asyncio.to_thread(self._inner_disks.missing, record.storage_id, path, written)
+        return directory._replace(missing_disk=missing)
 
     def new_pause(self, records: Sequence[DynamicVolume]) -> Pause:
         """Create one pause for the users of these volumes. The caller begins and ends it."""
@@ -536,6 +551,8 @@ class VolumeManager:
             await self._report_unlisted(replace(record, host_path=volume.path), volume.listed_index)
         if record.storage_id not in self._volumes:
             await self._remember(record.storage_id, None)
+            with suppress(OSError):
+                await asyncio.to_thread(self._inner_disks.forget, record.storage_id)
 
     async def _report_unlisted(self, record: DynamicVolume, listed_index: int) -> None:
         """Tell the servers of a volume without a record, and retry until they respond or list it again.

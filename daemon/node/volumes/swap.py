@@ -15,7 +15,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path, PurePosixPath
 
 from daemon.model.base import Wire, decode, encode
-from daemon.model.directories import is_inner_copy
+from daemon.model.directories import INNER_DISK_ADVICE, is_inner_copy
 from daemon.model.errors import Conflict
 from daemon.node.volumes import files
 from daemon.node.volumes.files import Names
@@ -142,7 +142,9 @@ def _require_no_mounts(directory: str, paths: Collection[Names]) -> None:
     for mount in mounts.mounts_below(Path(directory)):
         inner = tuple(map(os.fsencode, mount.relative_to(directory).parts))
         if inner and any(inner[: len(path)] == path[: len(inner)] for path in paths):
-            raise Conflict(f"another file system is mounted at {mount}; unmount it for the restore")
+            raise Conflict(
+                f"a restore cannot write to the disk that is mounted at {mount}; {INNER_DISK_ADVICE}"
+            )
 
 
 def _exists(root: Folder, path: Names) -> bool:
