@@ -240,6 +240,8 @@ def _common_snapshot(
     """Volumes that are backed up in one pause come from one backup, as in a real restore of them."""
     if len(repositories) == 1 or not any(volume.backup and volume.backup.stop_tasks for volume in originals):
         return ""
+    if any(row.shrunk for row in repositories.values()):
+        return ""  # a snapshot that is named is not checked for its size
     lineage = state.volumes.writer.lineage
     listings = {
         name: [snapshot for snapshot in row.listed if snapshot.cluster in lineage]
