@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from daemon.api import catalog as api
@@ -52,10 +52,9 @@ class DataRollbackEndpoints(AdmittingEndpoints):
         earlier = state.job_version(*job.key, request.job_version)
         assert earlier is not None
         written = _written_volumes(state, earlier)
-        volumes = _one_set(state, job, [volume for volume in written if volume.backup is not None])
+        volumes = _one_set(state, earlier, [volume for volume in written if volume.backup is not None])
         rows = {volume.name: stored_repository(state, volume) for volume in volumes}
-        listings = {name: row.listed if row is not None else [] for name, row in rows.items()}
-        snapshot = _backup_of(state, earlier, listings, request.snapshot)
+        snapshot = _backup_of(state, earlier, volumes, request.snapshot)
         repositories = {name: row.key for name, row in rows.items() if row is not None}
         restore = api.VolumeRestoreRequest(id=volumes[0].id, snapshot=snapshot.id, in_place=True)
         records = self._leader().volumes.planner().restore(volumes, None, repositories, restore)
@@ -108,21 +107,38 @@ def _one_set(state: State, job: Job, volumes: list[DynamicVolume]) -> list[Dynam
         )
     together = {volume.key for volume in backed_up_together(state, volumes[0])}
     if apart := [volume.name for volume in volumes if volume.key not in together]:
-        quoted = shlex.quote(job.id)
+        commands = [f"encamp job stop {shlex.quote(job.id)}", *_restore_commands(state, job, volumes)]
         raise Conflict(
             f'the volumes "{volumes[0].name}" and "{apart[0]}" are backed up apart, so they cannot return in one '
-            f"pause. Run `encamp job stop {quoted}`, `encamp volume restore -job {quoted}`, and then roll back"
+            f"pause. Run `{'`, `'.join(commands)}`, and then roll back without -with-data"
         )
     return volumes
 
 
-def _backup_of(
-    state: State, earlier: Job, listings: Mapping[str, Sequence[Snapshot]], wanted: str
-) -> Snapshot:
+def _restore_commands(state: State, earlier: Job, volumes: Sequence[DynamicVolume]) -> Iterator[str]:
+    """Each names its snapshot, because the newest one may have the data of the bad release. Raises: Conflict."""
+    remaining = list(volumes)
+    while remaining:
+        keys = {volume.key for volume in backed_up_together(state, remaining[0])} | {remaining[0].key}
+        together = [volume for volume in remaining if volume.key in keys]
+        remaining = [volume for volume in remaining if volume.key not in keys]
+        snapshot = _backup_of(state, earlier, together, "")
+        for volume in together:
+            (own,) = taken_together(_listings(state, [volume]), snapshot.backup_id).values()
+            yield f"encamp volume restore -in-place -snapshot {own.id} {volume.id[:8]}"
+
+
+def _listings(state: State, volumes: Sequence[DynamicVolume]) -> dict[str, list[Snapshot]]:
+    rows = {volume.name: stored_repository(state, volume) for volume in volumes}
+    return {name: row.listed if row is not None else [] for name, row in rows.items()}
+
+
+def _backup_of(state: State, earlier: Job, volumes: Sequence[DynamicVolume], wanted: str) -> Snapshot:
     """A snapshot of the newest backup that has all volumes, and was taken under that release. Raises: Conflict."""
     numbers = {
         version.version for version in state.job_versions(*earlier.key) if same_release(version, earlier)
     }
+    listings = _listings(state, volumes)
     lineage = state.volumes.writer.lineage
 
     def is_of_release(snapshot: Snapshot) -> bool:
