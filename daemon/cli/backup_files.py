@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+import stat
 import sys
 import tarfile
 import tempfile
 from pathlib import Path
+from typing import NamedTuple
 
 from daemon.api.volume_data import VOLUME_FETCH_FILE
 from daemon.cli.meter import Meter
@@ -14,11 +16,18 @@ from daemon.cli.session import Session
 from daemon.cli.text import clean, iso, size
 from daemon.fetch.archives import Unpacker
 from daemon.fetch.order import FetchError, Limits
-from daemon.model.base import decode
+from daemon.model.base import NS_PER_S, decode
 from daemon.model.errors import Conflict, InvalidInput, Unavailable
 from daemon.model.snapshots import BackedUpFile
 
 _UNLIMITED = Limits(download_bytes=sys.maxsize, unpacked_bytes=sys.maxsize, files=sys.maxsize)
+
+
+class _Attributes(NamedTuple):
+    uid: int
+    gid: int
+    mode: int
+    modified_ns: int
 
 
 def fetch(session: Session, volume: str, path: str, folder: Path, *, snapshot: str, cluster: str) -> None:
@@ -30,19 +39,21 @@ def fetch(session: Session, volume: str, path: str, folder: Path, *, snapshot: s
         )
     destination = folder / name
     _require_free(destination)
+    new_folders = [path for path in (folder, *folder.parents) if not path.exists()]
     folder.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix=".encamp-fetching-", dir=folder) as scratch:
         result = Path(scratch, "download")
         file = _download(session, result, id=volume, path=path, snapshot=snapshot, cluster=cluster)
         if file.is_folder:
             result = _unpack(result, file)
-        else:
-            if os.geteuid() == 0:
-                os.chown(result, file.uid, file.gid)
-            result.chmod(file.mode & 0o777)
-            os.utime(result, ns=(file.modified_ns, file.modified_ns))
+        # a folder that its owner cannot write cannot be renamed
+        mode = file.mode | (stat.S_IRWXU if file.is_folder else 0)
+        _set_attributes(result, _Attributes(file.uid, file.gid, mode, file.modified_ns))
         _require_free(destination)
         result.rename(destination)
+    if os.geteuid() == 0:
+        for new_folder in new_folders:
+            os.chown(new_folder, file.uid, file.gid, follow_symlinks=False)
     taken = iso(file.snapshot.time_ns)
     session.console.line(clean(f"Restored {destination} from snapshot {file.snapshot.id} of {taken}."))
 
@@ -76,17 +87,29 @@ def _unpack(archive: Path, file: BackedUpFile) -> Path:
     if not folder.resolve().is_relative_to(top.resolve()):
         raise Conflict(f"nothing was restored: {file.path!r} leaves the archive")
     folder.mkdir(parents=True, exist_ok=True)
-    if os.geteuid() == 0:
-        os.chown(folder, file.uid, file.gid, follow_symlinks=False)
-        _restore_owners(archive, top)
+    _restore_attributes(archive, top, folder)
     return folder
 
 
-def _restore_owners(archive: Path, top: Path) -> None:
+def _restore_attributes(archive: Path, top: Path, folder: Path) -> None:
     """It walks the files, and not the archive, whose paths could pass through a link."""
     with tarfile.open(archive) as members:
-        owners = {top / member.name.lstrip("/"): (member.uid, member.gid) for member in members}
-    for parent, folders, files in os.walk(top):
+        stored = {
+            top / member.name.lstrip("/"): _Attributes(
+                member.uid, member.gid, member.mode, int(member.mtime * NS_PER_S)
+            )
+            for member in members
+        }
+    for parent, folders, files in os.walk(folder, topdown=False):
         for path in (Path(parent, name) for name in (*folders, *files)):
-            if path in owners:
-                os.chown(path, *owners[path], follow_symlinks=False)
+            if path in stored:
+                _set_attributes(path, stored[path])
+
+
+def _set_attributes(path: Path, attributes: _Attributes) -> None:
+    """No program becomes setuid or setgid on the machine that fetches it."""
+    if os.geteuid() == 0:
+        os.chown(path, attributes.uid, attributes.gid, follow_symlinks=False)
+    if not path.is_symlink():
+        path.chmod(attributes.mode & (0o3777 if path.is_dir() else 0o777))
+        os.utime(path, ns=(attributes.modified_ns, attributes.modified_ns))

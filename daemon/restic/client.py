@@ -14,6 +14,7 @@ import json
 import os
 import re
 import signal
+import stat
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -294,7 +295,7 @@ class Restic:
                 snapshot=snapshot,
                 path=path,
                 is_folder=node["type"] == "dir",
-                mode=node.get("mode", 0) & 0o777,
+                mode=_unix_mode(node.get("mode", 0)),
                 modified_ns=int(datetime.fromisoformat(node["mtime"]).timestamp() * NS_PER_S),
                 uid=node.get("uid", 0),
                 gid=node.get("gid", 0),
@@ -455,3 +456,10 @@ def _transferred(pid: int) -> int:
 def is_missing(error: ResticError) -> bool:
     """Whether restic has found no repository."""
     return _MISSING.search(error.message) is not None
+
+
+def _unix_mode(go_mode: int) -> int:
+    """restic lists modes as Go has them, with setgid and the sticky bit in other places."""
+    setgid = stat.S_ISGID if go_mode & 1 << 22 else 0
+    sticky = stat.S_ISVTX if go_mode & 1 << 20 else 0
+    return go_mode & 0o777 | setgid | sticky

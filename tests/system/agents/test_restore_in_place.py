@@ -38,6 +38,23 @@ plugin "docker" {
   }
 }
 """
+_GROUP = """
+group "%(name)s" {
+  volume "data" { source = "%(name)s" }
+  task "writer" {
+    driver      = "docker"
+    kill_signal = "SIGKILL"
+    config {
+      image = "%(image)s"
+      args  = ["sh", "-c", "echo %(version)s >/data/row; exec sleep 9999"]
+    }
+    volume_mount {
+      volume      = "data"
+      destination = "/data"
+    }
+  }
+}
+"""
 
 
 class Home:
@@ -376,3 +393,84 @@ def test_a_restore_says_when_a_library_lands_on_the_system_disk(home):
     said = home.run("volume", "restore", "-force", "-in-place", "-node", "m3", "pictures")
     assert f"was on a disk at {second.place}, but none is mounted" in said
     assert f'job "gallery" reads {pictures} by its path' in said
+
+
+@pytest.mark.long
+def test_a_disk_inside_a_project_is_missed_and_no_advice_hides_data_below_it(home):
+    home.run("node", "eligibility", "-disable", "m1")
+    machine = home.machine("m2")
+    with disk(home.folder / "media", 64) as second:
+        second.place.chmod(0o777)
+        home.deploy(["./media:/media"], settings=BACKUP | {"node": "m2", "directory": str(home.folder)})
+        home.shell("echo 1 >/media/row")
+        assert "no restore can put the data back" in home.run("volume", "backup", "-job", "photos")
+        refusal = home.run("volume", "restore", "-in-place", "-job", "photos", code=1)
+        assert "mount that disk outside" in refusal and "unmount" not in refusal
+        home.run("job", "stop", "photos")
+        machine.kill()
+        second.unmount()
+        machine.start()
+
+        def folder():
+            return next(
+                volume for volume in home.volumes().values() if volume["HostPath"] == str(home.folder)
+            )
+
+        wait_for("the missing disk", lambda: folder()["State"] == "unavailable")
+        assert f"had a disk at {second.place}" in home.run("volume", "status", folder()["ID"])
+        home.run("volume", "backup", "-job", "photos", code=1)
+        home.run("volume", "accept", folder()["ID"])
+        wait_for("the accepted folder", lambda: folder()["State"] == "ready")
+
+
+@pytest.mark.long
+def test_a_fetched_folder_has_its_modes_owners_and_times(home, tmp_path):
+    home.deploy(["./data:/data"])
+    home.shell(
+        "cd /data; mkdir -p album/raw; echo 1 >album/raw/one; chown -R 70:71 album; chmod 2750 album album/raw; "
+        "chmod 4440 album/raw/one; touch -d @1000000 album album/raw"
+    )
+    home.run("volume", "backup", "-job", "photos")
+    (name,) = (name for name, volume in home.volumes().items() if volume["HostPath"] == str(home.folder))
+    home.run("volume", "restore", "-path", "data/album", "-to", tmp_path / "new/out", name)
+    for inner in ("album", "album/raw"):
+        status = (tmp_path / "new/out" / inner).stat()
+        assert (status.st_mode & 0o7777, status.st_uid, status.st_gid, status.st_mtime) == (
+            0o2750,
+            70,
+            71,
+            1e6,
+        )
+    assert (tmp_path / "new/out/album/raw/one").stat().st_mode & 0o7777 == 0o440
+    assert (tmp_path / "new").stat().st_uid == 70
+
+
+@pytest.mark.long
+def test_a_rehearsal_fails_when_one_of_several_volumes_has_lost_its_data(home):
+    home.deploy(["./data:/data", "named:/named"])
+    home.shell("echo 1 >/data/row; head -c 30000000 /dev/urandom >/named/library")
+    home.run("volume", "backup", "-job", "photos")
+    home.shell("echo nothing >/named/library")
+    assert "far smaller" in home.run("volume", "backup", "-job", "photos")
+    assert "far smaller" in home.run("job", "rehearse", "photos", code=1)
+
+
+@pytest.mark.long
+def test_the_advice_for_volumes_that_are_backed_up_apart_returns_the_data_of_that_version(home):
+    def job(version):
+        groups = "".join(
+            _GROUP % {"name": name, "image": BUSYBOX, "version": version} for name in ("one", "two")
+        )
+        return home.agent.job(f'job "pair" {{\nupdate {{ min_healthy_time = "1s" }}\n{groups}}}')
+
+    for name in ("one", "two"):
+        text = f'name = "{name}"\nplugin_id = "mkdir"\nbackup {{ target = "nas" }}'
+        home.run("volume", "create", home.agent.job(text))
+    for version in ("1", "2"):
+        home.run("job", "run", job(version))
+        home.run("volume", "backup", "-job", "pair")
+    refusal = home.run("rollback", "-yes", "-with-data", "pair", code=1)
+    for command in re.findall("`encamp (.*?)`", refusal):
+        home.run(*command.split())
+    for name in ("one", "two"):
+        assert Path(home.volumes()[name]["HostPath"], "row").read_text() == "1\n"
