@@ -10,7 +10,7 @@ from daemon.compose.build import image_of
 from daemon.compose.service import Service
 from daemon.compose.storage import Needs, Storage
 from daemon.compose.variables import Private
-from daemon.compose.writer import Writer
+from daemon.jobspec.writer import Writer
 from daemon.model.base import NS_PER_S
 from daemon.model.editions import RELEASES_EDITION
 from daemon.model.enclosure import TaskValues

@@ -22,10 +22,10 @@ from daemon.compose.registration import write_services
 from daemon.compose.schedule import check_schedule, is_scheduled, write_schedule
 from daemon.compose.service import Service
 from daemon.compose.storage import Needs, Storage
-from daemon.compose.writer import Writer
 from daemon.jobspec.diagnostics import Diagnostic, error, nearest
 from daemon.jobspec.rules.volumes import check_volume
 from daemon.jobspec.validate import errors
+from daemon.jobspec.writer import Writer
 from daemon.model.editions import RELEASES_EDITION
 from daemon.model.enclosure import Enclosure
 from daemon.model.encrypted_env import value_problems

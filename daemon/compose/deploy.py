@@ -6,8 +6,8 @@ import re
 from typing import Any
 
 from daemon.compose.service import Service
-from daemon.compose.writer import Writer
 from daemon.jobspec.source import Range
+from daemon.jobspec.writer import Writer
 from daemon.model.base import NS_PER_S
 from daemon.model.editions import RELEASES_EDITION
 from daemon.model.policies import START_FIRST, STOP_FIRST

@@ -9,11 +9,11 @@ from typing import Any
 from daemon.compose import forms
 from daemon.compose.layout import Layout
 from daemon.compose.service import Service
-from daemon.compose.writer import Writer
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import DiagnosticError
 from daemon.jobspec.rules.group import ALIAS
 from daemon.jobspec.source import Range
+from daemon.jobspec.writer import Writer
 from daemon.model.editions import RELEASES_EDITION
 from daemon.model.resources import PRIVATE_MODE
 

@@ -10,7 +10,7 @@ from typing import Any
 from daemon.compose import traefik
 from daemon.compose.lifetime import may_end
 from daemon.compose.service import Service
-from daemon.compose.writer import Writer
+from daemon.jobspec.writer import Writer
 from daemon.model.base import NS_PER_S
 from plugins.durations import format_duration
 

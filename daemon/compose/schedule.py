@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from daemon.compose.lifetime import is_once
 from daemon.compose.service import Service
-from daemon.compose.writer import Writer
+from daemon.jobspec.writer import Writer
 from daemon.model.base import NS_PER_S
 from plugins.durations import format_duration
 

@@ -23,9 +23,9 @@ from daemon.compose.in_place import InPlace
 from daemon.compose.leaks import check_mounted
 from daemon.compose.service import Service
 from daemon.compose.unsaved import backup_advice
-from daemon.compose.writer import Writer
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import DiagnosticError, nearest
+from daemon.jobspec.writer import Writer
 from daemon.model.disruption import BUDGET_SINCE
 from daemon.model.enclosure import TaskValues
 from daemon.model.job import Job, JobSource, Task

@@ -10,10 +10,10 @@ from hypothesis import strategies as st
 
 from daemon.compose.project import Options
 from daemon.compose.read import read_compose
-from daemon.compose.writer import literal
 from daemon.jobspec.diagnostics import render
 from daemon.jobspec.read import read_plain
 from daemon.jobspec.source import Source
+from daemon.jobspec.writer import literal
 from tests.support.compose_projects import PROJECTS, one, read, write
 
 SECOND = 10**9
