@@ -17,7 +17,8 @@ from typing import BinaryIO
 
 from daemon.fetch.compression import CORRUPT, Damaged, Decompressed
 from daemon.fetch.members import Member, Readable, tar_members, zip_members
-from daemon.fetch.order import DEPTH_MAX, FetchError, Limits, size
+from daemon.fetch.order import FetchError, Limits, size
+from daemon.folders.links import DEPTH_MAX
 
 _PIECE = 1 << 20
 #: what the libraries raise for damaged files. zipfile has no class of its own for a password.

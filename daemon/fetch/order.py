@@ -8,8 +8,6 @@ import msgspec
 
 #: what the process leaves in its folder: the result, a file or a folder; and with step `load`, what was downloaded.
 OUT, LOAD = "out", "load"
-#: levels of folders in a result.
-DEPTH_MAX = 100
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):

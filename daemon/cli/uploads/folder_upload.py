@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 
 from msgspec.structs import replace
@@ -10,7 +10,8 @@ from msgspec.structs import replace
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.cli.uploads import transfer
-from daemon.cli.uploads.folder_parts import read_parts
+from daemon.folders import FolderError
+from daemon.folders.parts import File, read_parts
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.upload import Blob, Upload, UploadKind, content_id
 from daemon.model.wording import size
@@ -22,13 +23,14 @@ _ATTEMPTS = 3
 class FolderUpload:
     """`source`: as the job file has it."""
 
-    def __init__(self, source: str, path: str) -> None:
+    def __init__(self, source: str, files: Iterable[File]) -> None:
         """Reads the folder. Raises: InvalidInput."""
         self._source = source
         with self._reading():
-            parts = read_parts(path)
-        self._parts = {part.blob: part for part in parts}
-        self._manifest = Upload(kind=UploadKind.FOLDER, parts=tuple(part.blob for part in parts))
+            parts = read_parts(files)
+        blobs = tuple(Blob(digest=part.digest, size=part.size) for part in parts)
+        self._parts = dict(zip(blobs, parts, strict=True))
+        self._manifest = Upload(kind=UploadKind.FOLDER, parts=blobs)
         self.id = content_id(self._manifest)
 
     @contextmanager
@@ -38,12 +40,14 @@ class FolderUpload:
         except InvalidInput as error:
             message = f"the folder {self._source} cannot be uploaded: {error.message}"
             raise InvalidInput(message, **error.details) from None
+        except FolderError as error:
+            raise InvalidInput(f"the folder {self._source} cannot be uploaded: {error}") from None
         except OSError as error:
             raise InvalidInput(f"the folder {self._source} cannot be read: {error}") from None
 
     def send(self, session: Session, job_id: str, meanwhile: Callable[[], None]) -> None:
         """Raises: EncampError."""
-        name = f"{job_id}/{self._source.removeprefix('./')}"
+        name = job_id if self._source == "." else f"{job_id}/{self._source.removeprefix('./')}"
         manifest = replace(self._manifest, name=name, job_id=job_id)
         for attempt in range(1, _ATTEMPTS + 1):
             try:

@@ -1,4 +1,4 @@
-"""The folders that a job file names as the `source` of artifacts. A job without one loads none of the other modules."""
+"""The folders that a job file names as a `source`. A job without one loads none of the other modules."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from daemon.cli.session import Session
 from daemon.model.artifact import Artifact
+from daemon.model.batch import Workspace
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, Task, TaskGroup
 
@@ -43,39 +44,50 @@ def upload_folders(session: Session, job: Job, file: str) -> Job:
 
 def read_folders(job: Job, file: str, root: str = "") -> Folders:
     """Reads all folders, and uploads nothing. `root`: no folder may be outside of it. Raises: InvalidInput."""
-    uploads: dict[str, FolderUpload] = {}
+    uploads: dict[tuple[str, ...], FolderUpload] = {}
 
     def with_id(artifact: Artifact) -> Artifact:
         # a job that was read from the cluster names its uploads already
         if not artifact.is_folder or artifact.upload:
             return artifact
         from daemon.cli.uploads.folder_upload import FolderUpload
+        from daemon.folders.parts import all_files
 
-        if artifact.source not in uploads:
-            uploads[artifact.source] = FolderUpload(artifact.source, _path(artifact.source, file, root))
-        return replace(artifact, upload=uploads[artifact.source].id)
+        key = (artifact.source,)
+        if key not in uploads:
+            uploads[key] = FolderUpload(artifact.source, all_files(_path(artifact.source, file, root)))
+        return replace(artifact, upload=uploads[key].id)
 
-    def task_with_ids(task: Task) -> Task:
-        return replace(task, artifacts=tuple(map(with_id, task.artifacts)))
+    def workspace_with_id(group: TaskGroup, workspace: Workspace | None) -> Workspace | None:
+        if workspace is None or workspace.upload:
+            return workspace
+        from daemon.cli.uploads.folder_upload import FolderUpload
+        from daemon.folders.selection import project_files
 
-    def group_with_ids(group: TaskGroup) -> TaskGroup:
-        return replace(group, tasks=tuple(map(task_with_ids, group.tasks)))
+        path = _path(workspace.source, file, root, "workspace")
+        upload = FolderUpload(workspace.source, project_files(path, group.inputs, workspace.output))
+        uploads[workspace.source, group.name] = upload
+        return replace(workspace, upload=upload.id)
 
-    groups = tuple(map(group_with_ids, job.task_groups))
-    return Folders(replace(job, task_groups=groups), tuple(uploads.values())) if uploads else Folders(job)
+    def task_with_ids(group: TaskGroup, task: Task) -> Task:
+        artifacts = tuple(map(with_id, task.artifacts))
+        return replace(task, artifacts=artifacts, workspace=workspace_with_id(group, task.workspace))
+
+    with_ids = job.with_tasks(task_with_ids)
+    return Folders(with_ids, tuple(uploads.values())) if uploads else Folders(job)
 
 
-def _path(source: str, file: str, root: str) -> str:
+def _path(source: str, file: str, root: str, block: str = "artifact") -> str:
     path = os.path.realpath(os.path.join(os.path.dirname(file), source))
     if root:
         names = os.path.relpath(path, os.path.realpath(root)).split("/")
         if names[0] == ".." or ".git" in names:
-            raise InvalidInput(f"{file}: the artifact {source} points outside the repository")
+            raise InvalidInput(f"{file}: the {block} {source} points outside the repository")
     if not os.path.isdir(path):
         advice = "name the folder that contains it" if os.path.exists(path) else "build it first"
         raise InvalidInput(
-            f"{file}: the artifact {source} must be a folder, relative to the job file, but {path} is none; {advice}"
+            f"{file}: the {block} {source} must be a folder, relative to the job file, but {path} is none; {advice}"
         )
-    if not os.listdir(path):
-        raise InvalidInput(f"{file}: the artifact {source} is an empty folder; build it first")
+    if not os.listdir(path) and block == "artifact":
+        raise InvalidInput(f"{file}: the {block} {source} is an empty folder; build it first")
     return path

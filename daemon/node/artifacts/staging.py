@@ -14,10 +14,11 @@ import json
 import os
 import shutil
 import stat
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 
-from daemon.fetch.order import DEPTH_MAX, OUT
+from daemon.fetch.order import OUT
+from daemon.folders.links import DEPTH_MAX, leaves
 from daemon.model.errors import InvalidInput
 from daemon.node.disk.layout import AllocLayout
 from plugins import mounts
@@ -25,7 +26,6 @@ from plugins.folder import Folder
 
 #: in the task's private directory: the artifacts that it has.
 _MARKS = "artifacts"
-_HOPS_MAX = 40
 Path = tuple[str, ...]
 
 
@@ -109,30 +109,6 @@ class Inspection:
             raise InvalidInput(f"its file {shown} is a device or a pipe")
         if self._owner != (facts.st_uid, facts.st_gid):
             os.chown(name, *self._owner, dir_fd=folder.fd, follow_symlinks=False)
-
-
-def leaves(at: Path, target: str, links: Mapping[Path, str]) -> bool:
-    """Whether a link in the folder `at` leads out of the top folder, or in a circle. `links`: all links by path."""
-    here, hops = list(at), 0
-    left = target.split("/")[::-1]
-    if target.startswith("/"):
-        return True
-    while left:
-        part = left.pop()
-        if part == "..":
-            if not here:
-                return True
-            here.pop()
-        elif part not in ("", "."):
-            here.append(part)
-            inner = links.get(tuple(here))
-            if inner is not None:
-                hops += 1
-                if inner.startswith("/") or hops > _HOPS_MAX:
-                    return True
-                here.pop()
-                left += inner.split("/")[::-1]
-    return False
 
 
 def put(folder: Folder, layout: AllocLayout, parts: Sequence[str]) -> None:

@@ -13,9 +13,10 @@ from pathlib import Path
 import psutil
 import pytest
 
+from daemon.folders.links import leaves
 from daemon.model.artifact import Artifact
 from daemon.model.errors import InvalidInput
-from daemon.node.artifacts.staging import Inspection, leaves
+from daemon.node.artifacts.staging import Inspection
 from daemon.node.disk.command import make_executable
 from daemon.node.runner.hooks.artifacts import ArtifactError
 from plugins.driver import Capabilities

@@ -13,13 +13,12 @@ import io
 import os
 import stat
 import tarfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 from zlib import crc32
 
-from daemon.fetch.order import DEPTH_MAX
-from daemon.model.errors import InvalidInput
-from daemon.model.upload import Blob
+from . import FolderError
+from .links import DEPTH_MAX, leaves
 
 #: files, folders and links. A node unpacks twice as many by default.
 ENTRIES_MAX = 100_000
@@ -28,6 +27,15 @@ _PARTS_MAX = 512
 _LARGE_BYTES = 64 << 10
 _BLOCK = tarfile.BLOCKSIZE
 _READ_BYTES = 1 << 20
+
+
+class File(NamedTuple):
+    """Or a folder or a link. `names`: its path in the upload. `path`: where it is read."""
+
+    names: tuple[str, ...]
+    path: str
+    facts: os.stat_result
+    mode: int
 
 
 class FileContent(NamedTuple):
@@ -48,31 +56,31 @@ class Entry(NamedTuple):
 
 
 class Part(NamedTuple):
-    blob: Blob
+    digest: str
+    size: int
     spans: Sequence[Span]
 
     def open(self) -> io.BufferedReader:
-        return io.BufferedReader(_Joined(_bytes_of(self.spans)))
+        return io.BufferedReader(Joined(_bytes_of(self.spans)))
 
 
-def read_parts(folder: str) -> list[Part]:
-    """Reads every file once. Raises: InvalidInput, OSError."""
-    entries = _entries(folder)
+def read_parts(files: Iterable[File]) -> list[Part]:
+    """Reads every file once. Raises: FolderError, OSError."""
+    entries = _entries(files)
     target_bytes = _BLOCK
     while len(groups := _cut(entries, target_bytes)) > _PARTS_MAX:
         target_bytes *= 2
-    return [Part(_blob_of(spans), spans) for spans in groups]
+    return list(map(_part_of, groups))
 
 
-def _entries(folder: str) -> list[Entry]:
+def _entries(files: Iterable[File]) -> list[Entry]:
     entries: list[Entry] = []
     links: dict[tuple[str, ...], str] = {}
-    for names, facts in _walk(folder, ()):
+    for names, path, facts, mode in files:
         if len(entries) == ENTRIES_MAX:
-            raise InvalidInput(f"it has more than {ENTRIES_MAX} files; build an image instead")
-        path = os.path.join(folder, *names)
+            raise FolderError(f"it has more than {ENTRIES_MAX} files; build an image instead")
         info = tarfile.TarInfo("/".join(names))
-        info.mode = stat.S_IMODE(facts.st_mode) & 0o777
+        info.mode = mode
         content = None
         if stat.S_ISDIR(facts.st_mode):
             info.type = tarfile.DIRTYPE
@@ -85,35 +93,32 @@ def _entries(folder: str) -> list[Entry]:
             info.size = facts.st_size
             content = FileContent(path, facts.st_size)
         else:
-            raise InvalidInput(f"{info.name!r} is a device, a pipe or a socket; remove it")
+            raise FolderError(f"{info.name!r} is a device, a pipe or a socket; remove it")
         entries.append(Entry(info.name, info.tobuf(tarfile.PAX_FORMAT, "utf-8", "surrogateescape"), content))
     _check_links(links)
     return entries
 
 
-def _walk(folder: str, above: tuple[str, ...]) -> Iterator[tuple[tuple[str, ...], os.stat_result]]:
+def all_files(folder: str, above: tuple[str, ...] = ()) -> Iterator[File]:
     """Follows no link. `.git` is left out: it changes with every fetch, and may hold credentials."""
     for name in sorted(os.listdir(os.path.join(folder, *above)), key=os.fsencode):
         if name == ".git":
             continue
         if len(above) == DEPTH_MAX:
-            raise InvalidInput(f"it has more than {DEPTH_MAX} levels of directories")
+            raise FolderError(f"it has more than {DEPTH_MAX} levels of directories")
         names = (*above, name)
-        facts = os.lstat(os.path.join(folder, *names))
-        yield names, facts
+        path = os.path.join(folder, *names)
+        facts = os.lstat(path)
+        yield File(names, path, facts, stat.S_IMODE(facts.st_mode) & 0o777)
         if stat.S_ISDIR(facts.st_mode):
-            yield from _walk(folder, names)
+            yield from all_files(folder, names)
 
 
 def _check_links(links: dict[tuple[str, ...], str]) -> None:
     """The same check as on the node, which would otherwise fail the task."""
-    if not links:
-        return
-    from daemon.node.artifacts.staging import leaves
-
     for names, target in links.items():
         if leaves(names[:-1], target, links):
-            raise InvalidInput(
+            raise FolderError(
                 f"its link {'/'.join(names)!r} points outside of it, to {target!r}; replace the link with a copy"
             )
 
@@ -135,17 +140,17 @@ def _cut(entries: Sequence[Entry], target_bytes: int) -> list[list[Span]]:
     return groups
 
 
-def _blob_of(spans: Sequence[Span]) -> Blob:
+def _part_of(spans: Sequence[Span]) -> Part:
     hasher = hashlib.sha256()
     size = 0
     for content in _bytes_of(spans):
         hasher.update(content)
         size += len(content)
-    return Blob(digest=f"sha256:{hasher.hexdigest()}", size=size)
+    return Part(f"sha256:{hasher.hexdigest()}", size, spans)
 
 
 def _bytes_of(spans: Sequence[Span]) -> Iterator[bytes]:
-    """Raises: InvalidInput, OSError."""
+    """Raises: FolderError, OSError."""
     for span in spans:
         if isinstance(span, bytes):
             yield span
@@ -158,10 +163,10 @@ def _bytes_of(spans: Sequence[Span]) -> Iterator[bytes]:
                 read_bytes += len(content)
                 yield content
         if read_bytes != span.size:
-            raise InvalidInput(f"{span.path!r} has changed while it was read; run the command again")
+            raise FolderError(f"{span.path!r} has changed while it was read; run the command again")
 
 
-class _Joined(io.RawIOBase):
+class Joined(io.RawIOBase):
     """A file with the bytes of an iterator."""
 
     def __init__(self, contents: Iterator[bytes]) -> None:

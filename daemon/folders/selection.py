@@ -1,0 +1,152 @@
+"""The files of a project that a batch job gets, and its inputs."""
+
+from __future__ import annotations
+
+import glob
+import os
+import stat
+import subprocess
+import tempfile
+from collections.abc import Collection, Iterator
+from pathlib import PurePath
+
+from . import FolderError
+from .links import DEPTH_MAX
+from .parts import File
+
+Names = tuple[str, ...]
+_GIT_S = 120
+#: what every git-ignored path below the current folder is, with a folder standing for all that it has.
+_LIST_IGNORED = ("ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory")
+
+
+def matching_files(folder: str, pattern: str, output: str = "") -> list[str]:
+    """The inputs of a pattern, sorted. `**` matches any number of folders. Raises: FolderError."""
+    if os.path.isabs(pattern) or ".." in PurePath(pattern).parts:
+        raise FolderError(f"the pattern {pattern!r} leaves the folder, and only the folder is uploaded")
+    matches = {PurePath(match).parts for match in glob.glob(pattern, root_dir=folder, recursive=True)}
+    skipped = PurePath(output).parts
+    paths = sorted("/".join(names) for names in matches if names and not _is_below(names, skipped))
+    if not paths:
+        raise FolderError(f"the pattern {pattern!r} matches no file in {os.path.abspath(folder)}")
+    for path in paths:
+        if not _is_text(path):
+            raise FolderError(f"the name of {os.fsencode(path)!r} is not UTF-8; rename it")
+    # a program would take a leading dash for an option
+    return [f"./{path}" if path.startswith("-") else path for path in paths]
+
+
+def lines_of(content: bytes, name: str) -> list[str]:
+    """The inputs of a list: its lines, without the empty ones. Raises: FolderError."""
+    is_utf16 = content.startswith((b"\xff\xfe", b"\xfe\xff"))
+    try:
+        text = content.decode("utf-16" if is_utf16 else "utf-8-sig")
+    except UnicodeDecodeError as error:
+        line = content.count(b"\n", 0, error.start) + 1
+        raise FolderError(f"line {line} of {name} is not UTF-8; save the file as UTF-8") from None
+    lines = [line for line in text.replace("\r\n", "\n").replace("\r", "\n").split("\n") if line.strip()]
+    if not lines:
+        raise FolderError(f"{name} has no line with an input")
+    return lines
+
+
+def _is_text(path: str) -> bool:
+    return not any("\ud800" <= char <= "\udfff" for char in path)
+
+
+def _is_below(names: Names, top: Names) -> bool:
+    return bool(top) and names[: len(top)] == top
+
+
+def project_files(folder: str, inputs: Collection[str], output: str) -> Iterator[File]:
+    """All but secrets, local environments, the output and what git ignores; but always the inputs that are files.
+
+    Raises: FolderError, OSError.
+    """
+    return _Selection(folder, inputs, output).walk((), set(), is_wanted=True)
+
+
+class _Selection:
+    def __init__(self, folder: str, inputs: Collection[str], output: str) -> None:
+        self._folder = folder
+        self._output = PurePath(output).parts
+        paths = (PurePath(text) for text in inputs if "\0" not in text)
+        named = (path.parts for path in paths if path.parts and not path.anchor and ".." not in path.parts)
+        self._inputs = {names for names in named if os.path.lexists(self._path(names))}
+        self._ways = {names[:length] for names in self._inputs for length in range(1, len(names) + 1)}
+
+    def _path(self, names: Names) -> str:
+        return os.path.join(self._folder, *names)
+
+    def walk(
+        self, above: Names, ignored: set[Names], *, is_wanted: bool, is_input: bool = False
+    ) -> Iterator[File]:
+        """`is_wanted`: not only the way to inputs is. `is_input`: the folder is an input, or inside of one."""
+        if len(above) == DEPTH_MAX:
+            raise FolderError(f"it has more than {DEPTH_MAX} levels of directories")
+        listed = sorted(os.listdir(self._path(above)), key=os.fsencode)
+        if is_wanted and not is_input and (not above or ".git" in listed):
+            ignored = ignored | {(*above, *names) for names in _ignored_by_git(self._path(above))}
+        for name in listed:
+            names = (*above, name)
+            is_inner_input = is_input or names in self._inputs
+            wanted = is_inner_input or (is_wanted and names not in ignored)
+            if names == self._output or name == ".git":
+                continue
+            if names not in self._ways and (not wanted or self._is_local(names)):
+                continue
+            facts = self._facts(names, follows_links=is_input or names in self._ways)
+            is_folder = stat.S_ISDIR(facts.st_mode)
+            # the task runs as another user than the files' owner
+            mode = 0o755 if is_folder or facts.st_mode & 0o100 else 0o644
+            path = self._path(names) if stat.S_ISLNK(facts.st_mode) else os.path.realpath(self._path(names))
+            yield File(names, path, facts, mode)
+            if is_folder:
+                yield from self.walk(names, ignored, is_wanted=wanted, is_input=is_inner_input)
+
+    def _facts(self, names: Names, *, follows_links: bool) -> os.stat_result:
+        try:
+            return os.stat(self._path(names), follow_symlinks=follows_links)
+        except FileNotFoundError:
+            raise FolderError(f"the input {'/'.join(names)!r} is a link to nothing") from None
+
+    def _is_local(self, names: Names) -> bool:
+        """Whether it has secrets, or works only on this machine."""
+        name = names[-1]
+        if name in (".env", "__pycache__") or name.startswith(".env."):
+            return True
+        return os.path.exists(os.path.join(self._path(names), "pyvenv.cfg"))
+
+
+def _ignored_by_git(folder: str) -> set[Names]:
+    """A folder that is in no repository, or that its repository ignores as a whole, follows its own .gitignore."""
+    try:
+        is_tracked = _git(folder, "check-ignore", "-q", ".").returncode == 1
+        if is_tracked:
+            listing = _git(folder, *_LIST_IGNORED)
+        else:
+            with tempfile.TemporaryDirectory() as empty:
+                _git(folder, "init", "-q", "--bare", "--template=", empty)
+                listing = _git(folder, f"--git-dir={empty}", "--work-tree=.", *_LIST_IGNORED)
+    except FileNotFoundError:
+        if os.path.exists(os.path.join(folder, ".gitignore")):
+            raise FolderError("it has a .gitignore, which only git can read; install git") from None
+        return set()
+    except subprocess.TimeoutExpired:
+        raise FolderError(f"git has not listed the ignored files within {_GIT_S} s") from None
+    if listing.returncode:
+        raise FolderError(
+            f"git cannot list the ignored files: {listing.stderr.decode(errors='replace').strip()}"
+        )
+    return {PurePath(os.fsdecode(path)).parts for path in listing.stdout.split(b"\0") if path}
+
+
+def _git(folder: str, *words: str) -> subprocess.CompletedProcess[bytes]:
+    return subprocess.run(
+        ["git", *words],
+        cwd=folder,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        timeout=_GIT_S,
+        check=False,
+    )
