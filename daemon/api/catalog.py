@@ -12,6 +12,7 @@ from daemon.api.audit import *
 from daemon.api.autopilot import *
 from daemon.api.backups import *
 from daemon.api.base import *
+from daemon.api.batch import *
 from daemon.api.cluster import *
 from daemon.api.connect import *
 from daemon.api.consul import *

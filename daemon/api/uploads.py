@@ -162,11 +162,13 @@ _MAY_SUBMIT = InNamespace("register-job")
 
 # fmt: off
 UPLOAD_SURVEY = Operation(
-    "Upload.Survey", UploadSurveyRequest, UploadSurveyResponse, Kind.LEADER_READ, needs=_MAY_SUBMIT, http=None)
+    "Upload.Survey", UploadSurveyRequest, UploadSurveyResponse, Kind.LEADER_READ, needs=_MAY_SUBMIT,
+    http="PUT /v1/encamp/blobs")
 UPLOAD_WRITE = Operation(
-    "Upload.Write", UploadWriteRequest, UploadWriteResponse, Kind.IDEMPOTENT, needs=_MAY_SUBMIT, http=None)
+    "Upload.Write", UploadWriteRequest, UploadWriteResponse, Kind.IDEMPOTENT, needs=_MAY_SUBMIT,
+    http="PUT /v1/encamp/blob/{digest}")
 UPLOAD_PUT = Operation(
-    "Upload.Put", UploadPutRequest, UploadResponse, Kind.IDEMPOTENT, needs=_MAY_SUBMIT, http=None)
+    "Upload.Put", UploadPutRequest, UploadResponse, Kind.IDEMPOTENT, needs=_MAY_SUBMIT, http="PUT /v1/encamp/uploads")
 UPLOAD_GET = Operation(
     "Upload.Get", IdQuery, UploadResponse, Kind.READ, needs=InNamespace("read-job"), http=None)
 UPLOAD_LIST = Operation(

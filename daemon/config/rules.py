@@ -191,6 +191,7 @@ def _check_server(server: ServerSettings, layers: Layers, need: Need) -> None:
         "job_max_priority must be between 50 and 100",
     )
     need(server.upload_limit_mb >= 0, "server.upload_limit_mb", "upload_limit_mb cannot be negative")
+    need(server.result_limit_mb >= 0, "server.result_limit_mb", "result_limit_mb cannot be negative")
     need(
         server.node_restart_grace_s >= 0, "server.node_restart_grace", "node_restart_grace cannot be negative"
     )
@@ -302,6 +303,7 @@ def _check_garbage_collection(client: ClientSettings, need: Need) -> None:
         need(0 < value <= 100, f"client.{key}", f"{key} must be a percentage, not {value}")
     need(client.gc_interval_s > 0, "client.gc_interval", "gc_interval must be greater than 0")
     need(client.gc_max_allocs >= 1, "client.gc_max_allocs", "gc_max_allocs must be at least 1")
+    need(client.workspace_cache_mb >= 0, "client.workspace_cache_mb", "workspace_cache_mb cannot be negative")
     need(
         client.gc_parallel_destroys >= 1,
         "client.gc_parallel_destroys",

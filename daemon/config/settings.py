@@ -93,6 +93,7 @@ class ServerSettings(Settings, frozen=True, kw_only=True):
     jobs_read_all_variables: bool = False
     job_max_priority: int = 100
     upload_limit_mb: int = 10 * 1024
+    result_limit_mb: int = 10 * 1024
     acl_token_gc_threshold_s: float = 3600.0
     authoritative_region: str = ""
     oidc_issuer: str = ""
@@ -204,6 +205,7 @@ class ClientSettings(Settings, frozen=True, kw_only=True):
     gc_disk_usage_threshold: float = 80.0
     gc_inode_usage_threshold: float = 70.0
     gc_max_allocs: int = 50
+    workspace_cache_mb: int = 10 * 1024
     log_archive_mb: int = 1024
     gc_parallel_destroys: int = 2
     min_dynamic_port: int = 20000

@@ -99,6 +99,7 @@ SERVER = block("server", "The server role, which stores the cluster's state and 
         "The URL at which other programs reach `/.well-known/` of an agent's HTTP port. It becomes the claim `iss` in "
         "the identities of tasks. Set it on all servers of the region."),
     Key("upload_limit_mb", "How much the uploaded images and folders of each namespace may take, uncompressed."),
+    Key("result_limit_mb", "How much the results of each namespace's batch jobs may take."),
     Key("job_max_priority",
         "The highest priority that a job may ask for, from 50 to 100. Stored jobs keep theirs. Set it on all servers."),
     Key("jobs_read_all_variables",
@@ -177,6 +178,7 @@ CLIENT = block("client", "The node role, which runs tasks.",
         default="80; `-dev`: 99"),
     Key("gc_inode_usage_threshold", "The same for inodes.", default="70; `-dev`: 99"),
     Key("gc_max_allocs", "The number of allocations above which terminated ones are deleted."),
+    Key("workspace_cache_mb", "How much the folders and Python environments of batch jobs may take, unless in use."),
     Key("log_archive_mb",
         "The disk space for the logs of terminated allocations, which stay for seven days. With 0, they end with the "
         "allocation's directory."),

@@ -32,6 +32,7 @@ from daemon.evaluation.commits import Commits, Propose, nodes_of
 from daemon.evaluation.flight import Flight, canceled, given_up, presumed_lost
 from daemon.evaluation.messages import Result
 from daemon.evaluation.pool import Pool
+from daemon.evaluation.progress import BatchProgress, is_worth_tracking
 from daemon.evaluation.run_queue import RunQueue
 from daemon.evaluation.siblings import Siblings, shape_of
 from daemon.evaluation.workers import Workers
@@ -45,6 +46,7 @@ from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.plan import Attempt, EvalInput
 from daemon.scheduler.reconcile.run_limits import limited
+from daemon.scheduler.reconcile.unfit_nodes import avoiding_unfit_nodes
 from daemon.state.changes import Changes
 from daemon.state.commands.nodes import NodeRestart
 from daemon.state.state import State
@@ -85,6 +87,7 @@ class EvaluationService:
         self.launches = RunQueue()
         self.blocked = BlockedEvals()
         self.siblings = Siblings()
+        self.progress = BatchProgress(state)
         self.tracker = FleetTracker()
         self.commits = Commits(
             self.tracker,
@@ -135,6 +138,7 @@ class EvaluationService:
 
     def observe(self, changes: Changes) -> None:
         """Handle changes of the state: first the fleet, then evaluations, then freed capacity."""
+        self.progress.observe(changes)
         if changes.reset:
             self._reset()
             return
@@ -392,20 +396,25 @@ class EvaluationService:
 
     def _input(self, flight: Flight, now_ns: int) -> EvalInput:
         """Gather all that the scheduler needs from the state for one attempt."""
-        item = limited(
-            eval_input(
-                self._state,
-                flight.evaluation,
-                now_ns=now_ns,
-                seed=self._seed(),
-                attempt=flight.attempt,
-                failed_on=self._failed_on,
-            )
+        evaluation = flight.evaluation
+        job = self._state.job(evaluation.namespace, evaluation.job_id)
+        progress = self.progress.of(job) if job is not None and is_worth_tracking(job) else None
+        item = eval_input(
+            self._state,
+            evaluation,
+            now_ns=now_ns,
+            seed=self._seed(),
+            attempt=flight.attempt,
+            failed_on=self._failed_on,
+            allocs=progress.settle(self._state) if progress is not None else None,
         )
+        if progress is not None:
+            item = avoiding_unfit_nodes(replace(item, progress=progress.for_scheduler()))
+        item = limited(item)
         if self._state.feature_level >= NodeRestart.since:
             flight.presumed_lost = presumed_lost(item)
         if item.job is not None and item.job.may_wait:
-            item = replace(item, holds=holds(self._state, item.job, now_ns))
+            item = replace(item, holds=item.holds | holds(self._state, item.job, now_ns))
         item = sparing_migrations(self._state, item)
         if item.job is not None:
             job = without_repeats(self._state, item.job)

@@ -34,13 +34,18 @@ def eval_input(
     attempt: int,
     failed_on: FailedOn | None = None,
     planned: Job | None = None,
+    allocs: tuple[Allocation, ...] | None = None,
 ) -> EvalInput:
-    """Everything that the scheduler may know in addition to the fleet. `planned`: a version that is not stored."""
+    """Everything that the scheduler may know in addition to the fleet.
+
+    `planned`: a version that is not stored. `allocs`: those to show; None: all that matter.
+    """
     namespace, job_id = evaluation.namespace, evaluation.job_id
     versions = state.job_versions(namespace, job_id)
     job = versions[0] if versions else None
     is_batch = job is not None and job.type in _BATCH
-    allocs = tuple(state.allocs_by_job(namespace, job_id, brief=not _compares_starts(job)))
+    if allocs is None:
+        allocs = tuple(state.allocs_by_job(namespace, job_id, brief=not _compares_starts(job)))
     deployment = state.latest_deployment(namespace, job_id)
     if allocs and not is_batch:
         is_unfinished = deployment is not None and deployment.status != DeploymentStatus.SUCCESSFUL
@@ -63,7 +68,8 @@ def eval_input(
         quota = _with_reserved(state, quota, namespace, job_id)
     return EvalInput(
         evaluation=evaluation,
-        job=job,
+        # the inputs matter only for comparing versions
+        job=job if job is None or old_jobs else job.without_inputs(),
         old_jobs=old_jobs,
         allocs=allocs,
         nodes=nodes,

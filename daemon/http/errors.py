@@ -30,6 +30,7 @@ _REASONS = {
     "management_upload": (400, "cannot upload management tokens"),
     "acl_disabled": (400, "ACL support disabled"),
     "too_many": (429, "{message}"),
+    **dict.fromkeys(("disk_full", "missing_blobs"), (500, "{message}")),
     "no_region": (500, "No path to region"),
     "no_scaled_group": (400, 'task group "{group}" specified for scaling does not exist in job'),
     "count_too_high": (400, "group count was greater than scaling policy maximum: {count} > {limit}"),
@@ -57,7 +58,7 @@ class HttpError(Exception):
     """An answer that reports an error."""
 
     def __init__(self, status: int, text: str, reason: str = "", *, cause: str = "") -> None:
-        """`reason` is for people, and `cause` for the web UI."""
+        """`reason` is for people, and `cause` for programs."""
         super().__init__(text)
         self.status = status
         self.text = text
@@ -87,7 +88,10 @@ def http_error(error: EncampError, missing: str = "") -> HttpError:
         return HttpError(403, "Permission denied", error.message)
     if isinstance(error, NotFound) and missing:
         return HttpError(404, missing, error.message)
-    return HttpError(_STATUS.get(error.code, 500), error.message)
+    if error.code in _STATUS:
+        return HttpError(_STATUS[error.code], error.message)
+    # as in Nomad, status 500 does not say whether the same request may succeed later
+    return HttpError(500, error.message, cause=error.code)
 
 
 def not_upgraded(servers: tuple[ServerHealth, ...] = ()) -> HttpError:

@@ -19,7 +19,7 @@ from daemon.http.errors import HttpError
 Handler = Callable[[Any], Awaitable[Any]]
 
 PARAMETER = re.compile(r"\{([\w.]+)\}")
-_WITH_SLASHES = ("/v1/encamp/upload/", "/v1/job/", "/v1/var/", "/v1/node/pool/")
+_WITH_SLASHES = ("/v1/encamp/upload/", "/v1/encamp/job/", "/v1/job/", "/v1/var/", "/v1/node/pool/")
 
 
 @dataclass(frozen=True, kw_only=True)

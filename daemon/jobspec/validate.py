@@ -13,6 +13,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from daemon.jobspec.driverconfig import check_task_config, like_known_driver
+from daemon.jobspec.rules.batch import check_batch
 from daemon.jobspec.rules.constraints import check_constraints
 from daemon.jobspec.rules.dependencies import check_dependencies
 from daemon.jobspec.rules.group import check_group
@@ -97,6 +98,7 @@ def _check_all(job: Job, report: Report, check_config: ConfigCheck | None) -> No
     check_constraints(job.constraints, report, in_task=False)
     check_preferences(job, report)
     check_launches(job, report)
+    check_batch(job, report)
     check_dependencies(job, report)
     check_job_routes(job, report)
     if job.colocate and job.type in (JobType.SYSTEM, JobType.SYSBATCH):

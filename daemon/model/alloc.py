@@ -140,6 +140,8 @@ class Allocation(Wire, frozen=True, kw_only=True):
     modify_time_ns: int = 0
     #: only in lists that a server sends; it is never stored.
     job_type: str = ""
+    #: its one of the group's `inputs`; only in what a server sends to its node.
+    input: str = ""
 
     @property
     def server_terminal(self) -> bool:

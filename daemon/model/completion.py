@@ -2,7 +2,7 @@
 
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
-from daemon.model.job import TaskGroup
+from daemon.model.job import Job, TaskGroup
 from daemon.model.tasks import EventType, TaskState
 
 _KILLED = frozenset({EventType.KILLING, EventType.KILLED})
@@ -14,6 +14,11 @@ def did_its_work(alloc: Allocation) -> bool:
     """True when every task ended successfully, and the servers stopped none of them."""
     states = alloc.task_states.values()
     return alloc.client_status == ClientStatus.COMPLETE and bool(states) and all(map(_ended_itself, states))
+
+
+def counted_version(job: Job) -> int:
+    """The version whose allocations say how far a batch job has got. A stop makes a version that has none."""
+    return job.version - 1 if job.stop else job.version
 
 
 def stays_complete(group: TaskGroup, alloc: Allocation) -> bool:

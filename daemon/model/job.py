@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from daemon.model.artifact import Artifact
 from daemon.model.base import NS_PER_S, Wire
+from daemon.model.batch import BATCH_SINCE, Workspace
 from daemon.model.connect import Connect
 from daemon.model.credentials import Identity, Secret
 from daemon.model.dependency import Dependency
@@ -180,6 +181,7 @@ class Task(Wire, frozen=True, kw_only=True):
         "encrypted_env": ENCRYPTED_ENV_SINCE,
         "encrypted_ids": ENCRYPTED_ENV_SINCE,
         "overridden_ids": ENCRYPTED_ENV_SINCE,
+        "workspace": BATCH_SINCE,
     }
 
     name: str
@@ -228,6 +230,8 @@ class Task(Wire, frozen=True, kw_only=True):
     encrypted_ids: dict[str, str] = {}
     #: set by the servers: the name of an override -> the id of the file's value that it hides, or "".
     overridden_ids: dict[str, str] = {}
+    #: not in Nomad.
+    workspace: Workspace | None = None
 
     @property
     def pinnable_image(self) -> str:
@@ -281,6 +285,7 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
         "depends_on": 3,
         "once": 3,
         "schedule": RUNS_SINCE,
+        "inputs": BATCH_SINCE,
     } | dict.fromkeys(("sticky_node", "keep_anonymous_volumes", "may_complete"), 4)
 
     name: str
@@ -316,6 +321,8 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
     may_complete: bool = False
     #: not in Nomad, in a service job.
     schedule: Schedule | None = None
+    #: not in Nomad, batch only: one for each allocation index.
+    inputs: tuple[str, ...] = ()
 
     @property
     def stop_limit_ns(self) -> int:
@@ -334,6 +341,14 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
     def target(self) -> ScalingTarget | None:
         """What its count is scaled to."""
         return self.scaling.encamp_target if self.scaling is not None else None
+
+    @property
+    def repeats_cut_off_work(self) -> bool:
+        """Whether what the shutdown or the reboot of its machine cuts off runs again, whatever its policies say."""
+        return bool(self.inputs) or any(task.workspace is not None for task in self.tasks)
+
+    def input_of(self, index: int) -> str:
+        return self.inputs[index] if index < len(self.inputs) else ""
 
     def task(self, name: str) -> Task | None:
         return next((task for task in self.tasks if task.name == name), None)
@@ -621,6 +636,18 @@ class Job(Wire, frozen=True, kw_only=True):
             for group in self.task_groups
         )
         return replace(self, task_groups=tuple(groups))
+
+    def without_inputs(self) -> "Job":
+        """For messages that are sent once for each input, and so must not grow with their number."""
+        if not any(group.inputs for group in self.task_groups):
+            return self
+        # the first one stays, so that the job still needs a node that knows inputs
+        groups = (replace(group, inputs=group.inputs[:1]) for group in self.task_groups)
+        return replace(self, task_groups=tuple(groups))
+
+    @property
+    def has_workspace(self) -> bool:
+        return any(task.workspace is not None for task in self.tasks)
 
     @property
     def has_pins(self) -> bool:

@@ -150,6 +150,16 @@ class Hold(Wire, frozen=True, kw_only=True):
     is_final: bool = False
 
 
+class GroupProgress(Wire, frozen=True, kw_only=True):
+    """What the scheduler must know of a batch group's allocations that it is not shown."""
+
+    #: a bit for the number of each one that has ended and keeps its place, little endian.
+    finished: bytes = b""
+    #: with `inputs`: the nodes on which its task cannot start, and whether it has started on any.
+    unfit_nodes: tuple[str, ...] = ()
+    has_started: bool = False
+
+
 class EvalInput(Wire, frozen=True, kw_only=True):
     """All data for the scheduler besides the fleet, taken at one index."""
 
@@ -161,6 +171,8 @@ class EvalInput(Wire, frozen=True, kw_only=True):
     #: allocations of the job that are not terminal on both sides, and those that a rule may need (batch: all; service:
     #: failed ones that are not replaced yet). Running ones have task states only if a rule of the job needs them.
     allocs: tuple[Allocation, ...] = ()
+    #: by group, if `allocs` leaves out those of a batch job that have ended for good.
+    progress: dict[str, GroupProgress] = {}
     nodes: tuple[NodeView, ...] = ()
     #: node id -> allocations that this job may preempt; only for nodes that an earlier attempt asked for.
     neighbours: dict[str, tuple[Neighbour, ...]] = {}
@@ -208,6 +220,11 @@ class EvalInput(Wire, frozen=True, kw_only=True):
     #: for new ids and for breaking ties; different for each evaluation and attempt.
     seed: int = 0
     attempt: int = 1
+
+    def finished(self, group_name: str) -> int:
+        """`GroupProgress.finished` as a number."""
+        progress = self.progress.get(group_name)
+        return int.from_bytes(progress.finished, "little") if progress is not None else 0
 
 
 class Attempt(Wire, frozen=True, kw_only=True):

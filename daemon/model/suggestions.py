@@ -13,6 +13,7 @@ from collections.abc import Mapping
 #: the commands of the top level that work in a namespace: those with commands below them, and the others.
 NAMESPACED_GROUPS = (
     "job", "alloc", "deployment", "eval", "image", "var", "env", "volume", "service", "intention", "registry", "vault",
+    "batch",
 )  # fmt: skip
 NAMESPACED_COMMANDS = ("deploy", "rollback", "logs", "exec", "once", "forward", "cp")
 #: these ask the same cluster, but need no namespace. The rest run elsewhere, as `cluster join` does, or need no agent.

@@ -133,6 +133,8 @@ def uploads_of(job: "Job") -> dict[str, str]:
             for artifact in task.artifacts:
                 if artifact.upload and artifact.is_folder:
                     named[artifact.upload] = artifact.source
+            if task.workspace is not None and task.workspace.upload:
+                named[task.workspace.upload] = task.workspace.source
     return named
 
 

@@ -139,7 +139,7 @@ def _metric(metric: AllocMetric, found: dict[str, Any]) -> None:
 
 # fmt: off
 shape(Allocation, hidden=("job_spec_index", "away_since_ns", "holds_quota", "overlaps",
-                          "condition", "stop", "predecessor_stop", "awaits_probe"))
+                          "condition", "stop", "predecessor_stop", "awaits_probe", "input"))
 shape(AllocatedResources, hidden=("usage",))
 shape(AllocatedTask, constants={"Networks": None}, finish=_task)
 shape(AllocatedShared, hidden=("csi_volumes",), finish=_shared)

@@ -30,6 +30,7 @@ from daemon.scheduler.ids import Ids
 from daemon.scheduler.place_group import Placed
 from daemon.scheduler.reconcile.decision import GroupDecision
 from daemon.scheduler.reconcile.reschedule import batched
+from daemon.scheduler.reconcile.unfit_nodes import CANNOT_START, has_tried_all
 
 
 class Outcome(msgspec.Struct):
@@ -84,7 +85,10 @@ class Outcome(msgspec.Struct):
             before = self.annotations[group]
             evicted = before.preemptions + placed.evicted
             self.annotations[group] = msgspec.structs.replace(before, preemptions=evicted)
-        if placed.metric is not None:
+        if placed.metric is not None and has_tried_all(self.input.progress.get(group), placed.metric):
+            self.held[group] = CANNOT_START
+            self.queued[group] = 0
+        elif placed.metric is not None:
             self.failed[group] = placed.metric
             if placed.needs_nodes:
                 self.eligibility.append(placed.eligibility)

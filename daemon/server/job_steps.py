@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 
 from msgspec.structs import replace
@@ -10,16 +11,20 @@ from daemon.api.jobs import JobRegisterRequest
 from daemon.jobspec.round_trip import keep_stored_defaults, with_own_fields, without_nomad_only
 from daemon.jobspec.updates import deferred_changes
 from daemon.jobspec.validate import JOB_COUNT_MAX, PRIORITY_MAX, validate_job
+from daemon.model.completion import counted_version
 from daemon.model.defaults import canonicalize
 from daemon.model.editions import RELEASES_SINCE
+from daemon.model.enums import JobType
 from daemon.model.errors import InvalidInput
 from daemon.model.job import SUBMITTER_SINCE, Job, TaskGroup
 from daemon.model.job_kinds import is_parent
 from daemon.model.mounts import MOUNTS_SINCE
+from daemon.model.wording import many
 from daemon.server.places import marked, refusal
 from daemon.server.submission import Submission
 from daemon.state.apply.jobs import changed_kind
-from daemon.state.job_versions import repeated, with_current_counts
+from daemon.state.job_versions import repeated, same_spec, with_current_counts
+from daemon.state.kept_work import completed, kept
 
 _COMMIT_CHARS_MAX = 80
 #: the feature level from which jobs keep the fields that have a meaning only in Nomad.
@@ -208,6 +213,10 @@ def require_scalable_count(submission: Submission) -> None:
                 f"{job.id}/{group.name} runs by its schedule, and has no instances; `encamp job periodic force` "
                 "runs it now"
             )
+        if group.inputs and group.count != len(group.inputs):
+            raise InvalidInput(
+                f"{job.id}/{group.name} runs once for each of its inputs; change those instead"
+            )
     if sum(group.count for group in job.task_groups) > JOB_COUNT_MAX:
         raise InvalidInput(f"the counts of all groups of job {job.id!r} would exceed {JOB_COUNT_MAX}")
 
@@ -219,6 +228,22 @@ def warn_of_deferred_changes(submission: Submission) -> Iterator[str]:
     current = submission.current
     if current is not None and not current.stop and not is_parent(submission.job):
         yield from deferred_changes(current, submission.job)
+
+
+def warn_of_repeated_work(submission: Submission) -> Iterator[str]:
+    job, current, state = submission.job, submission.current, submission.state
+    if current is None or job.type is not JobType.BATCH or same_spec(current, job):
+        return
+    counted = state.job_version(*job.key, counted_version(current)) or current
+    done = completed(counted, state.allocs_by_job(*job.key))
+    staying = {alloc.id for alloc in kept(current, job, done, state.feature_level)}
+    repeated_work = Counter(
+        alloc.task_group
+        for alloc in done
+        if alloc.id not in staying and (group := job.group(alloc.task_group)) and alloc.index < group.count
+    )
+    for name, count in repeated_work.items():
+        yield f'{many(count, "completed allocation")} of group "{name}" will run again'
 
 
 def warn_of_undone_scaling(submission: Submission) -> Iterator[str]:

@@ -16,6 +16,7 @@ from typing import Any
 from daemon.model.alloc import Allocation, AllocBlock, AllocHealth
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.base import decode
+from daemon.model.batch import Result
 from daemon.model.deployment import Deployment
 from daemon.model.disruption import Grant
 from daemon.model.enums import ClientStatus
@@ -235,6 +236,9 @@ class State:
     def uploads(self) -> Uploads:
         return Uploads(self._tables)
 
+    def result(self, alloc_id: str) -> Result | None:
+        return self._tables.results.get(alloc_id)
+
     @property
     def keys(self) -> KeyTable:
         """Keys of nodes and operators. Callers must not change it."""
@@ -381,6 +385,10 @@ class State:
     def evals_by_job(self, namespace: str, job_id: str) -> list[Evaluation]:
         """A job's evaluations, oldest first."""
         return self._tables.evals_of_job((namespace, job_id))
+
+    def open_evals(self, namespace: str, job_id: str) -> list[Evaluation]:
+        """Those that have not ended, oldest first."""
+        return self._tables.open_evals((namespace, job_id))
 
     # deployments ---------------------------------------------------------------------------------------
 

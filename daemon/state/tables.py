@@ -7,7 +7,7 @@ from it.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol, TypeVar
 
@@ -24,6 +24,7 @@ from daemon.model.alert import LostNode, Reported, Silence, StoredNotifier, Upti
 from daemon.model.authority import Authority
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.backup import BackupRepository
+from daemon.model.batch import Result
 from daemon.model.csi import ControllerCall, CSIAttachment, CSIVolume
 from daemon.model.deployment import Deployment
 from daemon.model.disruption import JobDisruptions
@@ -153,7 +154,7 @@ class JobEvals:
     def __init__(self) -> None:
         self.ids: dict[str, None] = {}
         #: evaluations that have not ended.
-        self.open = 0
+        self.open: set[str] = set()
 
 
 class Tables:
@@ -239,6 +240,7 @@ class Tables:
         self.variables = table("variables", SealedVariable, lambda row: row.key, "variables")
         self.intentions = table("intentions", Intention, lambda row: row.key, "intentions")
         self.uploads = table("uploads", Upload, lambda row: row.key, "uploads")
+        self.results = table("results", Result, lambda row: row.alloc_id, "results", _IDS)
         for resource in PLAIN_RESOURCES:
             of(resource, resource.row)
         # fmt: on
@@ -272,8 +274,7 @@ class Tables:
         self.nodes = table("nodes", Node, lambda row: row.id, "nodes", _IDS, load=Tables.put_node)
         #: id -> name of the nodes whose agent is restarting.
         self.restarting_nodes: dict[str, str] = {}
-        self.evals = table("evals", Evaluation, lambda row: row.id, "evals", _IDS,
-                           load=lambda tables, row: tables.put_eval(None, row))
+        self.evals = table("evals", Evaluation, lambda row: row.id, "evals", _IDS, load=Tables.put_eval)
         #: version -> source, for each job. Sources do not contain their key, so it is written with them.
         self.sources: Table[JobKey, dict[int, JobSource]] = Table(*_NAMES)
         indexed("sources", tuple[JobKey, list[tuple[int, JobSource]]], self.sources, "jobs",
@@ -361,7 +362,7 @@ class Tables:
         self.codes.set_epoch(node_id, GONE)
         self.restarting_nodes.pop(node_id, None)
 
-    def put_eval(self, before: Evaluation | None, after: Evaluation) -> None:
+    def put_eval(self, after: Evaluation) -> None:
         """Insert or replace. The job of an evaluation never changes."""
         self.evals.put(after.id, after)
         key = (after.namespace, after.job_id)
@@ -369,29 +370,35 @@ class Tables:
         if found is None:
             found = self._job_evals[key] = JobEvals()
         found.ids[after.id] = None
-        found.open += int(not after.terminal) - int(before is not None and not before.terminal)
+        if after.terminal:
+            found.open.discard(after.id)
+        else:
+            found.open.add(after.id)
 
     def pop_eval(self, evaluation: Evaluation) -> None:
         self.evals.pop(evaluation.id)
         key = (evaluation.namespace, evaluation.job_id)
         found = self._job_evals[key]
         del found.ids[evaluation.id]
-        found.open -= int(not evaluation.terminal)
+        found.open.discard(evaluation.id)
         if not found.ids:
             del self._job_evals[key]
 
     def evals_of_job(self, key: JobKey) -> list[Evaluation]:
         """A job's evaluations, oldest first."""
-        found = self._job_evals.get(key)
-        if found is None:
-            return []
-        rows = [row for row in map(self.evals.get, found.ids) if row is not None]
-        return sorted(rows, key=lambda row: (row.create_index, row.id))
+        return self._oldest_first(self._job_evals[key].ids) if key in self._job_evals else []
+
+    def open_evals(self, key: JobKey) -> list[Evaluation]:
+        """Those that have not ended. A batch job has one that has ended for each of its allocations."""
+        return self._oldest_first(self._job_evals[key].open) if key in self._job_evals else []
+
+    def _oldest_first(self, eval_ids: Iterable[str]) -> list[Evaluation]:
+        return sorted(filter(None, map(self.evals.get, eval_ids)), key=lambda row: (row.create_index, row.id))
 
     def eval_counts(self, key: JobKey) -> tuple[int, int]:
         """(all, not ended) evaluations of a job."""
         found = self._job_evals.get(key)
-        return (len(found.ids), found.open) if found is not None else (0, 0)
+        return (len(found.ids), len(found.open)) if found is not None else (0, 0)
 
     def freeze(self) -> Frozen:
         """What a snapshot contains. Costs microseconds; the first later write to each shard copies it."""

@@ -47,6 +47,10 @@ class Uploads:
             raise NotFound(f"there is no namespace {namespace!r}; `encamp namespace list` lists them")
         return f"{namespace}.{row.create_index}"
 
+    def results_space(self, namespace: str) -> str:
+        """Like `space`, for the results of its batch jobs."""
+        return f"{self.space(namespace)}.results"
+
     def find(self, namespace: str, wanted: str) -> Upload:
         """By id, else the newest with this name, else by a prefix of the id. Raises: NotFound, InvalidInput."""
         if (exact := self.get(namespace, wanted)) is not None:

@@ -128,9 +128,9 @@ def _as_nomad() -> Iterator[None]:
     except InvalidInput as error:
         if "problems" not in error.details:
             raise
-        raise HttpError(500, _listed(error.details["problems"], "error")) from error
+        raise HttpError(500, _listed(error.details["problems"], "error"), cause=error.code) from error
     except Conflict as error:
-        raise HttpError(500, error.message) from error
+        raise HttpError(500, error.message, cause=error.code) from error
 
 
 def _listed(lines: Sequence[str], kind: str) -> str:

@@ -122,6 +122,8 @@ class _JobBuilder(Builder):
         scaling, count = fields.one("scaling"), fields.values.get("count")
         if count is None and fields.one("schedule"):
             count = 0
+        elif count is None and "inputs" in fields.values:
+            count = len(fields.values["inputs"])
         lowest = scaling.values.get("min", 1 if count is None else count) if scaling else 1
         return self.plain(
             definition,

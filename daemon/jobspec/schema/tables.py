@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from daemon.jobspec.schema.blocks import BlockDef, Child, Key, Permitted, Refused, Update, block
 from daemon.model.artifact import Artifact
+from daemon.model.batch import Workspace
 from daemon.model.connect import (
     Connect,
     Expose,
@@ -658,6 +659,14 @@ IMAGE_PIN = job_block("image_pin", ImagePin, CONDITIONAL, "",
 MIGRATION_BASIS = job_block("migration_basis", MigrationBasis, DESTRUCTIVE, "",
     *(Key(field, "", ALLOWED, hidden=True) for field in MigrationBasis.__struct_fields__),
 )
+WORKSPACE = job_block("workspace", Workspace, DESTRUCTIVE,
+    "In a batch job, an uploaded folder that the task sees at `/work`, read-only; see `encamp help batch`.",
+    Key("source", "The folder, relative to the job file. The command uploads it, without what git ignores.", ALLOWED),
+    Key("upload", "", ALLOWED, hidden=True),
+    Key("output", "A writable folder in it. The servers keep what a successful task has written there.",
+        ALLOWED, default="none"),
+    Key("python", "With the driver `exec`, build the Python environment that the folder declares.", ALLOWED),
+)
 TASK = job_block("task", Task, DESTRUCTIVE, "One program. Directly inside a job, it gets a group of its own name.",
     Key("driver", "The driver that runs it: `docker`, `podman`, `exec`, `raw_exec`, `java`, or a plugin.", LIMITED),
     Key("user", "The user that runs it.", LIMITED, default="depends on the driver"),
@@ -691,7 +700,7 @@ TASK = job_block("task", Task, DESTRUCTIVE, "One program. Directly inside a job,
     Child("csi_plugin", CSI_PLUGIN, NO_CSI_PLUGINS, field="csi_plugin_config"), Child("artifact", ARTIFACT),
     Child("template", TEMPLATE), Child("secret", SECRET), Child("action", ACTION),
     Child("pre_stop", PRE_STOP, own=True), Child("image_pin", IMAGE_PIN, own=True, hidden=True, update=CONDITIONAL),
-    Child("migration_basis", MIGRATION_BASIS, own=True, hidden=True),
+    Child("migration_basis", MIGRATION_BASIS, own=True, hidden=True), Child("workspace", WORKSPACE, own=True),
     Child("consul", CONSUL, field="", api="Consul"), Child("vault", VAULT),
     Child("identity", IDENTITY, field="identities", aliases=("Identity",)),
     Child("scaling", TASK_SCALING, field="scaling_policies"),
@@ -712,6 +721,8 @@ GROUP = job_block("group", TaskGroup, IN_PLACE,
     Key("max_run_duration", "In a batch job or with a `schedule`, an allocation fails when it has run for this long.",
         ALLOWED, default="no limit"),
     Key("max_running", "In a batch job, how many allocations run at a time; 0 means all.", ALLOWED, own=True),
+    Key("inputs", "In a batch job, one allocation runs for each of these texts, and gets it as `ENCAMP_INPUT`.",
+        ALLOWED, update=DESTRUCTIVE, own=True),
     Key("once", "In a service job, the group runs to completion, and again only when it changes.",
         ALLOWED, update=DESTRUCTIVE, own=True),
     Key("sticky_node", "Keep each allocation index on its first node, for example because it writes to host paths.",

@@ -118,5 +118,10 @@ class GroupFacts:
     decision: GroupDecision
 
     @cached_property
+    def finished(self) -> int:
+        """A bit for each number that an allocation keeps which is not in `sets`."""
+        return self.job.input.finished(self.group.name)
+
+    @cached_property
     def pacing(self) -> Pacing:
         return Pacing(self.job.input, self.group, self.decision)

@@ -105,9 +105,9 @@ class Failures:
 
     def _due(self, group: TaskGroup, deployment: DeploymentLimits, alloc: Allocation) -> int | None:
         policy, asked = group.reschedule_policy, alloc.desired_transition
-        if policy is None or not reschedule.enabled(policy):
+        if policy is None:
             return None
-        if asked.force_reschedule:
+        if reschedule.is_forced(group, alloc):
             return self.now_ns
         if deployment.of_active(alloc) and not asked.reschedule:
             return None

@@ -42,7 +42,7 @@ class GroupPass(GroupFacts):
 
     def run(self) -> GroupDecision:
         """What must change in the group."""
-        if self.allocs or self.deployment.is_scaled:
+        if self.allocs or self.finished or self.deployment.is_scaled:
             self._compared()
         else:
             self._first()
@@ -263,8 +263,9 @@ class GroupPass(GroupFacts):
     def _fill(self, *, hold: bool) -> int:
         """Fill up to the count. Returns how many are missing; a deployment may hold some of them back."""
         deployment, sets, ended, decision = self.deployment, self.sets, self.ended, self.decision
-        names = NameIndex(self.group.count, {alloc.index for alloc in (*sets.untainted, *sets.migrate)})
-        vacant = missing = max(0, self.group.count - len(sets.untainted) - len(sets.migrate))
+        staying = (*sets.untainted, *sets.migrate)
+        names = NameIndex(self.group.count, {alloc.index for alloc in staying}, self.finished)
+        vacant = missing = max(0, self.group.count - len(staying) - self.finished.bit_count())
         if hold:
             decision.held += vacant
             return missing
@@ -338,6 +339,7 @@ class GroupPass(GroupFacts):
             (sets.untainted, sets.migrate, sets.lost, ended.now, ended.renew, ended.repair) if found else ()
         )
         used = {alloc.index for pool in pools for alloc in pool}
+        used |= {index for index in found if self.finished >> index & 1}
         return [alloc for index, alloc in found.items() if index < self.group.count and index not in used]
 
     def _returns_unchanged(self, alloc: Allocation) -> bool:
@@ -395,28 +397,34 @@ def _rescheduled(alloc: Allocation, index: int, *, canary: bool = False) -> Repl
 class NameIndex:
     """Numbers in use in one group. `take` gives the lowest free ones below the count, then duplicates from 0 on."""
 
-    def __init__(self, count: int, used: Iterable[int] = ()) -> None:
+    def __init__(self, count: int, used: Iterable[int] = (), finished: int = 0) -> None:
+        """`finished`: a bit for each further number in use."""
         self.count = count
         self._used = set(used)
-        self._next = 0
+        self._finished = finished
+        lowest_unset_bit = ~finished & (finished + 1)
+        self._next = lowest_unset_bit.bit_length() - 1
+
+    def _is_used(self, index: int) -> bool:
+        return index in self._used or bool(self._finished >> index & 1)
 
     def claim(self, index: int) -> int:
         """Keep a predecessor's number if it is free, else take the next free one."""
-        if index in self._used:
+        if self._is_used(index):
             return self.take(1)[0]
         self._used.add(index)
         return index
 
     def take(self, many: int) -> list[int]:
         """`many` numbers, lowest first."""
-        if not self._used and not self._next:
+        if not (self._used or self._next or self._finished):
             taken = list(range(min(many, self.count)))
             self._used.update(taken)
             self._next = len(taken)
             return [*taken, *range(many - len(taken))]
         taken = []
         while len(taken) < many and self._next < self.count:
-            if self._next not in self._used:
+            if not self._is_used(self._next):
                 self._used.add(self._next)
                 taken.append(self._next)
             self._next += 1

@@ -10,7 +10,8 @@ import msgspec
 
 from daemon.model.alloc import Allocation, RescheduleEvent, RescheduleTracker
 from daemon.model.base import NS_PER_S
-from daemon.model.job import Job
+from daemon.model.condition import Cause
+from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import ReschedulePolicy
 
 #: a replacement that is due within this time is due now.
@@ -25,6 +26,12 @@ NO_PLACEMENT = "no placement"
 def enabled(policy: ReschedulePolicy | None) -> bool:
     """True when failed work is ever replaced."""
     return policy is not None and (policy.unlimited or policy.attempts > 0)
+
+
+def is_forced(group: TaskGroup, failed: Allocation) -> bool:
+    """Whether it is replaced at once, whatever the policy says."""
+    was_shut_down = failed.condition is not None and failed.condition.cause is Cause.SHUTDOWN
+    return failed.desired_transition.force_reschedule or (was_shut_down and group.repeats_cut_off_work)
 
 
 def fail_time_ns(alloc: Allocation) -> int:

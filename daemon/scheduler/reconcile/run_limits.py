@@ -17,7 +17,7 @@ from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import EvalInput
 from daemon.scheduler.reconcile.classify import node_lost
-from daemon.scheduler.reconcile.reschedule import due_at_ns
+from daemon.scheduler.reconcile.reschedule import due_at_ns, is_forced
 
 
 def limited(item: EvalInput) -> EvalInput:
@@ -39,7 +39,8 @@ def _limited(job: Job, group: TaskGroup, item: EvalInput) -> TaskGroup:
         return group
     there = {node.id for node in item.nodes if not node_lost(node)}
     done, busy = finished_and_active(job, group, item.allocs, lambda alloc: alloc.node_id not in there)
-    count = min(group.count, max(len(done) + group.max_running, len(done | busy)))
+    unseen = item.finished(group.name).bit_count()
+    count = min(group.count, unseen + max(len(done) + group.max_running, len(done | busy)))
     return msgspec.structs.replace(group, count=count)
 
 
@@ -75,4 +76,4 @@ def is_rescheduled(group: TaskGroup, alloc: Allocation) -> bool:
     policy = group.reschedule_policy
     if alloc.client_status != ClientStatus.FAILED or alloc.next_allocation or policy is None:
         return False
-    return due_at_ns(alloc, policy) is not None
+    return is_forced(group, alloc) or due_at_ns(alloc, policy) is not None

@@ -38,7 +38,7 @@ def stop_surplus(at: GroupFacts, ended: Ended) -> None:
             at.decision.stops.append(Stop(alloc, StopReason.CANARY_PROMOTED))
     pools = (ended.renew, ended.now, sets.migrate, sets.untainted)
     unknown = sum(alloc.client_status == ClientStatus.UNKNOWN for alloc in sets.untainted)
-    excess = sum(map(len, pools)) - unknown - count
+    excess = sum(map(len, pools)) + at.finished.bit_count() - unknown - count
     if excess > 0 and at.pacing.paces_updates:
         surplus = _take_beyond_count(pools, excess, count)
         surplus += take_surplus(pools, excess - len(surplus), count)

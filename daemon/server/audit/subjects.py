@@ -65,6 +65,7 @@ NAMED = {
     "Job.Deregister": "id | purge global_ no_shutdown_delay",
     "Job.RevealFiles": "id | version",
     "Job.Evaluate": "id | force_reschedule",
+    "Job.Retry": "id | memory_mb upload",
     "Job.Dispatch": "job_id | priority",
     "Periodic.Force": "job_id | group",
     "Job.RunOnce": "job_id | group task memory_mb all_volumes detach",

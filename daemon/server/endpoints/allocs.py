@@ -9,7 +9,7 @@ import msgspec
 
 from daemon.api import catalog as api
 from daemon.model.alloc import Allocation, DesiredTransition
-from daemon.model.enums import JobType, Trigger
+from daemon.model.enums import ClientStatus, JobType, Trigger
 from daemon.model.errors import NotFound
 from daemon.rpc.dispatch import Call, handles
 from daemon.scheduler.reconcile.reschedule import has_attempt
@@ -105,6 +105,9 @@ class AllocEndpoints(Endpoints):
             no_shutdown_delay=request.no_shutdown_delay,
             by_user=can_record_user,
         )
+        if job.type is JobType.BATCH and alloc.client_status is ClientStatus.FAILED:
+            # nothing is left to stop, so only the replacement can be meant
+            transition = DesiredTransition(force_reschedule=True)
         changes = await self._context.propose(
             AllocTransition(time_ns=now_ns, transitions={alloc.id: transition}, evaluations=(evaluation,))
         )

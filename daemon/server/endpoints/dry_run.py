@@ -22,6 +22,7 @@ from daemon.server.controllers.launches.periodic import fresh
 from daemon.server.leader import Leader
 from daemon.state.apply.jobs import resubmitted
 from daemon.state.job_versions import as_launched, same_spec
+from daemon.state.kept_work import kept, moved
 
 
 class DryRunner:
@@ -68,14 +69,19 @@ class DryRunner:
             planned=planned,
         )
         old_jobs = item.old_jobs
+        allocs = {alloc.id: resubmitted(planned, alloc) for alloc in item.allocs}
         if stored is not None and stored is not planned:
             old_jobs += (stored,)
+            allocs |= {
+                alloc.id: moved(alloc, planned)
+                for alloc in kept(stored, planned, item.allocs, state.feature_level)
+            }
         item = msgspec.structs.replace(
             item,
             job=without_repeats(state, planned),
             old_jobs=old_jobs,
             volumes=item.volumes + new_volumes,
-            allocs=tuple(resubmitted(planned, each) for each in item.allocs),
+            allocs=tuple(allocs.values()),
             deployment=_deployment_after_submission(item.deployment, stored, planned),
         )
         attempt = await self._leader().evaluation.dry_run(limited(sparing_migrations(state, item)))

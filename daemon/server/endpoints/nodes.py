@@ -275,10 +275,14 @@ class NodeEndpoints:
             if alloc is None or alloc.node_id != request.node_id:
                 continue
             version = max(alloc.alloc_modify_index, state.restored_index)
-            found.append(msgspec.structs.replace(alloc, metrics=None, alloc_modify_index=version))
             job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
-            if job is not None:
-                jobs[(*job.key, job.version)] = job
+            group = job.group(alloc.task_group) if job is not None else None
+            input_ = group.input_of(alloc.index) if group is not None and group.inputs else ""
+            found.append(
+                msgspec.structs.replace(alloc, metrics=None, alloc_modify_index=version, input=input_)
+            )
+            if job is not None and (*job.key, job.version) not in jobs:
+                jobs[(*job.key, job.version)] = job.without_inputs()
         return api.FetchAllocsResponse(index=state.index, allocations=tuple(found), jobs=tuple(jobs.values()))
 
     @handles(api.NODE_UPDATE_ALLOC)

@@ -20,6 +20,7 @@ from daemon.server.endpoints.allocs import AllocEndpoints
 from daemon.server.endpoints.auth_methods import AuthMethodEndpoints, BindingRuleEndpoints
 from daemon.server.endpoints.backup_files import BackupFileEndpoints
 from daemon.server.endpoints.backup_targets import BackupTargetEndpoints
+from daemon.server.endpoints.batch import BatchEndpoints
 from daemon.server.endpoints.blobs import BlobEndpoints
 from daemon.server.endpoints.connect import ConnectEndpoints
 from daemon.server.endpoints.consul import ConsulEndpoints
@@ -192,6 +193,7 @@ def _version_endpoints(parts: Parts, admission: JobAdmission) -> list[object]:
     context = parts.context
     return [
         VersionEndpoints(context, parts.leader, admission),
+        BatchEndpoints(context, parts.leader, admission, parts.blobs),
         DataRollbackEndpoints(context, parts.leader, admission),
         EnvEndpoints(context, admission, parts.tokens),
         ProjectFileEndpoints(context, parts.tokens),

@@ -20,6 +20,12 @@ def check_uploads(submission: Submission) -> Iterator[str]:
             "submit a job in each region"
         )
         return
+    workspaces = [task.workspace for task in tasks if task.workspace is not None]
+    if submission.purpose is not Purpose.VALIDATE and not all(workspace.upload for workspace in workspaces):
+        yield (
+            "a workspace is a folder on the submitter's machine; submit the job with `encamp job run` or "
+            "`encamp apply`, which upload it"
+        )
     is_stored = submission.purpose is Purpose.REGISTER
     for artifact in folders:
         if not artifact.upload and submission.purpose is not Purpose.VALIDATE:
@@ -27,7 +33,8 @@ def check_uploads(submission: Submission) -> Iterator[str]:
                 f"the artifact {artifact.source} is a folder on the submitter's machine; submit the job with "
                 "`encamp job run` or `encamp apply`, which upload it"
             )
-    excused = () if is_stored else [artifact.upload for artifact in folders]
+    uploads = [artifact.upload for artifact in folders] + [workspace.upload for workspace in workspaces]
+    excused = () if is_stored else uploads
     yield from submission.state.uploads.lacking(job, excused)
 
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import ChainMap
+from collections.abc import Iterable, Mapping
 
 from daemon.aio.signal import Signal
 from daemon.api.uploads import ServerBacklogResponse
@@ -18,6 +20,7 @@ from daemon.rpc.timeouts import LOST_S
 from daemon.server.context import ServerContext
 from daemon.server.uploads.copies import Copies
 from daemon.server.uploads.files import BlobKey, Stored
+from daemon.server.uploads.results import ListedResults
 from daemon.server.uploads.store import BlobStore
 from daemon.state.changes import Changes
 
@@ -43,6 +46,7 @@ class Keeper:
         self._wakeup = Signal()
         self._listed: dict[BlobKey, Blob] = {}
         self._listed_at: tuple[int, int] | None = None
+        self._list_all_results()
         #: blobs that this server lacks, and has failed to fetch.
         self.failures: dict[BlobKey, EncampError] = {}
         #: blobs that it lacked at the start of the last pass, and has not fetched since.
@@ -53,22 +57,38 @@ class Keeper:
         self._wakeup.notify()
 
     def observe(self, changes: Changes) -> None:
-        """Consumer of the changes of uploads."""
+        """Consumer of the changes of uploads and results."""
         if changes.reset:
             self._store.leases.doubt()
             self._listed_at = None
+            self._list_all_results()
+        self._list_results(changes.keys_of("results"))
         for key in changes.rows.get("uploads", ()):
             upload = self._context.state.uploads.get(*key)
             if upload is not None:
                 self._store.leases.settle(self.blobs_of(upload), upload.modify_index)
-        self.wake()
+        # a pass reads the whole directory, so results wait for the next regular one
+        if changes.reset or "uploads" in changes.tables:
+            self.wake()
+
+    def _list_all_results(self) -> None:
+        self.results = ListedResults()
+        self._list_results(result.alloc_id for result in self._context.state.table("results").values())
+
+    def _list_results(self, alloc_ids: Iterable[str]) -> None:
+        state = self._context.state
+        self._store.leases.settle(self.results.update(state, alloc_ids), state.index)
 
     def blobs_of(self, upload: Upload) -> dict[BlobKey, Blob]:
         space = self._context.state.uploads.space(upload.namespace)
         return {BlobKey(space, blob.digest): blob for blob in upload.blobs}
 
-    def listed(self) -> dict[BlobKey, Blob]:
-        """The blobs of all manifests. Do not change it."""
+    def listed(self) -> Mapping[BlobKey, Blob]:
+        """The blobs of all manifests and results."""
+        return ChainMap(self.of_manifests(), self.results.blobs)
+
+    def of_manifests(self) -> dict[BlobKey, Blob]:
+        """Do not change it."""
         state = self._context.state
         version = state.restored_index, state.table_index("uploads")
         if version != self._listed_at:

@@ -28,19 +28,19 @@ class Usage(NamedTuple):
 
     @property
     def unfinished_bytes(self) -> int:
-        return sum(map(_charged, self.unfinished.values()))
+        return sum(map(charged, self.unfinished.values()))
 
     @property
     def used_bytes(self) -> int:
-        return sum(map(_charged, self.listed.values())) + self.unfinished_bytes
+        return sum(map(charged, self.listed.values())) + self.unfinished_bytes
 
     def require_room(self, blobs: Sequence[Blob]) -> None:
         """Raises InvalidInput, unless the namespace may have all of these blobs."""
         new = {blob.digest: blob.size for blob in blobs if blob.size > self.listed.get(blob.digest, -1)}
         if not new:
             return
-        begun_bytes = sum(_charged(self.unfinished[digest]) for digest in new if digest in self.unfinished)
-        needed_bytes = sum(map(_charged, new.values())) - begun_bytes
+        begun_bytes = sum(charged(self.unfinished[digest]) for digest in new if digest in self.unfinished)
+        needed_bytes = sum(map(charged, new.values())) - begun_bytes
         if needed_bytes > 0 and self.used_bytes + needed_bytes > self.limit_bytes:
             unfinished = f" Unfinished uploads take {size(self.unfinished_bytes)}, until they are a day old."
             raise InvalidInput(
@@ -72,5 +72,5 @@ def _entries(upload: Upload) -> int:
     return _MANIFEST_ENTRIES + len(upload.parts) + sum(len(variant.layers) for variant in upload.variants)
 
 
-def _charged(size_bytes: int) -> int:
+def charged(size_bytes: int) -> int:
     return max(size_bytes, _BLOCK_BYTES)

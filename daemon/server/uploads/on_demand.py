@@ -56,6 +56,7 @@ class Blobs:
                 self._scope,
                 directory=self._parent_directory() / _DIRECTORY,
                 limit_bytes=self._config.server.upload_limit_mb << 20,
+                result_limit_bytes=self._config.server.result_limit_mb << 20,
             )
         return self.running
 
@@ -67,7 +68,7 @@ class Blobs:
 
     def observe(self, changes: Changes) -> None:
         """Consumer of changes."""
-        if "uploads" not in changes.tables or self._is_closed:
+        if self._is_closed or not ("uploads" in changes.tables or "results" in changes.tables):
             return
         if self.running is not None or len(self._context.state.uploads):
             self.service().keeper.observe(changes)

@@ -34,9 +34,11 @@ class BlobService:
         *,
         directory: Path,
         limit_bytes: int,
+        result_limit_bytes: int,
     ) -> None:
         self._context = context
         self._limit_bytes = limit_bytes
+        self._result_limit_bytes = result_limit_bytes
         me = self._me = servers[0].record(log_)
         self.store = BlobStore(context, BlobFiles(directory), scope, me.name or me.id[:8])
         self.copies = Copies(self.store, log_, *servers, scope)
@@ -46,7 +48,8 @@ class BlobService:
     def usage(self, namespace: str) -> Usage:
         """Raises: NotFound."""
         space = self._context.state.uploads.space(namespace)
-        listed = {key.digest: blob.size for key, blob in self.keeper.listed().items() if key.space == space}
+        manifests = self.keeper.of_manifests()
+        listed = {key.digest: blob.size for key, blob in manifests.items() if key.space == space}
         leased = self.store.leases.unfinished(space)
         unfinished = {digest: size for digest, size in leased.items() if digest not in listed}
         return Usage(namespace, self._limit_bytes, listed, unfinished)
@@ -73,6 +76,21 @@ class BlobService:
         check_pieces(pieces)
         space = self._context.state.uploads.space(namespace)
         self.usage(namespace).require_room([piece.blob for piece in pieces])
+        return await self._write(space, pieces)
+
+    async def write_result(self, namespace: str, piece: api.Piece) -> int:
+        """Like `write`. When it returns the blob's size, a majority of the servers holds the blob."""
+        check_pieces([piece])
+        space = self._context.state.uploads.results_space(namespace)
+        key = BlobKey(space, piece.blob.digest)
+        unfinished = self.store.leases.unfinished(space)
+        self.keeper.results.require_room(key, piece.blob, unfinished, self._result_limit_bytes)
+        (offset,) = await self._write(space, [piece])
+        if offset == piece.blob.size:
+            await self.copies.require_majority(space, [piece.blob])
+        return offset
+
+    async def _write(self, space: str, pieces: Sequence[api.Piece]) -> list[int]:
         for piece in pieces:
             await self._catch_up(space, piece)
         passed_on = self.copies.pass_on(space, pieces)

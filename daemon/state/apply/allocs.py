@@ -18,6 +18,7 @@ from daemon.model.errors import NotFound
 from daemon.model.service import SUSPECTS_SINCE, Health, ServiceInstance
 from daemon.model.stops import StopReason
 from daemon.state.apply.draft import Draft, applies
+from daemon.state.apply.kept_work import keep_if_superseded
 from daemon.state.apply.stops import group_of
 from daemon.state.commands import AllocClientUpdate, AllocTransition, ClientUpdate, EvalsUpsert, JobsPurge
 from daemon.state.commands.allocs import AllocsProbed, ServiceDelete
@@ -52,6 +53,8 @@ def apply_client_update(draft: Draft, command: AllocClientUpdate) -> None:
             _cancel_wait(draft, before)
             after = replace(after, followup_eval_id="")
         draft.put_alloc(before, after, update.task_states)
+        if after.client_status is ClientStatus.COMPLETE and not before.client_terminal:
+            keep_if_superseded(draft, after)
         if update.services is not None and not after.client_terminal and not _was_withdrawn(draft, after):
             draft.put_services(after.id, _with_pass_times(draft, after.id, update.services))
     if taken:

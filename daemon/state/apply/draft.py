@@ -157,7 +157,7 @@ class Draft(PlainDraft):
         if after.queued_allocations:
             self._summary.queued((after.namespace, after.job_id), after.queued_allocations)
         if after.placed:
-            for other in self.tables.evals_of_job((after.namespace, after.job_id)):
+            for other in self.tables.open_evals((after.namespace, after.job_id)):
                 if other.status == EvalStatus.BLOCKED and other.id != after.id and after.covers(other):
                     self.end_eval(other, EvalStatus.CANCELED, f"evaluation {after.id} placed everything")
         return True
@@ -252,6 +252,7 @@ class Draft(PlainDraft):
     def remove_alloc(self, alloc: Allocation) -> None:
         """Forget an allocation."""
         self.tables.allocs.remove(alloc)
+        self.remove(self.tables.results, alloc.id)
         self._charge(alloc, -1)
         if alloc.id in self.tables.services.rows:
             self.put_services(alloc.id, ())
@@ -364,7 +365,7 @@ class Draft(PlainDraft):
 
     def _write_eval(self, before: Evaluation | None, after: Evaluation) -> None:
         _note(self._evals, after.id, before, after)
-        self.tables.put_eval(before, after)
+        self.tables.put_eval(after)
         self.touch((after.namespace, after.job_id))
 
 

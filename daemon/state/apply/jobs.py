@@ -16,6 +16,7 @@ from daemon.state.allocs.table import JobKey
 from daemon.state.apply.acl import key_fault
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.job_logs import purge_logs, remember_nodes
+from daemon.state.apply.kept_work import keep_completed
 from daemon.state.apply.launches import plan_launches
 from daemon.state.apply.run_stops import stop_run
 from daemon.state.apply.uploads import removed_upload
@@ -106,6 +107,8 @@ def add_version(
         job_modify_index=draft.index,
     )
     _new_version(draft, stored, job)
+    if stored is not None:
+        keep_completed(draft, stored, job)
     plan_launches(draft, stored, job, next_launch_ns)
     draft.summary_groups(job.key, [group.name for group in job.task_groups])
     if source is not None:

@@ -4,6 +4,7 @@ from daemon.state.apply import (  # noqa: F401
     acl,
     alerts,
     allocs,
+    batch,
     cluster,
     collect,
     csi,

@@ -16,6 +16,7 @@ from daemon.state.commands.acl import *
 from daemon.state.commands.alerts import *
 from daemon.state.commands.allocs import *
 from daemon.state.commands.base import Command as Command
+from daemon.state.commands.batch import *
 from daemon.state.commands.cluster import *
 from daemon.state.commands.csi import *
 from daemon.state.commands.deployments import *

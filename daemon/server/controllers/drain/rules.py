@@ -174,7 +174,9 @@ def _at_deadline(state: State, node: Node, alloc: Allocation, now_ns: int) -> De
         return MOVE
     if not _shuts_down(node):
         return END
-    may_run_again = job.type is JobType.BATCH and has_attempt(job, alloc, now_ns)
+    group = job.group(alloc.task_group)
+    is_always_repeated = group is not None and group.repeats_cut_off_work
+    may_run_again = job.type is JobType.BATCH and (is_always_repeated or has_attempt(job, alloc, now_ns))
     return DesiredTransition(migrate=True, reschedule=True, migrate_disable_placement=not may_run_again)
 
 

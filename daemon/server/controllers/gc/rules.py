@@ -16,6 +16,8 @@ import msgspec
 from daemon.config.settings import ServerSettings
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
+from daemon.model.batch import RESULTS_KEPT_NS
+from daemon.model.completion import counted_version
 from daemon.model.deployment import Deployment
 from daemon.model.editions import RELEASES_EDITION, edition_of
 from daemon.model.enums import (
@@ -218,9 +220,10 @@ def _deletable_of(state: State, evaluation: Evaluation, now_ns: int, ages: Ages)
         has_allocs = next(state.allocs_by_eval(evaluation.id), None) is not None
         return not has_allocs, []
     allocs = list(state.allocs_by_eval(evaluation.id))
-    if batch and job is not None and not (job.status == JobStatus.DEAD and job.stop):
-        # a finished batch job must not run again because its allocations were forgotten
-        outdated = (alloc for alloc in allocs if alloc.terminal and alloc.job_version < job.version)
+    if batch and job is not None and (job.has_workspace or not (job.status == JobStatus.DEAD and job.stop)):
+        # a finished batch job must not run again because its allocations were forgotten, nor lose its results
+        version = counted_version(job) if job.has_workspace else job.version
+        outdated = (alloc for alloc in allocs if alloc.terminal and alloc.job_version < version)
         return False, [alloc.id for alloc in outdated if _old(alloc, now_ns, age_ns)]
     deletable = [alloc for alloc in allocs if _may_delete_alloc(alloc, job, now_ns, age_ns)]
     if job is not None and any(each.awaits_replacement for each in deletable) and _lacks_room(state, job):
@@ -283,6 +286,8 @@ def _may_delete_job(state: State, job: Job, now_ns: int, ages: Ages) -> bool:
         return False
     if job.is_one_off and now_ns - job.status_time_ns < ages.failed_ns:
         return False  # its result stays as long as its logs
+    if job.has_workspace and now_ns - job.status_time_ns < RESULTS_KEPT_NS:
+        return False
     if job.rehearsal is not None:
         return False  # it is stopped until its volumes are filled
     if _stays_until_purged(job) or any(run.status != JobStatus.DEAD for run in state.runs_of(*job.key)):
