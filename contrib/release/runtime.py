@@ -17,6 +17,7 @@ BUNDLED = {
     "python=3.13": ("python", "python3", "python3.13"),
     "pip": (),
     "restic": ("restic",),
+    "uv": ("uv",),
     # exactly the version that `make test-interop` tests, because even patch releases change what reaches a service:
     # 2.11.4 drops headers with an underscore. Later ones may limit stalled transfers, and drop `root_ca_pool`
     "caddy=2.11.2": ("caddy",),

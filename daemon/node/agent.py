@@ -17,7 +17,7 @@ import logging
 import os
 import random
 from collections.abc import Callable, Mapping, Sequence
-from functools import partial
+from functools import cache, partial
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
@@ -88,6 +88,8 @@ from plugins.fingerprint.base import Fingerprinter
 if TYPE_CHECKING:
     from daemon.node.connect.mesh import Mesh
     from daemon.node.ingress import NodeIngress
+    from daemon.node.workspaces.cache import WorkspaceCache
+    from daemon.node.workspaces.results import ResultSender
 
 log = logging.getLogger("encamp.node")
 
@@ -406,12 +408,29 @@ class NodeAgent:
 
     def _runner_deps(self) -> RunnerDeps:
         config = self.config
+        flusher = Flusher(self._machine.disk.sync)
+
+        def workspaces() -> WorkspaceCache:
+            from daemon.node.workspaces.cache import WorkspaceCache
+
+            limit_bytes = config.client.workspace_cache_mb << 20
+            return WorkspaceCache(
+                config.state_path / "workspaces", limit_bytes, flusher, self.runners.__contains__
+            )
+
+        def results() -> ResultSender:
+            from daemon.node.workspaces.results import ResultSender
+
+            return ResultSender(self.identity, self._server)
+
         return RunnerDeps(
             store=self._store,
             drivers=self._drivers,
             devices=self._devices,
             disk=self._machine.disk,
-            flusher=Flusher(self._machine.disk.sync),
+            flusher=flusher,
+            workspaces=cache(workspaces),
+            results=cache(results),
             networks=self._machine.networks,
             private_network=self.private_network,
             mesh=self._use_mesh,

@@ -153,14 +153,22 @@ def _try_write(path: str, value: str) -> None:
         pass  # without freezing, killing only takes a few more rounds
 
 
-def _kill_member(layout: Layout, pid: int) -> None:
+def signal_members(layout: Layout, number: int, except_pid: int) -> int:
+    """Send a signal to all other members once. Returns how many there were."""
+    others = [pid for pid in pids(layout) if pid != except_pid]
+    for pid in others:
+        _kill_member(layout, pid, number)
+    return len(others)
+
+
+def _kill_member(layout: Layout, pid: int, number: int = signal.SIGKILL) -> None:
     try:
         fd = syscalls.pidfd_open(pid)
     except OSError:
         return
     try:
         if is_member(layout, pid):
-            syscalls.pidfd_send_signal(fd, signal.SIGKILL)
+            syscalls.pidfd_send_signal(fd, number)
     except ProcessLookupError:
         pass
     finally:

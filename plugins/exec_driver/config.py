@@ -69,6 +69,8 @@ class ExecConfig(IsolationConfig, frozen=True, kw_only=True, forbid_unknown_fiel
     command: str
     #: Its arguments.
     args: list[str] = []
+    #: Send the stop signal to all of the task's processes, so that it also reaches a program behind `sh -c`.
+    signal_all: bool = False
 
     def problems(self) -> list[tuple[str, str]]:
         """Check rules that the types cannot express."""

@@ -26,6 +26,7 @@ import msgspec
 from plugins import configblock, memory_files, mounts
 from plugins.alloc_user import SHARED, own_user
 from plugins.cgroups.detect import ENABLE_MEMORY, Machine
+from plugins.cgroups.group import signal_members
 from plugins.cgroups.layout import plan_for_runtime
 from plugins.common import TaskView
 from plugins.driver import (
@@ -49,8 +50,9 @@ from plugins.exec_driver.etc import PublicEtc
 from plugins.exec_driver.root import ETC, Piece, find_inside, view
 from plugins.exec_driver.runtime import Runtime
 from plugins.folder import Folder
-from plugins.supervisor.commands import DEFAULT_PATH
+from plugins.supervisor.commands import DEFAULT_PATH, signal_number
 from plugins.supervisor.driver import SupervisedDriver
+from plugins.supervisor.kernel import handles_signal
 from plugins.supervisor.streams import run_command
 from plugins.supervisor.types import CommandSpec, Launcher, LogTarget, ProcessSpec, StartFailed, key_of
 from plugins.supervisor.users import Account, check_allowed, find_account, parse_ranges
@@ -146,13 +148,15 @@ class ExecDriver(SupervisedDriver):
         assert machine is not None
         key = key_of(task.id)
         bundle = self._bundles / key
-        state = {
+        state: dict[str, Any] = {
             "cgroup": plan_for_runtime(
                 machine, self.supervisor.cgroup_parent, self.supervisor.cgroup_of(task.id)
             ),
             "bundle": str(bundle),
             "runtime": self._runtime.program,
         }
+        if config.signal_all:
+            state["signal_all"] = True
         try:
             # after a crash of the agent the task may be running already; then its bundle must not change
             return self.remember(await self.supervisor.recover(task.id), state)
@@ -300,6 +304,16 @@ class ExecDriver(SupervisedDriver):
             launcher=Launcher(pid_file=pid_file),
             stdio=list(task.run.stdio) if task.run else [],
         )
+
+    async def stop(self, task_id: str, signal: str, timeout_s: float) -> None:
+        known = self.tasks.get(task_id)
+        if known is not None and known.state.get("signal_all") and timeout_s > 0:
+            number = signal_number(signal or "SIGTERM")
+            others = await asyncio.to_thread(signal_members, known.state["cgroup"], number, known.info.pid)
+            # the first process of a namespace would not be ended by a signal that it does not handle
+            if not others and not handles_signal(known.info.pid, number):
+                timeout_s = 0
+        await super().stop(task_id, signal, timeout_s)
 
     async def destroy(self, task_id: str) -> None:
         """Kill the task, and remove the container and its bundle."""

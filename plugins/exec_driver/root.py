@@ -24,6 +24,7 @@ ETC = "/etc"
 #: directories with private keys, which some machines leave readable for everybody.
 HIDDEN = ("/etc/ssl/private", "/etc/pki/tls/private")
 ALLOC = "/alloc"
+_LINKS_MAX = 8
 
 
 class Piece(NamedTuple):
@@ -97,8 +98,13 @@ def find_inside(command: str, search: str, pieces: list[Piece], task_dir: str) -
 
 def _may_be_program(path: str) -> bool:
     try:
-        if os.path.islink(path) and os.readlink(path).startswith("/"):
-            return True  # an absolute link is a path inside the task; only the runtime can follow it
+        for _ in range(_LINKS_MAX):
+            if not os.path.islink(path):
+                break
+            target = os.readlink(path)
+            if target.startswith("/"):
+                return True  # an absolute link is a path inside the task; only the runtime can follow it
+            path = os.path.join(os.path.dirname(path), target)
         info = os.stat(path)
     except OSError:
         return False

@@ -16,6 +16,7 @@ import msgspec
 
 from daemon.model.addresses import host_port
 from daemon.model.alloc import Allocation
+from daemon.model.batch import INPUT_VARIABLE
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.resources import AllocatedPort, AllocatedTask
 from daemon.model.task_paths import API_SOCKET
@@ -144,6 +145,8 @@ def _names(source: EnvInput) -> dict[str, str]:
     }
     if job.parent_id:
         names["NOMAD_JOB_PARENT_ID"] = job.parent_id
+    if source.group.inputs:
+        names[INPUT_VARIABLE] = alloc.input
     return names
 
 

@@ -130,9 +130,7 @@ class AllocCore:
                 self.tasks[task.name].spec = task
         effects: list[Effect] = []
         if has_new_run_limit:
-            effects.append(
-                self._max_run_timer(now_ns) if spec.max_run_ns else CancelTimer(timer=Timer.MAX_RUN)
-            )
+            effects += self._max_run_timer(now_ns) or [CancelTimer(timer=Timer.MAX_RUN)]
         if spec.deployment_id != self.record.deployment_id:
             self._set(deployment_id=spec.deployment_id, healthy=None, healthy_at_ns=0, health_deadline_ns=0)
             self._set(earlier_crashes=sum(task.record.own_crashes for task in self.tasks.values()))
@@ -202,6 +200,9 @@ class AllocCore:
                 elif self.record.restart is not None:
                     self._set(restart=msgspec.structs.replace(self.record.restart, begins_at_ns=0))
                 return []
+            case i.WorkDone():
+                is_last = len(self._tasks_with(Role.MAIN)) == 1
+                return [CancelTimer(timer=Timer.MAX_RUN)] if is_last and self.spec.max_run_ns else []
             case i.RunTooLong():
                 if not self.ending:
                     self._fail(Cause.TIME_LIMIT, "It ran longer than max_run_duration allows")
@@ -279,22 +280,32 @@ class AllocCore:
             condition = self.record.condition
             if condition is not None and not condition.started_at_ns:
                 self._set_condition(started_at_ns=now_ns)
-        return task.step(input.input, now_ns)
+        effects = task.step(input.input, now_ns)
+        if isinstance(input.input, i.Launched) and self.spec.has_workspace:
+            effects += self._max_run_timer(now_ns)
+        return effects
 
     def _prepare(self) -> list[Effect]:
         self._set(phase=AllocPhase.PREPARING)
         return [Prepare()]
 
-    def _max_run_timer(self, now_ns: int) -> SetTimer:
+    def _max_run_timer(self, now_ns: int) -> list[Effect]:
+        if not self.spec.max_run_ns:
+            return []
+        if self.spec.has_workspace:
+            started_ns = max(task.record.state.started_at_ns for task in self._tasks_with(Role.MAIN))
+            return (
+                [SetTimer(timer=Timer.MAX_RUN, at_ns=started_ns + self.spec.max_run_ns)] if started_ns else []
+            )
         if not self.record.begun_ns:
             # the record of an older version lacks this time, so the earliest start of a task stands in for it
             started = [task.record.state.started_at_ns for task in self.tasks.values()]
             self._set(begun_ns=min((at_ns for at_ns in started if at_ns), default=now_ns))
-        return SetTimer(timer=Timer.MAX_RUN, at_ns=self.record.begun_ns + self.spec.max_run_ns)
+        return [SetTimer(timer=Timer.MAX_RUN, at_ns=self.record.begun_ns + self.spec.max_run_ns)]
 
     def _set_deadlines(self, now_ns: int) -> list[Effect]:
         """Return the timers for `max_run_duration` and `healthy_deadline`. The latter begins now, unless it is set."""
-        effects: list[Effect] = [self._max_run_timer(now_ns)] if self.spec.max_run_ns else []
+        effects = self._max_run_timer(now_ns)
         if self.spec.health is not None and self.record.healthy is None:
             if not self.record.health_deadline_ns:
                 self._set(health_deadline_ns=now_ns + self.spec.health.deadline_ns)

@@ -36,6 +36,8 @@ from daemon.node.volumes.manager import VolumeManager
 
 if TYPE_CHECKING:
     from daemon.node.connect.mesh import Mesh
+    from daemon.node.workspaces.cache import WorkspaceCache
+    from daemon.node.workspaces.results import ResultSender
 
 #: takes over the listening socket of a task, and returns a function that closes it.
 ServeApi = Callable[[socket.socket], Callable[[], None]]
@@ -73,6 +75,9 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     #: downloads artifacts.
     fetcher: Fetcher
     uploads: UploadReader
+    #: the first call of each creates it.
+    workspaces: Callable[[], WorkspaceCache]
+    results: Callable[[], ResultSender]
     #: events that must be set before the allocation may start.
     predecessors: Callable[[Placed], list[asyncio.Event]]
     #: None: the operator has set none.

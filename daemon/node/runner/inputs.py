@@ -298,6 +298,10 @@ class RunTooLong(Input, frozen=True, kw_only=True):
     """max_run_duration is over."""
 
 
+class WorkDone(Input, frozen=True, kw_only=True):
+    """A task with a workspace has exited with 0. The time that storing its output takes is not its own."""
+
+
 class TornDown(Input, frozen=True, kw_only=True):
     """Everything is unmounted."""
 
@@ -321,5 +325,6 @@ AllocInput = (
     | HealthyLongEnough
     | HealthDeadline
     | RunTooLong
+    | WorkDone
     | TornDown
 )

@@ -101,6 +101,8 @@ class AllocSpec(msgspec.Struct, frozen=True, kw_only=True):
     shares_routes: bool = False
     #: 0: no limit; otherwise counted from the moment when the node received the allocation.
     max_run_ns: int = 0
+    #: the limit is counted from the last start of a main task, because preparing a workspace may take long.
+    has_workspace: bool = False
     has_checks: bool = False
     #: its condition says what speaks against its release.
     has_probation: bool = False
@@ -185,7 +187,8 @@ def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: in
         waits_for_checks=task.lifecycle is not None and task.lifecycle.wait_for_checks,
         policy=task.restart_policy or group.restart_policy,
         on_success=runs_for_ever(job, group, role),
-        is_repeatable=role is not Role.POSTSTOP and (group.once or _is_service(job, group)),
+        is_repeatable=role is not Role.POSTSTOP
+        and (group.once or group.repeats_cut_off_work or _is_service(job, group)),
         is_rescheduled=role is not Role.POSTSTOP and _is_always_replaced(job, group),
         kill_signal=task.kill_signal,
         kill_timeout_ns=min(task.kill_timeout_ns, max_kill_timeout_ns),
@@ -231,6 +234,7 @@ def alloc_spec(
         drains_requests=drains_requests,
         shares_routes=bool(group.routed) and (group.count > 1 or job.type is JobType.SYSTEM),
         max_run_ns=group.max_run_duration_ns,
+        has_workspace=any(task.workspace is not None for task in group.tasks),
         has_checks=group.has_checks,
         has_probation=group.update is not None and group.update.probation_ns > 0 and not group.once,
         awaits_response=alloc.awaits_probe and group.needs_first_response,

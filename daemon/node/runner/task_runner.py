@@ -372,7 +372,7 @@ class TaskRunner:
         ended_ns = self._deps.now_ns() - ago_ns if ago_ns > _MISSED_NS else 0  # 0: just now
         placed = self.context.placed()
         if result.successful and not runs_for_ever(placed.job, placed.group, role_of(self.context.task)):
-            await flush_output(self.context)
+            result = await self._complete(result)
         stderr = "" if result.successful else await self._last_lines()
         resources = placed.alloc.allocated_resources.tasks.get(self._name)
         memory_limit_mb = 0
@@ -390,6 +390,14 @@ class TaskRunner:
                 jitter=self._deps.random_.random(),
             )
         )
+
+    async def _complete(self, result: ExitResult) -> ExitResult:
+        """Make the work of a task that has exited with 0 durable, because it does not run again."""
+        await flush_output(self.context)
+        if self.context.task.workspace is not None:
+            self.context.post(i.WorkDone())
+        why = await self.hooks.complete(lambda: self._core.record.phase is Phase.RUNNING)
+        return replace(result, error=why) if why else result
 
     async def _exit_result(self, attempt: int) -> ExitResult:
         """Wait until the driver reports the end of an attempt. Retries after its errors."""

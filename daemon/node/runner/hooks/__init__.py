@@ -45,6 +45,7 @@ TASK_HOOKS = [
     HookEntry(".payload:PayloadHook", lambda c: c.task.dispatch_payload is not None),
     HookEntry(".artifacts:ArtifactHook", lambda c: c.task.artifacts),
     HookEntry(".templates:TemplateHook", lambda c: c.task.templates, provides_secrets=True),
+    HookEntry(".workspace:WorkspaceHook", lambda c: c.task.workspace is not None),
     HookEntry(".seeds:CopiesHook", lambda c: lasting_copies(c.placed().job, c.placed().group, c.task)),
     HookEntry(".seeds:SeedsHook", lambda c: any(mount.seed for mount in c.task.volume_mounts)),
     HookEntry(".service_rules:ServiceRulesHook", lambda c: c.task.services),

@@ -60,6 +60,13 @@ class TaskHook:
     async def poststart(self, running: Running) -> None:
         """Run in the background after a start or recovery. Cancelled when the attempt is destroyed."""
 
+    async def complete(self, is_wanted: Callable[[], bool]) -> str:
+        """Finish the work of an attempt that has exited with 0. Returns why it has failed after all, or "".
+
+        It must be idempotent, and return soon when the work is no longer wanted.
+        """
+        return ""
+
     async def obstacle(self, capabilities: Capabilities) -> str:
         """Why `prestart` would fail in a new allocation, although it has succeeded in this one; or ""."""
         return ""

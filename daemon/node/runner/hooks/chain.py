@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Callable
 from importlib import import_module
 
 from daemon.aio.scope import Scope
@@ -88,6 +89,13 @@ class HookChain:
         self._poststarts += [
             self._scope.spawn(run(entry), f"{self._context.name}/{entry.path}") for entry in self._entries
         ]
+
+    async def complete(self, is_wanted: Callable[[], bool]) -> str:
+        """Why an attempt that has exited with 0 has failed after all, or ""."""
+        for entry in self._entries:
+            if why := await self._hook(entry).complete(is_wanted):
+                return self._context.redact(why)
+        return ""
 
     async def obstacle(self, capabilities: Capabilities) -> str:
         """Why the task could not start in a new allocation, or ""."""
