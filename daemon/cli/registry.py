@@ -59,6 +59,14 @@ TABLE: tuple[Entry, ...] = (
     Entry("once", "once:once", "Run a command in a new instance of a job's group."),
     Entry("forward", "forward:forward", "Reach a port of a job from this machine."),
     Entry("cp", "cp:cp", "Copy files and folders to or from a task."),
+    Entry("batch", "", "Run a command over many inputs from a folder."),
+    Entry(
+        "batch run", "batch:run", "Upload this folder, run a command for each input, and fetch the results."
+    ),
+    Entry("batch status", "batch:status", "Show the progress and the failed inputs."),
+    Entry("batch results", "batch:results", "Follow a job, and fetch its results."),
+    Entry("batch retry", "batch:retry", "Run the failed inputs again."),
+    Entry("batch cancel", "batch:cancel", "Stop a job, and keep its results."),
     Entry("apply", "apply:apply", "Make the cluster match a folder, or follow a git repository."),
     Entry("job", "", "Submit and manage jobs."),
     Entry("job init", "job_init:init", "Write an example job file."),
@@ -76,6 +84,7 @@ TABLE: tuple[Entry, ...] = (
     Entry("job stop", "job_stop:stop", "Stop a job and wait until it has stopped."),
     Entry("job start", "job_versions:start", "Start a stopped job again, unchanged."),
     Entry("job restart", "job_restart:restart", "Restart the allocations of a job in batches."),
+    Entry("job retry", "job_retry:retry", "Run the failed allocations of a batch job again."),
     Entry("job source", "job_source:source", "Write the Compose files of a job into a folder."),
     Entry("job inspect", "job_inspect:inspect", "Print a job as JSON or as source text."),
     Entry("job history", "job_inspect:history", "List the versions of a job."),
@@ -443,7 +452,9 @@ MISSING = {
 
 #: the commands of the top level by task, the everyday ones first.
 SECTIONS = {
-    "Run and watch jobs": "deploy rollback once env forward cp job image alloc deployment eval apply var alerts tui ui",
+    "Run and watch jobs": (
+        "deploy rollback once env forward cp batch job image alloc deployment eval apply var alerts tui ui"
+    ),
     "Run a cluster": "cluster node server region agent config operator system monitor agent-info uninstall",
     "Expose services": "route ingress service intention connect",
     "Keep data, and be notified": "volume backup-target notifier",

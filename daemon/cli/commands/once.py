@@ -21,6 +21,7 @@ from daemon.cli.framework import command, option
 from daemon.cli.relay import Relay, escape_character
 from daemon.cli.session import Session, StreamPort
 from daemon.cli.text import clean, render
+from daemon.cli.variables import as_text, variables_of
 from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
@@ -119,8 +120,8 @@ def once(
         job_id=chosen.job.id,
         namespace=namespace,
         group=chosen.one_group().name,
-        command=_as_text(words),
-        env=_variables(env),
+        command=as_text(words),
+        env=variables_of(env),
         memory_mb=memory_mb or 0,
         timeout_ns=int(min(timeout_s or 0, 2**32) * NS_PER_S),
         tty=has_terminal,
@@ -162,27 +163,6 @@ def _wants_terminal(session: Session, tty: bool | None, *, interactive: bool, de
     if tty and not is_in_terminal:
         session.console.warn("no terminal is available; continuing without one")
     return is_in_terminal and interactive and tty is not False and not detach
-
-
-def _as_text(words: tuple[str, ...]) -> tuple[str, ...]:
-    """Raises: InvalidInput."""
-    try:
-        "".join(words).encode()
-    except UnicodeEncodeError:
-        raise InvalidInput("the command and its variables must be text in UTF-8") from None
-    return words
-
-
-def _variables(pairs: tuple[str, ...]) -> dict[str, str]:
-    """Raises: InvalidInput."""
-    variables = {}
-    for pair in pairs:
-        name, equals, value = pair.partition("=")
-        if not equals and name not in os.environ:
-            raise InvalidInput(f"-env {name!r}: write KEY=VALUE, or set that variable here")
-        variables[name] = value if equals else os.environ[name]
-        _as_text((name, variables[name]))
-    return variables
 
 
 @contextmanager

@@ -1,0 +1,163 @@
+"""Follows a batch job to its end: shows its progress, and writes its results into a folder."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import shlex
+import tempfile
+import time
+from contextlib import ExitStack
+from typing import Any, TypeVar
+
+from daemon.api.batch import BATCH_STATUS, RESULT_READ, BatchStatus, ResultStub
+from daemon.api.operation import Operation
+from daemon.cli.batch.live_output import LiveOutput
+from daemon.cli.meter import Meter
+from daemon.cli.session import Session
+from daemon.cli.text import clean
+from daemon.cli.views import batch as views
+from daemon.folders import FolderError
+from daemon.folders.results import Origin, OutputFolder
+from daemon.model.errors import DeadlineExceeded, EncampError, InvalidInput, NotLeader, PeerFault, Unavailable
+from daemon.rpc.pieces import READ_BYTES, unpack
+
+A = TypeVar("A")
+
+FAILED = 2
+_INTERRUPTED = 130
+_POLL_S = 0.25
+#: how long the cluster may be out of reach, as while a laptop changes its network.
+_PATIENCE_S = 900.0
+_AGAIN_S = 1.0
+_IN_MEMORY_BYTES = 8 << 20
+
+
+class BatchFollower:
+    """One run of a command."""
+
+    def __init__(
+        self, session: Session, job_id: str, output: str = "", *, shows_output: bool = False
+    ) -> None:
+        """`output`: "" is the job's own output folder. `shows_output`: print what its tasks print."""
+        self._session = session
+        self._job_id = job_id
+        self._output = output
+        self._live = LiveOutput(session, job_id) if shows_output else None
+        self._folder: OutputFolder | None = None
+        self._received: set[str] = set()
+        self._lost: list[str] = []
+        self._said: set[object] = set()
+        self._meter = Meter()
+
+    def run(self, *, waits: bool = True, as_json: bool = False) -> int:
+        """Returns the exit code."""
+        resume = f"`encamp batch results {shlex.quote(self._job_id)}`"
+        try:
+            with self._meter:
+                self._follow(waits=waits)
+            status = self._call(BATCH_STATUS, id=self._job_id, failures=True)
+        except KeyboardInterrupt:
+            cancel = f"`encamp batch cancel {shlex.quote(self._job_id)}`"
+            self._session.console.note(
+                f"The job continues; {resume} follows it again, and {cancel} stops it."
+            )
+            return _INTERRUPTED
+        except (Unavailable, DeadlineExceeded) as error:
+            raise Unavailable(f"{error.message}. The job continues; {resume} follows it again") from None
+        report = views.outcome(status, self._folder, self._output, quotes=self._live is None)
+        self._session.show(status, report, as_json=as_json)
+        for conflict in self._folder.conflicts if self._folder is not None else ():
+            self._session.console.warn(clean(str(conflict)))
+        if self._lost:
+            raise Unavailable("\n".join([*self._lost[:10], f"{resume} tries again"]))
+        return 0 if status.succeeded == status.total else FAILED
+
+    def _follow(self, *, waits: bool) -> None:
+        pace = views.Pace()
+        cursor = 0
+        while True:
+            status = self._call(BATCH_STATUS, id=self._job_id, results_after=cursor)
+            cursor = status.cursor
+            self._say_news(status)
+            for result in status.results:
+                self._receive(result, status.output)
+                self._show(status, pace)
+            self._show(status, pace)
+            if self._live is not None:
+                self._live.show(_POLL_S, is_last=status.is_over)
+            if status.is_over or not waits:
+                return
+            if self._live is None:
+                time.sleep(_POLL_S)
+
+    def _show(self, status: BatchStatus, pace: views.Pace) -> None:
+        if self._live is None:
+            self._meter.show(views.progress_line(status, pace.seconds_left(status, time.monotonic())))
+
+    def _say_news(self, status: BatchStatus) -> None:
+        if status.waits and not status.is_over:
+            self._say_once("waits", ["Nothing runs, because:", *(f"  {line}" for line in status.waits)])
+        # if no input starts anywhere, the end of the job says it once
+        for failure in status.failed_starts if status.succeeded else ():
+            self._say_once(failure.node_name, views.avoided_node(failure))
+
+    def _say_once(self, subject: object, lines: list[str]) -> None:
+        if subject not in self._said:
+            self._said.add(subject)
+            self._meter.clear()
+            self._session.console.note("\n".join(map(clean, lines)))
+
+    def _receive(self, result: ResultStub, jobs_output: str) -> None:
+        """A result that cannot be had does not keep the others from arriving."""
+        if result.alloc_id in self._received:
+            return
+        self._received.add(result.alloc_id)
+        if self._folder is None:
+            self._output = self._output or jobs_output
+            self._folder = OutputFolder(self._output)
+        try:
+            with self._downloaded(result) as archive:
+                self._folder.add(Origin(result.number, result.input), archive)
+        except (Unavailable, DeadlineExceeded):
+            raise
+        except (FolderError, EncampError, OSError) as error:
+            self._lost.append(
+                clean(f"the result of {result.input or self._job_id!r} was not written: {error}")
+            )
+
+    def _downloaded(self, result: ResultStub) -> tempfile.SpooledTemporaryFile[bytes]:
+        """After wrong bytes, the server replaces its copy. Raises: EncampError, OSError."""
+        # /tmp may be in memory, and the output folder needs the room anyway
+        os.makedirs(self._output, exist_ok=True)
+        for is_suspect in (False, True):
+            with ExitStack() as on_failure:
+                archive = on_failure.enter_context(
+                    tempfile.SpooledTemporaryFile(_IN_MEMORY_BYTES, dir=self._output)
+                )
+                hasher = hashlib.sha256()
+                for offset in range(0, result.size_bytes, READ_BYTES):
+                    answer = self._call(RESULT_READ, id=result.alloc_id, offset=offset, is_suspect=is_suspect)
+                    content = unpack(answer.data, READ_BYTES)
+                    hasher.update(content)
+                    archive.write(content)
+                if f"sha256:{hasher.hexdigest()}" == result.digest:
+                    archive.seek(0)
+                    on_failure.pop_all()
+                    return archive
+        raise InvalidInput("the servers have only a damaged copy")
+
+    def _call(self, operation: Operation[Any, A], **fields: Any) -> A:
+        until = None
+        while True:
+            try:
+                return self._session.call(operation, **fields)
+            except (NotLeader, Unavailable, DeadlineExceeded, PeerFault) as error:
+                if until is None:
+                    until = time.monotonic() + _PATIENCE_S
+                    self._say_once(
+                        until, [f"The cluster is out of reach ({error.message}); the job continues."]
+                    )
+                if error.details.get("too_old") or time.monotonic() > until:
+                    raise
+                time.sleep(_AGAIN_S)

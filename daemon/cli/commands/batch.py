@@ -1,0 +1,293 @@
+"""`encamp batch`: runs a command over many inputs from a folder, and brings the results back."""
+
+from __future__ import annotations
+
+import glob
+import os
+import shlex
+import sys
+from pathlib import PurePath
+from typing import Any
+
+import click
+from msgspec.structs import replace
+
+from daemon.api.batch import BATCH_JOB, BATCH_STATUS, JOB_RETRY
+from daemon.api.jobs import JOB_DEREGISTER, JOB_GET, JOB_REGISTER
+from daemon.cli import complete, resolve
+from daemon.cli.batch.follow import BatchFollower
+from daemon.cli.durations import DURATION
+from daemon.cli.framework import command, json_option, option
+from daemon.cli.session import Session
+from daemon.cli.text import clean
+from daemon.cli.variables import as_text, variables_of
+from daemon.cli.views import batch as views
+from daemon.cli.with_session import with_session
+from daemon.folders import FolderError
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import InvalidInput
+from daemon.model.job import Job
+from daemon.model.wording import many
+
+_SUBMIT_S = 60.0
+#: more than a valid list of inputs has.
+_LIST_BYTES_MAX = 16 << 20
+
+name_argument = click.argument("name", shell_complete=complete.jobs)
+memory_option = option(
+    "-memory",
+    "memory_mb",
+    type=click.IntRange(10, 2**31 - 1),
+    default=None,
+    metavar="MB",
+    help="Memory for each input, and its limit.",
+)
+output_option = option(
+    "-output", default="", metavar="DIR", help="Where the results go. Default: the job's output folder, here."
+)
+detach_option = option("-detach", is_flag=True, help="Do not wait for the end.")
+
+
+@command(
+    "run",
+    example="encamp batch run -each 'inputs/*' -max-running 8 -output results -- python main.py {}\n"
+    "encamp batch run -gpus 1 -memory 8000 -output model -- python train.py",
+    context_settings={"allow_interspersed_args": False},
+)
+@click.argument("words", nargs=-1, metavar="COMMAND [ARGS]...")
+@option(
+    "-each", "pattern", default=None, metavar="PATTERN", help="Run once for each file that matches. Quote it."
+)
+@option(
+    "-each-line",
+    "list_file",
+    default=None,
+    metavar="FILE",
+    help="Run once for each line; - is standard input.",
+)
+@option("-output", default="", metavar="DIR", help="The folder that the command writes to. It arrives here.")
+@option(
+    "-image", default="", help="Run in this image. Default: the folder's Python environment, built by uv."
+)
+@option("-max-running", type=click.IntRange(1), default=None, metavar="N", help="Default: as many as fit.")
+@memory_option
+@option(
+    "-cpu", "cpus", type=click.FloatRange(0.01, 4096), default=None, metavar="N", help="CPUs for each input."
+)
+@option("-gpus", type=click.IntRange(0, 1024), default=0, metavar="N", help="GPUs for each input.")
+@option(
+    "-timeout",
+    "timeout_s",
+    type=DURATION,
+    default=None,
+    metavar="TIME",
+    help="Fail an input after this time.",
+)
+@option(
+    "-retries", type=click.IntRange(0, 100), default=0, metavar="N", help="Repeat a failed input so often."
+)
+@option(
+    "-env",
+    "-e",
+    "env",
+    multiple=True,
+    metavar="KEY[=VALUE]",
+    help="Set a variable; without a value, to the one that it has here. Can be repeated.",
+)
+@option("-node-pool", default="", metavar="POOL", help="Use the nodes of this pool.")
+@option("-name", default="", help="Name of the job. Default: that of the folder, with a suffix.")
+@option("-print", "only_print", is_flag=True, help="Only print the job file.")
+@detach_option
+@json_option
+@with_session
+def run(
+    session: Session,
+    /,
+    words: tuple[str, ...],
+    pattern: str | None,
+    list_file: str | None,
+    output: str,
+    timeout_s: float | None,
+    env: tuple[str, ...],
+    only_print: bool,
+    detach: bool,
+    as_json: bool,
+    **wishes: Any,
+) -> int:
+    """Upload this folder, and run a command in it: once for each input, which takes the place of {}, or only once.
+
+    Each input gets 512 MB and half a CPU by default. Exits 2 unless all inputs have succeeded. The job continues when
+    you press Ctrl-C. Put options before COMMAND.
+    """
+    _check_words(words, pattern)
+    output = _relative(output)
+    inputs = _inputs(pattern, list_file, output)
+    described = session.call(
+        BATCH_JOB,
+        timeout_s=_SUBMIT_S,
+        command=as_text(words),
+        inputs=tuple(inputs),
+        folder_name=os.fsencode(os.path.basename(os.getcwd())).decode(errors="ignore"),
+        output=output,
+        env=variables_of(env),
+        timeout_ns=int((timeout_s or 0) * NS_PER_S),
+        **{name: value for name, value in wishes.items() if value is not None},
+    )
+    if only_print:
+        session.console.write_bytes(described.text.encode())
+        return 0
+    _submit(session, described.text)
+    session.console.note(
+        clean(f'Job "{described.job_id}" runs {many(len(inputs), "input") if inputs else "once"}.')
+    )
+    if detach:
+        session.show({"JobID": described.job_id}, [described.job_id], as_json=as_json)
+        return 0
+    follower = BatchFollower(session, described.job_id, shows_output=not inputs and not as_json)
+    return follower.run(as_json=as_json)
+
+
+def _check_words(words: tuple[str, ...], pattern: str | None) -> None:
+    """Raises: InvalidInput."""
+    if not words:
+        raise InvalidInput("name the command, as in `encamp batch run -each 'inputs/*' -- python main.py {}`")
+    # the shell has left the first match to -each, and the others look like the command
+    is_expanded = pattern is not None and not glob.has_magic(pattern) and os.path.lexists(words[0])
+    if is_expanded and ("--" in words or not os.access(words[0], os.X_OK)):
+        raise InvalidInput(
+            "the shell has expanded the pattern of -each; put it in quotes, as in -each 'inputs/*'"
+        )
+
+
+def _relative(output: str) -> str:
+    return PurePath(os.path.relpath(output)).as_posix() if output else ""
+
+
+def _inputs(pattern: str | None, list_file: str | None, output: str) -> list[str]:
+    """Raises: InvalidInput, OSError."""
+    from daemon.folders.selection import lines_of, matching_files
+
+    if pattern is not None and list_file is not None:
+        raise InvalidInput("-each and -each-line cannot be combined")
+    try:
+        if pattern is not None:
+            return matching_files(".", pattern, output)
+        if list_file is None:
+            return []
+        with open(
+            sys.stdin.fileno() if list_file == "-" else list_file, "rb", closefd=list_file != "-"
+        ) as file:
+            content = file.read(_LIST_BYTES_MAX + 1)
+        if len(content) > _LIST_BYTES_MAX:
+            raise InvalidInput(f"{list_file} is too large for a list of inputs; split it")
+        return lines_of(content, "standard input" if list_file == "-" else list_file)
+    except FolderError as error:
+        raise InvalidInput(str(error)) from None
+
+
+def _submit(session: Session, text: str) -> None:
+    """Raises: EncampError."""
+    from daemon.cli.job_file import placed_by_flags
+    from daemon.cli.uploads.folders import upload_folders
+    from daemon.jobspec.parse import parse_job
+
+    parsed = parse_job(text, filename="the job of `batch run -print`", allow_files=False)
+    if parsed.job is None:
+        raise InvalidInput("\n".join(map(str, parsed.errors)))
+    placed = replace(placed_by_flags(parsed.job, session.settings), node_pool=parsed.node_pool)
+    job = upload_folders(session, placed, "")
+    answer = session.call(
+        JOB_REGISTER, timeout_s=_SUBMIT_S, job=job, submission=parsed.source, enforce_index=True
+    )
+    for warning in answer.warnings:
+        session.console.warn(clean(warning))
+
+
+@command("status", example="encamp batch status photos-3f9a1c")
+@name_argument
+@json_option
+@with_session
+def status(session: Session, name: str, as_json: bool) -> None:
+    """Show how many inputs have succeeded, and each one that has failed."""
+    stub = resolve.job(session, name)
+    answer = session.call(BATCH_STATUS, id=stub.id, namespace=stub.namespace, failures=True)
+    session.show(answer, views.outcome, as_json=as_json)
+
+
+@command("results", example="encamp batch results photos-3f9a1c")
+@name_argument
+@output_option
+@option("-wait/-no-wait", "waits", default=True, help="Follow the job to its end. Default: yes.")
+@json_option
+@with_session
+def results(session: Session, name: str, output: str, waits: bool, as_json: bool) -> int:
+    """Fetch the results of a job. They replace files of the same names. Exits 2 unless all inputs have succeeded."""
+    stub = resolve.job(session, name)
+    return BatchFollower(session.within(stub.namespace), stub.id, output).run(waits=waits, as_json=as_json)
+
+
+@command(
+    "retry", example="encamp batch retry photos-3f9a1c\nencamp batch retry -upload -memory 2000 photos-3f9a1c"
+)
+@name_argument
+@memory_option
+@option("-upload", is_flag=True, help="Upload this folder again, so that they run with your changes.")
+@output_option
+@detach_option
+@json_option
+@with_session
+def retry(
+    session: Session, name: str, memory_mb: int | None, upload: bool, output: str, detach: bool, as_json: bool
+) -> int:
+    """Run the inputs again that have failed or were cancelled, and fetch all results.
+
+    Exits 2 unless all inputs have succeeded.
+    """
+    stub = resolve.job(session, name)
+    session = session.within(stub.namespace)
+    job = session.call(JOB_GET, id=stub.id).job
+    before = session.call(BATCH_STATUS, id=job.id)
+    upload_id = _upload_again(session, job) if upload else ""
+    answer = session.call(
+        JOB_RETRY, timeout_s=_SUBMIT_S, id=job.id, memory_mb=memory_mb or 0, upload=upload_id
+    )
+    count = before.total - before.succeeded if before.is_over else before.failed
+    session.console.note(clean(f'Job "{job.id}" runs {many(count, "input")} again.'))
+    if detach:
+        session.show(answer, [], as_json=as_json)
+        return 0
+    return BatchFollower(session, job.id, output).run(as_json=as_json)
+
+
+def _upload_again(session: Session, job: Job) -> str:
+    """Returns the id of the upload. Raises: EncampError."""
+    from daemon.cli.uploads.folder_upload import FolderUpload
+    from daemon.folders.selection import project_files
+
+    workspaces = [
+        (group, task.workspace) for group in job.task_groups for task in group.tasks if task.workspace
+    ]
+    if len(workspaces) != 1:
+        raise InvalidInput(f'-upload needs a job with one workspace, and "{job.id}" has {len(workspaces)}')
+    ((group, workspace),) = workspaces
+    upload = FolderUpload(".", project_files(".", group.inputs, workspace.output))
+    upload.send(session, job.id, lambda: None)
+    return upload.id
+
+
+@command("cancel", example="encamp batch cancel photos-3f9a1c")
+@name_argument
+@with_session
+def cancel(session: Session, name: str) -> None:
+    """Stop a job. Its results stay, and `batch retry` continues it."""
+    stub = resolve.job(session, name)
+    # only this refuses a job that is no batch work
+    before = session.call(BATCH_STATUS, id=stub.id, namespace=stub.namespace)
+    if before.is_over:
+        session.console.line(clean(f'Job "{stub.id}" has ended already.'))
+        return
+    session.call(JOB_DEREGISTER, id=stub.id, namespace=stub.namespace)
+    session.console.line(
+        clean(f'Job "{stub.id}" stops after {before.succeeded} of {before.total}; ')
+        + f"`encamp batch retry {shlex.quote(stub.id)}` continues it."
+    )

@@ -1,0 +1,59 @@
+"""`encamp job retry`: runs again what has failed in a batch job."""
+
+from __future__ import annotations
+
+import click
+
+from daemon.api.batch import JOB_RETRY, RetriedJob
+from daemon.api.jobs import JOB_GET
+from daemon.cli import complete, resolve
+from daemon.cli.following import follow
+from daemon.cli.following.judge import Outcome
+from daemon.cli.framework import command, json_option, option, verbose_option
+from daemon.cli.session import Session
+from daemon.cli.text import clean
+from daemon.cli.with_session import with_session
+
+_RETRY_S = 60.0
+_FOLLOW_S = 24 * 3600.0
+
+
+@command("retry", example="encamp job retry -wait import\nencamp job retry -memory 4000 import")
+@click.argument("job", shell_complete=complete.jobs)
+@option(
+    "-memory",
+    "memory_mb",
+    type=click.IntRange(10, 2**31 - 1),
+    default=None,
+    metavar="MB",
+    help="Give this memory to the tasks that have failed.",
+)
+@option("-wait", is_flag=True, help="Wait for the end. Exits 2 if anything fails again.")
+@verbose_option
+@json_option
+@with_session
+def retry(session: Session, job: str, memory_mb: int | None, wait: bool, verbose: bool, as_json: bool) -> int:
+    """Run only the failed allocations of a batch job again, whatever its reschedule block says, then the later steps.
+
+    For a periodic or parameterized job, it does so in all failed launches. A stopped job continues where it was.
+    """
+    stub = resolve.job(session, job)
+    answer = session.call(
+        JOB_RETRY, timeout_s=_RETRY_S, id=stub.id, namespace=stub.namespace, memory_mb=memory_mb or 0
+    )
+    lines = [
+        clean(f'Job "{retried.job_id}" is retried as version {retried.version}') for retried in answer.jobs
+    ]
+    if answer.left:
+        lines.append(f"{answer.left} more launches have failed; run the command again for those.")
+    session.show(answer, lines, as_json=as_json)
+    if not wait:
+        return 0
+    outcomes = [_outcome(session, stub.namespace, retried, verbose=verbose) for retried in answer.jobs]
+    return 0 if not answer.left and set(outcomes) == {Outcome.COMPLETE} else 2
+
+
+def _outcome(session: Session, namespace: str, retried: RetriedJob, *, verbose: bool) -> Outcome:
+    follower = follow.Follower(session, namespace, verbose=verbose)
+    job = follower.fetch(JOB_GET, id=retried.job_id).job
+    return follower.completion(job, retried.version, _FOLLOW_S).outcome

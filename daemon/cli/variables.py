@@ -1,0 +1,28 @@
+"""Words and `-env` options that a command passes on to a task."""
+
+from __future__ import annotations
+
+import os
+
+from daemon.model.errors import InvalidInput
+
+
+def as_text(words: tuple[str, ...]) -> tuple[str, ...]:
+    """Raises: InvalidInput."""
+    try:
+        "".join(words).encode()
+    except UnicodeEncodeError:
+        raise InvalidInput("the command and its variables must be text in UTF-8") from None
+    return words
+
+
+def variables_of(pairs: tuple[str, ...]) -> dict[str, str]:
+    """Raises: InvalidInput."""
+    variables = {}
+    for pair in pairs:
+        name, equals, value = pair.partition("=")
+        if not equals and name not in os.environ:
+            raise InvalidInput(f"-env {name!r}: write KEY=VALUE, or set that variable here")
+        variables[name] = value if equals else os.environ[name]
+        as_text((name, variables[name]))
+    return variables

@@ -1,0 +1,117 @@
+"""The progress and the outcome of batch work, for people. Pure."""
+
+from __future__ import annotations
+
+import shlex
+from collections import deque
+from typing import TYPE_CHECKING
+
+from daemon.api.batch import BatchStatus, InputFailure
+from daemon.cli.text import clean, span
+from daemon.model.wording import many
+
+if TYPE_CHECKING:
+    from daemon.folders.results import OutputFolder
+
+_BAR_CHARS = 24
+#: the pace is that of so many of the latest changes.
+_SAMPLES = 100
+#: of further failures, only the cause is shown.
+_QUOTED_MAX = 20
+_LINES_MAX = 5
+
+
+class Pace:
+    """Estimates the time left. It begins with the first input that ends, so preparing the nodes does not count."""
+
+    def __init__(self) -> None:
+        self._samples: deque[tuple[float, int]] = deque(maxlen=_SAMPLES)
+
+    def seconds_left(self, status: BatchStatus, now_s: float) -> float | None:
+        ended = status.succeeded + status.failed
+        if ended and (not self._samples or self._samples[-1][1] != ended):
+            self._samples.append((now_s, ended))
+        if not self._samples or ended <= self._samples[0][1]:
+            return None
+        first_s, first_ended = self._samples[0]
+        return (status.total - ended) * (now_s - first_s) / (ended - first_ended)
+
+
+def progress_line(status: BatchStatus, seconds_left: float | None) -> str:
+    filled = _BAR_CHARS * (status.succeeded + status.failed) // max(1, status.total)
+    line = f"[{'#' * filled:.<{_BAR_CHARS}}] {status.succeeded}/{status.total} done, {status.failed} failed"
+    if status.running:
+        line += f", {status.running} running"
+    return line if seconds_left is None or status.is_over else f"{line}, {span(round(seconds_left))} left"
+
+
+def avoided_node(failure: InputFailure) -> list[str]:
+    return [f'No input can start on node "{failure.node_name}", so others take them:', *_details(failure)]
+
+
+def outcome(
+    status: BatchStatus, folder: OutputFolder | None = None, path: str = "", *, quotes: bool = True
+) -> list[str]:
+    """`folder`: the results that have arrived at `path`. `quotes`: show the last lines of what has failed."""
+    lines = []
+    for position, failure in enumerate(status.failures):
+        name = repr(failure.input) if failure.input else f'group "{failure.group}"'
+        lines.append(f"Failed: {name} (allocation {failure.alloc_id[:8]} on {failure.node_name})")
+        lines += _details(failure) if quotes and position < _QUOTED_MAX else [f"    {failure.cause}"]
+    if status.failed > len(status.failures):
+        lines.append(f"... and {status.failed - len(status.failures)} more")
+    lines += _failed_starts(status)
+    if status.waits:
+        lines += ["Nothing runs, because:", *(f"    {line}" for line in status.waits)]
+    lines.append(_summary(status))
+    if folder is not None:
+        lines.append(f"Results: {many(folder.files, 'file')} in {path}")
+    return [*map(clean, lines), *_advice(status)]
+
+
+def _details(failure: InputFailure) -> list[str]:
+    return [f"    {failure.cause}", *(f"    | {line}" for line in failure.last_lines[-_LINES_MAX:])]
+
+
+def _failed_starts(status: BatchStatus) -> list[str]:
+    if status.succeeded == status.total:
+        return []
+    by_cause: dict[str, list[InputFailure]] = {}
+    for failure in status.failed_starts:
+        by_cause.setdefault(failure.cause, []).append(failure)
+    lines = []
+    for failures in by_cause.values():
+        nodes = ", ".join(sorted(failure.node_name for failure in failures))
+        lines += [f"The command could not start on {nodes}:", f"    {failures[0].cause}"]
+        lines += [f"    | {line}" for line in failures[0].last_lines]
+    return lines
+
+
+def _summary(status: BatchStatus) -> str:
+    rest = status.total - status.succeeded - status.failed
+    if not status.is_over:
+        state = "is stopping" if status.is_stopped else "is running"
+    elif status.succeeded == status.total:
+        state = "is complete"
+    else:
+        state = "was stopped" if status.is_stopped else "has failed"
+    counts = [f"{status.succeeded} of {status.total} succeeded"]
+    if status.failed:
+        counts.append(f"{status.failed} failed")
+    if status.running:
+        counts.append(f"{status.running} running")
+    if rest > status.running:
+        counts.append(f"{rest - status.running} {'not run' if status.is_over else 'waiting'}")
+    return f'Job "{status.job_id}" {state}: {", ".join(counts)}'
+
+
+def _advice(status: BatchStatus) -> list[str]:
+    if not status.failed and (status.succeeded == status.total or not status.is_over):
+        return []
+    name = shlex.quote(status.job_id)
+    lines = [
+        f"`encamp batch retry {name}` runs only these again; with -upload, it uses your changes to the folder."
+    ]
+    if any(failure.is_out_of_memory for failure in status.failures):
+        lines.append("With -memory MB, they get more memory.")
+    return lines
