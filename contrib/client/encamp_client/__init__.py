@@ -1,0 +1,19 @@
+"""Runs jobs and batch work on an encamp cluster. `encamp help python` is the manual."""
+
+from .client import Client
+from .errors import EncampError, InvalidInput, JobFailed, NotFound, PermissionDenied, Unavailable, WaitTimeout
+from .model import Failure, Job, Status
+
+__all__ = [
+    "Client",
+    "EncampError",
+    "Failure",
+    "InvalidInput",
+    "Job",
+    "JobFailed",
+    "NotFound",
+    "PermissionDenied",
+    "Status",
+    "Unavailable",
+    "WaitTimeout",
+]
