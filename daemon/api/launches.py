@@ -38,4 +38,4 @@ class LaunchListResponse(Answer, frozen=True, kw_only=True):
 # fmt: off
 JOB_LAUNCHES = Operation(
     "Job.Launches", LaunchListRequest, LaunchListResponse, Kind.READ,
-    needs=InNamespace("read-job", of=Target("job")), http="GET /v1/job/{id}/launches")
+    needs=InNamespace("read-job", of=Target("job")), http="GET /v1/encamp/job/{id}/launches")

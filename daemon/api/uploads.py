@@ -166,7 +166,7 @@ UPLOAD_SURVEY = Operation(
     http="PUT /v1/encamp/blobs")
 UPLOAD_WRITE = Operation(
     "Upload.Write", UploadWriteRequest, UploadWriteResponse, Kind.IDEMPOTENT, needs=_MAY_SUBMIT,
-    http="PUT /v1/encamp/blob/{digest}")
+    http="PUT /v1/encamp/blob")
 UPLOAD_PUT = Operation(
     "Upload.Put", UploadPutRequest, UploadResponse, Kind.IDEMPOTENT, needs=_MAY_SUBMIT, http="PUT /v1/encamp/uploads")
 UPLOAD_GET = Operation(

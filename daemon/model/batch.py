@@ -8,7 +8,6 @@ blob, and only then reports the success.
 import re
 
 from daemon.model.base import NS_PER_S, Wire
-from daemon.model.upload import Blob
 
 BATCH_SINCE = 6
 #: every input keeps an allocation in the servers' memory, and the list is part of one log entry.
@@ -34,15 +33,7 @@ class Workspace(Wire, frozen=True, kw_only=True):
     #: relative to the folder; "": the task has none.
     output: str = ""
     #: the node builds the Python environment that the folder declares.
-    python: bool = False
-
-
-class Result(Wire, frozen=True, kw_only=True):
-    """The output of one allocation: a tar archive, which no other result shares. It goes with its allocation."""
-
-    alloc_id: str
-    namespace: str
-    blob: Blob
+    virtualenv: bool = False
 
 
 def is_output_path(path: str) -> bool:

@@ -44,6 +44,14 @@ class Blob(Wire, frozen=True, kw_only=True):
     size: int
 
 
+class TaskResult(Wire, frozen=True, kw_only=True):
+    """The output of one allocation: a tar archive, which no other result shares. It goes with its allocation."""
+
+    alloc_id: str
+    namespace: str
+    blob: Blob
+
+
 class ImageVariant(Wire, frozen=True, kw_only=True):
     """An image for one architecture."""
 

@@ -88,9 +88,10 @@ def _latest_attempts(child: Job, allocs: Iterable[Allocation]) -> list[list[Allo
 
 def _has_succeeded(alloc: Allocation) -> bool:
     """An allocation whose tasks were killed is `complete` too."""
-    if alloc.client_status != ClientStatus.COMPLETE or alloc.server_terminal:
+    if alloc.client_status != ClientStatus.COMPLETE:
         return False
-    may_be_cut_off = alloc.next_allocation or alloc.desired_transition.migrate_disable_placement
+    is_replaced = alloc.server_terminal or alloc.next_allocation
+    may_be_cut_off = is_replaced or alloc.desired_transition.migrate_disable_placement
     return not may_be_cut_off or did_its_work(alloc)
 
 
@@ -102,10 +103,6 @@ def _is_done(tables: Tables, child: Job) -> bool:
     if child.type == JobType.SYSBATCH:
         return bool(attempts) or not child.stop
     done = Counter(tried[0].task_group for tried in attempts)
-    if not child.stop:
-        # the complete allocations of earlier versions may have been collected, but the summary still counts them
-        done.update({name: group.complete for name, group in _counts(tables, child).items()})
-        done.subtract(alloc.task_group for alloc in allocs if alloc.client_status == ClientStatus.COMPLETE)
     return all(done[group.name] >= group.count for group in child.task_groups)
 
 

@@ -16,7 +16,6 @@ from typing import Any
 from daemon.model.alloc import Allocation, AllocBlock, AllocHealth
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.base import decode
-from daemon.model.batch import Result
 from daemon.model.deployment import Deployment
 from daemon.model.disruption import Grant
 from daemon.model.enums import ClientStatus
@@ -32,6 +31,7 @@ from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.server import ServerRecord
 from daemon.model.service import SUSPECTS_SINCE
 from daemon.model.summary import JobSummary
+from daemon.model.upload import TaskResult
 from daemon.model.variable import RootKey, SealedVariable, index_of
 from daemon.state import colocated_runs, job_logs, run_history
 from daemon.state import commands as c
@@ -236,7 +236,7 @@ class State:
     def uploads(self) -> Uploads:
         return Uploads(self._tables)
 
-    def result(self, alloc_id: str) -> Result | None:
+    def result(self, alloc_id: str) -> TaskResult | None:
         return self._tables.results.get(alloc_id)
 
     @property

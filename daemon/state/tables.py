@@ -24,7 +24,6 @@ from daemon.model.alert import LostNode, Reported, Silence, StoredNotifier, Upti
 from daemon.model.authority import Authority
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.backup import BackupRepository
-from daemon.model.batch import Result
 from daemon.model.csi import ControllerCall, CSIAttachment, CSIVolume
 from daemon.model.deployment import Deployment
 from daemon.model.disruption import JobDisruptions
@@ -54,7 +53,7 @@ from daemon.model.server import AuthorityRecord, ServerRecord
 from daemon.model.service import ServiceInstance
 from daemon.model.snapshots import BackupWriter
 from daemon.model.summary import JobSummary
-from daemon.model.upload import Upload
+from daemon.model.upload import TaskResult, Upload
 from daemon.model.usage import FormerNodes
 from daemon.model.variable import RootKey, SealedVariable
 from daemon.model.vault import VaultGrant
@@ -240,7 +239,7 @@ class Tables:
         self.variables = table("variables", SealedVariable, lambda row: row.key, "variables")
         self.intentions = table("intentions", Intention, lambda row: row.key, "intentions")
         self.uploads = table("uploads", Upload, lambda row: row.key, "uploads")
-        self.results = table("results", Result, lambda row: row.alloc_id, "results", _IDS)
+        self.results = table("results", TaskResult, lambda row: row.alloc_id, "results", _IDS)
         for resource in PLAIN_RESOURCES:
             of(resource, resource.row)
         # fmt: on

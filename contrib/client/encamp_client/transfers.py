@@ -38,8 +38,8 @@ def _send(connection: Connection, namespace: str, part: Part) -> None:
             while position <= offset < part.size:
                 content = file.read(min(_PIECE_BYTES, offset - position) or _PIECE_BYTES)
                 if position == offset:
-                    query = {"size": part.size, "offset": offset}
-                    path = f"/v1/encamp/blob/{part.digest}"
+                    query = {"digest": part.digest, "size": part.size, "offset": offset}
+                    path = "/v1/encamp/blob"
                     offset = connection.request("PUT", path, namespace, query=query, content=content).json()[
                         "Offset"
                     ]

@@ -41,9 +41,9 @@ def launches(
         return pairs(items)
     lines = [*pairs([*items, ("Launch Outcomes", _counted(outcomes))]), _COVERAGE]
     if outcomes.failed:
-        lines.append(
-            f"`encamp job status -launches -failed {shlex.quote(answer.job.id)}` lists the failed launches."
-        )
+        name = shlex.quote(answer.job.id)
+        lines.append(f"`encamp job status -launches -failed {name}` lists the failed launches.")
+        lines.append(f"`encamp job retry {name}` runs again what has failed in them.")
     return lines
 
 

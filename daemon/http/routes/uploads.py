@@ -25,8 +25,8 @@ serve(
 
 @route(UPLOAD_WRITE, is_raw=True)
 async def write(exchange: Exchange) -> dict[str, int]:
-    """Store up to 2 MiB of a blob of `size` bytes, from `offset` on. The next piece begins at `Offset`."""
-    blob = Blob(digest=exchange.path["digest"], size=exchange.number("size"))
+    """Store up to 2 MiB of the blob with `digest` and `size`, from `offset` on. The next piece begins at `Offset`."""
+    blob = Blob(digest=exchange.query.get("digest", ""), size=exchange.number("size"))
     data = await in_thread(pack, await read_body(exchange, WRITE_BYTES_MAX))
     piece = Piece(blob=blob, offset=exchange.number("offset"), data=data)
     (offset,) = (await exchange.ask(UPLOAD_WRITE, pieces=(piece,))).offsets

@@ -60,4 +60,4 @@ def _check_workspace(workspace: Workspace, driver: str, report: Report) -> None:
     is_valid = not workspace.output or is_output_path(workspace.output)
     report.need(is_valid, "output", OUTPUT_RULE, 'output = "results"')
     message = "only the driver exec can build a Python environment; a container has that of its image"
-    report.need(not workspace.python or driver == "exec", "python", message)
+    report.need(not workspace.virtualenv or driver == "exec", "virtualenv", message)

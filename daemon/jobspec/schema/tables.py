@@ -665,7 +665,7 @@ WORKSPACE = job_block("workspace", Workspace, DESTRUCTIVE,
     Key("upload", "", ALLOWED, hidden=True),
     Key("output", "A writable folder in it. The servers keep what a successful task has written there.",
         ALLOWED, default="none"),
-    Key("python", "With the driver `exec`, build the Python environment that the folder declares.", ALLOWED),
+    Key("virtualenv", "With the driver `exec`, build the Python environment that the folder declares.", ALLOWED),
 )
 TASK = job_block("task", Task, DESTRUCTIVE, "One program. Directly inside a job, it gets a group of its own name.",
     Key("driver", "The driver that runs it: `docker`, `podman`, `exec`, `raw_exec`, `java`, or a plugin.", LIMITED),

@@ -204,9 +204,7 @@ class AllocCore:
                 is_last = len(self._tasks_with(Role.MAIN)) == 1
                 return [CancelTimer(timer=Timer.MAX_RUN)] if is_last and self.spec.max_run_ns else []
             case i.RunTooLong():
-                if not self.ending:
-                    self._fail(Cause.TIME_LIMIT, "It ran longer than max_run_duration allows")
-                    self._begin_kill(task_events.max_run(now_ns, self.spec.max_run_ns), why="")
+                self._exceed_run_limit(now_ns)
                 return []
             case i.HealthyLongEnough():
                 if (
@@ -288,6 +286,11 @@ class AllocCore:
     def _prepare(self) -> list[Effect]:
         self._set(phase=AllocPhase.PREPARING)
         return [Prepare()]
+
+    def _exceed_run_limit(self, now_ns: int) -> None:
+        if not self.ending:
+            self._fail(Cause.TIME_LIMIT, "It ran longer than max_run_duration allows")
+            self._begin_kill(task_events.max_run(now_ns, self.spec.max_run_ns), why="")
 
     def _max_run_timer(self, now_ns: int) -> list[Effect]:
         if not self.spec.max_run_ns:

@@ -11,11 +11,11 @@ from daemon.api.jobs import JobRequest
 from daemon.api.uploads import BlobResponse, ServerReadBlobRequest
 from daemon.jobspec.validate import errors, validate_job
 from daemon.model.alloc import Allocation
-from daemon.model.batch import Result
 from daemon.model.enums import JobType, Trigger
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import Job
 from daemon.model.job_kinds import is_parent
+from daemon.model.upload import TaskResult
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import own_alloc
 from daemon.server.context import ServerContext
@@ -123,7 +123,7 @@ class BatchEndpoints(AdmittingEndpoints):
         job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
         if job is None or not job.has_workspace:
             raise PermissionDenied(f"allocation {alloc.id} has no workspace")
-        result = Result(alloc_id=alloc.id, namespace=alloc.namespace, blob=request.piece.blob)
+        result = TaskResult(alloc_id=alloc.id, namespace=alloc.namespace, blob=request.piece.blob)
         if state.result(alloc.id) == result:
             return api.ResultWriteResponse(index=state.index, offset=result.blob.size)
         offset = await self._blobs.service().write_result(alloc.namespace, request.piece)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from daemon.model.batch import BATCH_SINCE, Result
+from daemon.model.batch import BATCH_SINCE
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
+from daemon.model.upload import TaskResult
 from daemon.state.commands.base import Command
 
 
@@ -28,4 +29,4 @@ class ResultPut(Command, frozen=True, kw_only=True):
 
     since: ClassVar[int] = BATCH_SINCE
 
-    result: Result
+    result: TaskResult

@@ -92,6 +92,11 @@ ClientNetwork.Check                 -
 ClientNetwork.Status                -
 Node.ReportNetwork                  -                            node
 Node.WatchNetwork                   -                            node
+Batch.JobFile                       register-job                 operator
+Batch.ReadResult                    read-fs                      operator
+Batch.Status                        read-job                     operator reader
+Job.Retry                           evaluate-job                 operator
+Node.WriteResult                    -                            node
 Node.GetUpload                      -                            node
 Node.ReadBlob                       -                            node
 Server.BlobBacklog                  -

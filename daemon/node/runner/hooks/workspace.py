@@ -49,7 +49,7 @@ class WorkspaceHook(TaskHook):
             key_of(alloc.namespace, workspace.upload), alloc.id, self._fetch
         )
         mounts = [Mount(host_path=str(folder), task_path=WORK_DIR, read_only=True)]
-        if workspace.python:
+        if workspace.virtualenv:
             await end_build(context)
             environment = await python_environment(context, start, folder)
             mounts.append(Mount(host_path=str(environment), task_path=PYTHON_DIR, read_only=True))
@@ -97,7 +97,7 @@ class WorkspaceHook(TaskHook):
         return ""
 
     async def stop(self) -> None:
-        if self._workspace.python and not self._is_prepared:
+        if self._workspace.virtualenv and not self._is_prepared:
             await end_build(self.context)
         await in_thread(self._output.remove)
         await self.context.deps.workspaces().release(self.context.placed().alloc.id)

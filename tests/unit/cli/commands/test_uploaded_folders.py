@@ -14,8 +14,9 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.cli.uploads import folder_parts
 from daemon.cli.uploads.folders import read_folders
+from daemon.folders import FolderError
+from daemon.folders import parts as folder_parts
 from daemon.model.artifact import Artifact
 from daemon.model.errors import InvalidInput
 from daemon.model.scopes import Namespace
@@ -52,8 +53,12 @@ def stored_job(servers, namespace=""):
     return servers.session(namespace).call(api.JOB_GET, id="site").job
 
 
+def parts_of(folder):
+    return folder_parts.read_parts(folder_parts.all_files(str(folder)))
+
+
 def archive_of(folder):
-    parts = folder_parts.read_parts(str(folder))
+    parts = parts_of(folder)
     return tarfile.open(fileobj=io.BytesIO(b"".join(part.open().read() for part in parts)))
 
 
@@ -155,21 +160,21 @@ def test_the_archive_has_modes_links_and_empty_folders_but_no_repository(project
 
 def test_a_pipe_and_too_many_files_are_refused(project, monkeypatch):
     os.mkfifo(project / "dist" / "pipe")
-    with pytest.raises(InvalidInput, match="is a device, a pipe or a socket"):
-        folder_parts.read_parts(str(project / "dist"))
+    with pytest.raises(FolderError, match="is a device, a pipe or a socket"):
+        parts_of(project / "dist")
     monkeypatch.setattr(folder_parts, "ENTRIES_MAX", 2)
-    with pytest.raises(InvalidInput, match="more than 2 files"):
-        folder_parts.read_parts(str(project / "dist"))
+    with pytest.raises(FolderError, match="more than 2 files"):
+        parts_of(project / "dist")
 
 
 @pytest.mark.parametrize("count", [2000, pytest.param(50_000, marks=pytest.mark.long)])
 def test_a_large_folder_has_few_parts_and_a_change_touches_few_of_them(tmp_path, count):
     for number in range(count):
         (tmp_path / f"{number}.js").write_bytes(noise(number % 3000, number))
-    before = {part.blob for part in folder_parts.read_parts(str(tmp_path))}
+    before = {part.digest for part in parts_of(tmp_path)}
     (tmp_path / "77.js").write_text("changed")
     (tmp_path / "1000a.js").write_text("new")
-    after = {part.blob for part in folder_parts.read_parts(str(tmp_path))}
+    after = {part.digest for part in parts_of(tmp_path)}
     assert 100 < len(after) <= 512
     assert len(after - before) <= 4
 

@@ -46,7 +46,7 @@ LEAST = {
         Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
         Node.ReportUnlistedVolume
         Agent.SuspendTasks ClientNetwork.Check ClientNetwork.Status Node.ReportNetwork Node.WatchNetwork
-        Node.RegistryCredentials Node.ReadEncryptedEnv
+        Node.RegistryCredentials Node.ReadEncryptedEnv Node.WriteResult
         Node.GetUpload Node.ReadBlob Server.BlobBacklog Server.HoldBlobs Server.ReadBlob Server.WriteBlobs
         Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
         Node.UpdateStatus Node.UpdateStatuses Node.SignMesh Node.WatchMesh Node.WatchIngress Node.ReportLoad
@@ -61,23 +61,23 @@ LEAST = {
         Alloc.GetAlloc Alloc.List Allocations.Checks Allocations.Stats Deployment.Allocations
         Deployment.GetDeployment Deployment.List Eval.GetEval Eval.List Event.Stream Job.Deployments Job.GetJob
         Image.Check Job.Failures Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
-        Upload.Get Upload.List Env.List
+        Upload.Get Upload.List Env.List Batch.Status
         Job.LatestDeployment Job.Launches Job.Validate Job.Why Service.Get Service.List
         Rollout.Get Allocations.Traffic Connect.Status Vault.GetAuthority Vault.ListGrants""",
     "read-job-scaling": "Job.ScaleStatus",
     "list-scaling-policies": "Scaling.ListPolicies",
     "read-scaling-policy": "Scaling.GetPolicy",
     "read-logs": "FileSystem.Logs LogArchive.List LogArchive.Read Route.Logs",
-    "read-fs": "FileSystem.List FileSystem.Stat FileSystem.Stream",
+    "read-fs": "Batch.ReadResult FileSystem.List FileSystem.Stat FileSystem.Stream",
     "plan-job": "Job.Plan",
     "read-job revert-job": "Job.PlanRollback",
     "register-job": """Allocations.PullImage HostVolume.Release Job.Register Rollout.Stage Route.Retry
-        Registry.List Registry.Login Registry.Logout Env.Change Env.Reveal
+        Registry.List Registry.Login Registry.Logout Env.Change Env.Reveal Batch.JobFile
         Image.Hosts Image.Prepare Upload.Delete Upload.Put Upload.Survey Upload.Write""",
     "unblock-deployment": "Deployment.Unblock Rollout.Unblock",
     "deregister-job": "Job.Deregister",
     "revert-job": "Job.PlanDataRevert Job.Revert Job.RevertWithData",
-    "evaluate-job": "Job.Evaluate",
+    "evaluate-job": "Job.Evaluate Job.Retry",
     "stable-job": "Job.Stable",
     "tag-job-version": "Job.TagVersion",
     "silence-alerts": "Alert.SilenceInNamespace",
@@ -134,7 +134,7 @@ NEEDS = {name: least for least, names in LEAST.items() for name in names.split()
 #: what only a node's own role calls: the agent of a node does not forward it.
 OF_NODES = """HTTPS.Sign HTTPS.Watch Node.IssueCertificate Node.ReadCatalog
     Node.LogOwners Node.ReportNetwork Node.WatchNetwork
-    Node.GetUpload Node.ReadBlob
+    Node.GetUpload Node.ReadBlob Node.WriteResult
     Node.RegistryCredentials Node.ReadEncryptedEnv
     Alloc.GetAllocs Node.FetchDisk Node.GetClientAllocs Node.ReadSources Node.Register Node.ReportVolume
     Node.SignIdentities Node.TakeTurn Node.UpdateAlloc Node.UpdateStatus

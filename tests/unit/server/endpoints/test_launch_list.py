@@ -115,14 +115,16 @@ async def test_all_launches_are_counted_and_listed_with_their_input_and_cause(ki
     assert Counter(launch.outcome for launch in answer.launches) == counts
 
     http = HttpKit(kit)
-    failed = await http.get("/v1/job/fan/launches?outcome=failed")
+    failed = await http.get("/v1/encamp/job/fan/launches?outcome=failed")
     assert failed["Counts"] == {"Queued": 2, "Running": 1, "Complete": 33, "Failed": 3, "Stopped": 1}
     assert [launch["Meta"] for launch in failed["Launches"]] == [{"input": text} for text in ("1", "3", "34")]
     assert all("Exit Code: 7" in launch["Cause"] for launch in failed["Launches"])
 
-    first = await http.send("GET", "/v1/job/fan/launches?outcome=failed&per_page=2")
+    first = await http.send("GET", "/v1/encamp/job/fan/launches?outcome=failed&per_page=2")
     token = first.headers["x-nomad-nexttoken"]
-    second = await http.send("GET", f"/v1/job/fan/launches?outcome=failed&per_page=2&next_token={token}")
+    second = await http.send(
+        "GET", f"/v1/encamp/job/fan/launches?outcome=failed&per_page=2&next_token={token}"
+    )
     assert first.json["Counts"] == failed["Counts"] and "x-nomad-nexttoken" not in second.headers
     assert first.json["Launches"] + second.json["Launches"] == failed["Launches"]
 
