@@ -68,9 +68,10 @@ class JobProgress:
         still_open = []
         completions = []
         for alloc in allocs:
+            complete_before = self.tallies[alloc.task_group].complete
             if not self._settled(alloc):
                 still_open.append(alloc)
-            elif self._counts(alloc) and did_its_work(alloc):
+            elif self.tallies[alloc.task_group].complete > complete_before:
                 completions.append(Completion(alloc.modify_index, alloc.id))
         self._completions += sorted(completions)
         self.open_ids = dict.fromkeys(alloc.id for alloc in still_open)
@@ -110,7 +111,7 @@ class JobProgress:
         return True
 
     def completed_after(self, index: int) -> list[str]:
-        """The ids of the allocations that have completed after this index of the state."""
+        """The ids of the allocations that have completed after this index of the state; one for each number."""
         start = bisect_right(self._completions, index, key=lambda completion: completion.modify_index)
         return [completion.alloc_id for completion in self._completions[start:]]
 

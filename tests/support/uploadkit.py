@@ -115,9 +115,16 @@ class Servers:
         result: T = self.run(until(what, condition, limit_s))
         return result
 
-    def start(self, count: int = 1, level: int = 6, limit_mb: int = 10240, **options: Any) -> Servers:
+    def start(
+        self,
+        count: int = 1,
+        level: int = 6,
+        limit_mb: int = 10240,
+        result_limit_mb: int = 10240,
+        **options: Any,
+    ) -> Servers:
         names = tuple("abcde"[:count])
-        self._limit_mb = limit_mb
+        self._limits = {"upload_limit_mb": limit_mb, "result_limit_mb": result_limit_mb}
         for name in names:
             self.add(name, retry_join=names, bootstrap_expect=count, level=level, **options)
         self.until(
@@ -130,7 +137,7 @@ class Servers:
     def add(self, name: str, **cluster: Any) -> Host:
         async def start() -> Host:
             host = self.network.hosts[name] = Host(self.network, name, self.directory / name, **cluster)
-            settings = replace(host.config.server, upload_limit_mb=self._limit_mb)
+            settings = replace(host.config.server, **self._limits)
             host.config = replace(host.config, server=settings)
             host.server = host._server()
             return await host.start()

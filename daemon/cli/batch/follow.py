@@ -66,7 +66,11 @@ class BatchFollower:
         except (Unavailable, DeadlineExceeded) as error:
             raise Unavailable(f"{error.message}. The job continues; {resume} follows it again") from None
         report = views.outcome(status, self._folder, self._output, quotes=self._live is None)
-        self._session.show(status, report, as_json=as_json)
+        if self._live is None:
+            self._session.show(status, report, as_json=as_json)
+        else:
+            # standard output is the program's
+            self._session.console.note("\n".join(report))
         for conflict in self._folder.conflicts if self._folder is not None else ():
             self._session.console.warn(clean(str(conflict)))
         if self._lost:

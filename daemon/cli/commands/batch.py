@@ -6,6 +6,7 @@ import glob
 import os
 import shlex
 import sys
+import time
 from pathlib import PurePath
 from typing import Any
 
@@ -30,6 +31,9 @@ from daemon.model.job import Job
 from daemon.model.wording import many
 
 _SUBMIT_S = 60.0
+#: longer than a task has between SIGTERM and SIGKILL.
+_STOP_S = 60.0
+_POLL_S = 0.25
 #: more than a valid list of inputs has.
 _LIST_BYTES_MAX = 16 << 20
 
@@ -119,6 +123,7 @@ def run(
     Each input gets 512 MB and half a CPU by default. Exits 2 unless all inputs have succeeded. The job continues when
     you press Ctrl-C. Put options before COMMAND.
     """
+    session.console.progress_to_stderr = True
     _check_words(words, pattern)
     output = _relative(output)
     inputs = _inputs(pattern, list_file, output)
@@ -245,6 +250,7 @@ def retry(
     """
     stub = resolve.job(session, name)
     session = session.within(stub.namespace)
+    session.console.progress_to_stderr = True
     job = session.call(JOB_GET, id=stub.id).job
     before = session.call(BATCH_STATUS, id=job.id)
     upload_id = _upload_again(session, job) if upload else ""
@@ -279,15 +285,18 @@ def _upload_again(session: Session, job: Job) -> str:
 @name_argument
 @with_session
 def cancel(session: Session, name: str) -> None:
-    """Stop a job. Its results stay, and `batch retry` continues it."""
+    """Stop a job, and wait for its tasks to end. Its results stay, and `batch retry` continues it."""
     stub = resolve.job(session, name)
     # only this refuses a job that is no batch work
-    before = session.call(BATCH_STATUS, id=stub.id, namespace=stub.namespace)
-    if before.is_over:
+    progress = session.call(BATCH_STATUS, id=stub.id, namespace=stub.namespace)
+    if progress.is_over:
         session.console.line(clean(f'Job "{stub.id}" has ended already.'))
         return
     session.call(JOB_DEREGISTER, id=stub.id, namespace=stub.namespace)
-    session.console.line(
-        clean(f'Job "{stub.id}" stops after {before.succeeded} of {before.total}; ')
-        + f"`encamp batch retry {shlex.quote(stub.id)}` continues it."
-    )
+    until_s = time.monotonic() + _STOP_S
+    with session.console.patience("its tasks to end"):
+        while not progress.is_over and time.monotonic() < until_s:
+            time.sleep(_POLL_S)
+            progress = session.call(BATCH_STATUS, id=stub.id, namespace=stub.namespace)
+    session.console.line(clean(views.summary(progress)))
+    session.console.line(clean(f"`encamp batch retry {shlex.quote(stub.id)}` continues it."))

@@ -63,7 +63,7 @@ def outcome(
     lines += _failed_starts(status)
     if status.waits:
         lines += ["Nothing runs, because:", *(f"    {line}" for line in status.waits)]
-    lines.append(_summary(status))
+    lines.append(summary(status))
     if folder is not None:
         lines.append(f"Results: {many(folder.files, 'file')} in {path}")
     return [*map(clean, lines), *_advice(status)]
@@ -87,7 +87,7 @@ def _failed_starts(status: BatchStatus) -> list[str]:
     return lines
 
 
-def _summary(status: BatchStatus) -> str:
+def summary(status: BatchStatus) -> str:
     rest = status.total - status.succeeded - status.failed
     if not status.is_over:
         state = "is stopping" if status.is_stopped else "is running"

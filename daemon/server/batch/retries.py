@@ -25,6 +25,9 @@ def failed_jobs(state: State, job: Job) -> list[Job]:
     if job.type not in _BATCH:
         raise InvalidInput(f'job "{job.id}" is a {job.type} job; `encamp job restart {quoted}` restarts it')
     if not is_parent(job):
+        if job.stop and not all(alloc.client_terminal for alloc in state.allocs_by_job(*job.key)):
+            # a task may still finish its work, which would then be done twice
+            raise Conflict(f'job "{job.id}" is still stopping; try again when its tasks have ended')
         if not _lacks_work(state, job):
             raise Conflict(f'job "{job.id}" has nothing that has failed', reason="nothing_failed")
         return [job]
@@ -81,7 +84,7 @@ def _lacks_work(state: State, job: Job) -> bool:
     allocs = _counted(state, job)
     if _failed(allocs):
         return True
-    if job.status is not JobStatus.DEAD:
+    if job.status is not JobStatus.DEAD and not job.stop:
         return False
     if job.type is JobType.SYSBATCH:
         return job.stop or is_unfinished(state, job)

@@ -95,7 +95,7 @@ def _cause(job: Job, alloc: Allocation, task: TaskState) -> str:
         return f"it ran longer than its limit of {format_duration(group.max_run_duration_ns)}"
     if alloc.imposed_ending:
         return alloc.imposed_ending
-    if alloc.server_terminal:
+    if alloc.server_terminal and not task.failed:
         return "it was stopped by a drain, or with `alloc stop`"
     if task.had_oom_kill:
         limits = (task.memory_max_mb or task.memory_mb for task in alloc.allocated_resources.tasks.values())

@@ -1,0 +1,228 @@
+"""`encamp batch` with a real agent: inputs, results, limits, signals, and Python environments that uv builds."""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+from contextlib import contextmanager
+
+import pytest
+
+from contrib.cluster import local
+from tests.support.engine import new_engine
+from tests.support.harness import LIMIT_S, environment, wait_for
+from tests.support.images import BUSYBOX
+from tests.support.podman import podman_engine
+from tests.support.small_wheels import wheel
+
+__all__ = ["podman_engine"]
+pytestmark = [pytest.mark.root, pytest.mark.runc, pytest.mark.timeout(300)]
+
+NAMES = ["plain", "two words", 'it\'s "quoted"', "line\nbreak", "${NOMAD_JOB_ID}", "-rf", "grüße"]
+UPPER = """
+import pathlib, sys
+(source,) = map(pathlib.Path, sys.argv[1:])
+if source.read_text() == "bad":
+    sys.exit(f"cannot read {source.name}")
+pathlib.Path("results", source.name).write_text(source.read_text().upper())
+"""
+
+
+class Project:
+    def __init__(self, agent):
+        self.agent = agent
+        self.folder = agent.directory / "project"
+        self.env = environment() | {"ENCAMP_ADDR": f"ipc://{agent.socket}"}
+
+    def write(self, files):
+        for name, text in files.items():
+            (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.folder / name).write_text(text)
+
+    def batch(self, *words, code=0, stdin=None):
+        self.folder.mkdir(exist_ok=True)
+        command = [sys.executable, "-m", "daemon.cli.main", "batch", *words]
+        done = local.execute(command, env=self.env, cwd=self.folder, input=stdin, timeout=120)
+        assert done.returncode == code, f"{done.stdout}\n{done.stderr}\n{self.agent.tail()}"
+        return done.stdout
+
+    @contextmanager
+    def started(self, *words):
+        command = [sys.executable, "-m", "daemon.cli.main", "batch", *words]
+        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
+        with subprocess.Popen(command, env=self.env, cwd=self.folder, **pipes) as process:
+            try:
+                yield process
+            finally:
+                process.kill()
+
+    def results(self):
+        top = self.folder / "results"
+        return {str(path.relative_to(top)): path.read_text() for path in top.rglob("*") if path.is_file()}
+
+    def allocs(self, job):
+        return self.agent.json("job", "allocs", "-json", job)
+
+    def builds(self, job):
+        allocs = (self.agent.json("alloc", "status", "-json", alloc["ID"]) for alloc in self.allocs(job))
+        return sum(json.dumps(alloc).count("Building the Python environment") > 0 for alloc in allocs)
+
+
+@pytest.fixture
+def project(dev_agent):
+    return Project(dev_agent)
+
+
+def test_failed_inputs_are_retried_alone_and_all_results_arrive(project):
+    project.write({"main.py": UPPER, ".gitignore": "inputs/\n", "inputs/broken": "bad"})
+    project.write({f"inputs/{name}": name for name in NAMES})
+    words = ("-name", "upper", "-each", "inputs/*", "-output", "results", "--", "python", "main.py", "{}")
+    said = project.batch("run", *words, code=2)
+    assert "Failed: 'inputs/broken'" in said
+    assert "| cannot read broken" in said
+    assert "7 of 8 succeeded, 1 failed" in said
+    expected = {name: name.upper() for name in NAMES}
+    assert project.results() == expected
+
+    project.write({"inputs/broken": "repaired"})
+    assert "8 of 8 succeeded" in project.batch("retry", "-upload", "upper")
+    assert project.results() == expected | {"broken": "REPAIRED"}
+    assert len(project.allocs("upper")) == 9
+
+
+def test_a_single_run_shows_its_output_and_sees_no_secret_and_writes_only_its_output(project):
+    project.write({".env": "KEY=secret", ".gitignore": "*.log\n", "old.log": "", "results/earlier": "kept"})
+    script = "ls -A . results; id -u; touch x 2>/dev/null || echo read-only; echo new >results/new"
+    listing = project.batch("run", "-output", "results", "--", "sh", "-c", script).split()
+    assert listing[:4] == [".:", ".gitignore", "results", "results:"]
+    assert listing[4] != "0"
+    assert listing[5:] == ["read-only"]
+    assert project.results() == {"earlier": "kept", "new": "new\n"}
+
+
+def test_a_killed_worker_and_a_slow_input_fail_once_and_more_memory_helps(project):
+    script = """case $1 in
+        slow) test -e fast || sleep 600;;
+        hungry) python -c 'b"x" * (150 << 20)'; true;;
+    esac"""
+    words = (
+        "-name",
+        "limits",
+        "-each-line",
+        "-",
+        "-memory",
+        "64",
+        "-timeout",
+        "5s",
+        "sh",
+        "-c",
+        script,
+        "sh",
+    )
+    said = project.batch("run", *words, stdin="slow\nhungry\nfine\n", code=2)
+    assert "it ran longer than its limit of 5s" in said
+    assert "lack of memory (OOM); the limit is 64 MB" in said
+    assert len(project.allocs("limits")) == 3
+    project.write({"fast": ""})
+    assert "3 of 3 succeeded" in project.batch("retry", "-upload", "-memory", "300", "limits")
+
+
+def test_sigterm_reaches_a_program_behind_a_shell_and_a_cancelled_job_continues(project):
+    program = """
+import os, signal, sys
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(print("checkpoint")))
+print("ready")
+os.path.exists("go") or signal.pause()
+"""
+    project.write({"main.py": program})
+    with project.started("run", "-name", "long", "--", "sh", "-c", "python main.py; echo after") as command:
+        assert command.stdout.readline() == "ready\n"
+        command.send_signal(signal.SIGINT)
+        assert command.wait(LIMIT_S) == 130
+        assert "encamp batch results long" in command.stderr.read()
+    project.batch("cancel", "long")
+    assert "was stopped: 0 of 1 succeeded" in project.batch("results", "long", code=2)
+    assert "checkpoint" in project.agent.run("alloc", "logs", project.allocs("long")[0]["ID"]).stdout
+    project.write({"go": ""})
+    assert "1 of 1 succeeded" in project.batch("retry", "-upload", "long")
+
+
+@pytest.mark.parametrize("declaration", ["requirements.txt", "pyproject.toml"])
+def test_the_environment_is_built_once_and_is_read_only(project, declaration):
+    project.folder.mkdir()
+    wheel(project.folder / "wheels", "shout", "1.0", {"shout.py": "def shout(text): return text + '!'"})
+    texts = {
+        "requirements.txt": "shout==1.0\n",
+        "pyproject.toml": '[project]\nname = "work"\nversion = "1"\ndependencies = ["shout"]\n',
+    }
+    program = """
+import os, shout, sys
+assert not os.access(shout.__file__, os.W_OK)
+open(f"results/{sys.argv[1]}", "w").write(shout.shout(sys.argv[1]))
+"""
+    project.write({declaration: texts[declaration], "main.py": program})
+    project.write({"uv.toml": 'no-index = true\nfind-links = ["wheels"]\n'})
+    words = ("-each-line", "-", "-output", "results", "python", "main.py")
+    project.batch("run", "-name", "first", *words, stdin="a\nb\nc\n")
+    assert project.results() == {"a": "a!", "b": "b!", "c": "c!"}
+    project.batch("run", "-name", "second", *words, stdin="d\n")
+    assert project.builds("first")
+    assert not project.builds("second")
+
+
+def test_a_failed_build_and_a_missing_program_fail_once(project):
+    lines = "".join(f"{number}\n" for number in range(100))
+    said = project.batch("run", "-name", "typo", "-each-line", "-", "pyhton", stdin=lines, code=2)
+    assert said.count("could not start") == 1
+    assert "pyhton" in said
+    project.write({"requirements.txt": "--no-index\nno-such-library\n"})
+    said = project.batch("run", "-name", "lib", "-each-line", "-", "python", "-V", stdin=lines, code=2)
+    assert said.count("the Python environment could not be built") == 1
+    assert "no-such-library" in said
+    assert len(project.allocs("lib")) <= 4 * os.cpu_count()
+
+
+def test_two_writers_of_one_file_are_kept_and_a_link_is_no_result(project):
+    script = "if [ $1 = link ]; then ln -s /etc/passwd results/x; else echo $1 >results/same; fi"
+    words = ("-each-line", "-", "-output", "results", "sh", "-c", script, "sh")
+    said = project.batch("run", *words, stdin="a\nb\nlink\n", code=2)
+    assert "its output was not stored: 'x' is a link" in said
+    assert project.results() == {"same": "a\n", "encamp-conflicts/1/same": "b\n"}
+
+
+def test_inputs_outlast_a_killed_agent_and_run_once(make_agent):
+    agent = make_agent("server { enabled = true }\nclient { enabled = true }", dev=False).start()
+    project = Project(agent)
+    script = "sleep 2; echo $1 >results/$1"
+    words = ("-name", "steady", "-detach", "-each-line", "-", "-output", "results", "sh", "-c", script, "sh")
+    project.batch("run", "-max-running", "2", *words, stdin="a\nb\nc\n")
+    wait_for("two inputs", lambda: len(agent.running("steady")) == 2)
+    agent.kill()
+    agent.start()
+    project.batch("results", "steady")
+    assert project.results() == {name: f"{name}\n" for name in "abc"}
+    assert len(project.allocs("steady")) == 3
+
+
+@pytest.fixture(
+    params=[pytest.param(name, marks=getattr(pytest.mark, name)) for name in ("docker", "podman")]
+)
+def engine_agent(request, make_agent):
+    if request.param == "docker":
+        with new_engine() as engine:
+            yield make_agent(f'plugin "docker" {{\n config {{ endpoint = "{engine.endpoint}" }}\n}}').start()
+    else:
+        endpoint = request.getfixturevalue("podman_engine").endpoint
+        config = f'plugin "podman" {{\n config {{ socket_path = "{endpoint}" }}\n}}\n'
+        yield make_agent(
+            config + 'plugin "docker" {\n config { endpoint = "unix:///nonexistent" }\n}'
+        ).start()
+
+
+def test_an_image_gets_the_folder_and_returns_results(engine_agent):
+    project = Project(engine_agent)
+    project.write({f"inputs/{name}": name for name in NAMES[:5]})
+    words = ("-image", BUSYBOX, "-each", "inputs/*", "-output", "results", "--", "cp", "{}", "results/")
+    project.batch("run", *words)
+    assert project.results() == {name: name for name in NAMES[:5]}

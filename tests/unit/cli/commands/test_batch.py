@@ -1,0 +1,198 @@
+"""`encamp batch` with real servers in virtual time, and a played node that sends real results."""
+
+import json
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.api.access import Caller, Role
+from daemon.cli.batch import follow
+from daemon.model.enums import ClientStatus, TaskStateName
+from daemon.model.errors import InvalidInput, PermissionDenied
+from daemon.model.node import DriverInfo
+from daemon.model.scopes import Namespace
+from daemon.model.tasks import EventType, TaskEvent, TaskState
+from daemon.node.disk.layout import AllocLayout
+from daemon.node.identity import Identity
+from daemon.node.workspaces.output import Output
+from daemon.node.workspaces.results import ResultSender
+from daemon.server.controllers.gc import rules as gc_rules
+from tests.support.uploadkit import DAY_S, noise
+from tests.support.uploadkit import servers as servers
+
+RUN = ("batch", "run", "-name", "work", "-each", "inputs/*", "-output", "results")
+DONE = TaskState(
+    state=TaskStateName.DEAD,
+    started_at_ns=1,
+    finished_at_ns=2,
+    events=(TaskEvent(type=EventType.TERMINATED, time_ns=2),),
+)
+
+
+class Worker:
+    """A node with the driver exec."""
+
+    def __init__(self, servers, directory):
+        self.servers = servers
+        self.directory = directory
+        node = servers.add_node()
+        self.node = replace(node, drivers={"exec": DriverInfo(detected=True, healthy=True)})
+        servers.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=self.node))
+        self.own = {"node_id": node.id, "secret_id": node.secret_id}
+
+    def allocs(self):
+        state = self.servers.leader.log.state
+        placed = self.servers.until(
+            "placements", lambda: [alloc for alloc in state.allocs() if not alloc.terminal]
+        )
+        return sorted(placed, key=lambda alloc: alloc.index)
+
+    async def call(self, method, request, *, timeout_s):
+        host = next(host for host in self.servers.hosts if not host.is_cut)
+        return await host.call(method, request, Caller(Role.NODE, node_id=self.node.id), timeout_s)
+
+    def send(self, alloc, content):
+        (self.directory / alloc.id / "main" / "private").mkdir(parents=True, exist_ok=True)
+        output = Output(AllocLayout(self.directory, alloc.id), "main")
+        (output.create() / f"{alloc.index}.out").write_bytes(content)
+        self.servers.run(ResultSender(Identity(**self.own), self).send(alloc.id, output, lambda: True))
+
+    def complete(self, alloc, content):
+        self.send(alloc, content)
+        update = replace(alloc, client_status=ClientStatus.COMPLETE, task_states={"main": DONE})
+        self.servers.call(api.NODE_UPDATE_ALLOC, api.NodeUpdateAllocRequest(updates=(update,), **self.own))
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch, servers):
+    folder = tmp_path / "project"
+    (folder / "inputs").mkdir(parents=True)
+    for name in "ab":
+        (folder / "inputs" / name).write_text(name)
+    monkeypatch.chdir(folder)
+    monkeypatch.setattr(follow, "time", SimpleNamespace(sleep=servers.sleep, monotonic=servers.loop.time))
+    return folder
+
+
+def result_files(servers):
+    return [path for path in servers.files() if path.parent.name != "default"]
+
+
+def test_results_outlast_the_leader_and_go_with_their_job(servers, encamp, project, tmp_path):
+    worker = Worker(servers.start(3), tmp_path)
+    assert encamp(*RUN, "-detach", "true").out == "work\n"
+    first, second = worker.allocs()
+    worker.complete(first, noise(3 << 20))
+    leader = servers.leader
+    leader.is_cut = True
+    worker.complete(second, b"small")
+    fetched = encamp("batch", "results", "-json", "work")
+    assert (fetched.code, json.loads(fetched.out)["Succeeded"]) == (0, 2)
+    assert (project / "results/0.out").read_bytes() == noise(3 << 20)
+    assert (project / "results/1.out").read_bytes() == b"small"
+
+    leader.is_cut = False
+    servers.until("copies on all servers", lambda: len(result_files(servers)) == 6)
+    assert encamp("job", "stop", "-purge", "-yes", "work").code == 0
+    servers.until("their removal", lambda: not result_files(servers), 3 * DAY_S)
+
+
+def test_a_job_with_results_outlasts_garbage_collection_for_its_time(
+    servers, encamp, project, tmp_path, monkeypatch
+):
+    worker = Worker(servers.start(), tmp_path)
+    encamp(*RUN, "-detach", "true")
+    for alloc in worker.allocs():
+        worker.complete(alloc, b"x")
+    servers.sleep(5)
+    encamp("system", "gc")
+    assert encamp("batch", "results", "work").code == 0
+    assert len(list((project / "results").iterdir())) == 2
+    monkeypatch.setattr(gc_rules, "RESULTS_KEPT_NS", 0)
+    encamp("system", "gc")
+    assert encamp("batch", "status", "work").code == 1
+
+
+def test_a_result_of_an_input_that_has_not_succeeded_does_not_arrive(servers, encamp, project, tmp_path):
+    worker = Worker(servers.start(), tmp_path)
+    encamp(*RUN, "-detach", "true")
+    first, second = worker.allocs()
+    worker.complete(first, b"x")
+    worker.send(second, b"y")
+    assert encamp("batch", "results", "-no-wait", "work").code == 2
+    assert [path.name for path in (project / "results").iterdir()] == ["0.out"]
+
+
+def test_a_damaged_result_is_replaced_by_another_servers_copy(servers, encamp, project, tmp_path):
+    worker = Worker(servers.start(3), tmp_path)
+    encamp(*RUN, "-detach", "true")
+    for alloc in worker.allocs():
+        worker.complete(alloc, b"right")
+    servers.until("copies on all servers", lambda: len(result_files(servers)) == 6)
+    for path in result_files(servers)[:2]:
+        path.write_bytes(path.read_bytes().replace(b"right", b"wrong"))
+    assert encamp("batch", "results", "work").code == 0
+    assert [path.read_bytes() for path in (project / "results").iterdir()] == [b"right"] * 2
+
+
+def test_results_have_a_limit_and_come_only_from_their_node(servers, encamp, project, tmp_path):
+    worker = Worker(servers.start(result_limit_mb=1), tmp_path)
+    encamp(*RUN, "-detach", "true")
+    first, second = worker.allocs()
+    worker.complete(first, noise(600_000))
+    with pytest.raises(InvalidInput, match="raise `result_limit_mb`"):
+        worker.send(second, noise(600_000))
+    worker.node = servers.add_node("n2")
+    worker.own = {"node_id": worker.node.id, "secret_id": worker.node.secret_id}
+    with pytest.raises(PermissionDenied):
+        worker.send(second, b"forged")
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        (("-each", "*.csv", "true"), "matches no file"),
+        (("-each", "inputs/a", "inputs/b", "--", "true"), "put it in quotes"),
+        (("-each", "inputs/*"), "name the command"),
+        (("cat", "{}"), "there are no inputs"),
+        (("-each-line", "many", "true"), "at most 20,000"),
+        (("-each-line", "missing", "true"), "missing"),
+        (("-output", "..", "true"), "must be a folder inside"),
+        (("-output", ".", "true"), "must be a folder inside"),
+        (("-gpus", "1", "true"), "has 1 or more GPUs"),
+        (("-memory", "99999", "true"), "has 99999 MB"),
+        (("-image", "python", "true"), "has Docker or Podman"),
+        (("-each", "large", "true"), "upload_limit_mb"),
+    ],
+)
+def test_bad_input_fails_at_the_start_and_leaves_no_job(servers, encamp, project, tmp_path, words, message):
+    Worker(servers.start(limit_mb=1), tmp_path)
+    (project / ".gitignore").write_text("large\n")
+    (project / "large").write_bytes(noise(2 << 20))
+    (project / "many").write_text("x\n" * 20_001)
+    refused = encamp("batch", "run", *words)
+    assert (refused.code, refused.out) == (1, "")
+    assert message in refused.err
+    assert not list(servers.leader.log.state.jobs())
+
+
+@pytest.mark.parametrize("is_restricted", [False, True])
+def test_the_printed_job_runs_as_a_job_file(servers, encamp, project, tmp_path, is_restricted):
+    Worker(servers.start(), tmp_path)
+    servers.session().call(api.NAMESPACE_PUT, spec=Namespace(name="data", restricted=is_restricted))
+    (project / "inputs" / '${x} %{y} "\\\n').write_text("")
+    (project / "work.hcl").write_text(encamp(*RUN, "-namespace", "data", "-print", "echo", "${HOME}").out)
+    submitted = encamp("job", "run", "-detach", "work.hcl")
+    assert submitted.code == 0, submitted.err
+    (group,) = servers.session("data").call(api.JOB_GET, id="work").job.task_groups
+    assert group.inputs == ('inputs/${x} %{y} "\\\n', "inputs/a", "inputs/b")
+    assert group.count == 3
+
+
+def test_servers_that_are_not_upgraded_refuse_it(servers, encamp, project):
+    servers.start(level=5)
+    refused = encamp(*RUN, "true")
+    assert refused.code == 1
+    assert "upgrade" in refused.err
