@@ -797,7 +797,8 @@ JOB = job_block("job", Job, IN_PLACE, "The outermost block. Its label is the job
     Key("name", "The job's display name.", ALLOWED, default="the label"),
     Key("type", "`service`, `batch`, `system` or `sysbatch`; see `encamp help job-types`.", ALLOWED),
     Key("priority",
-        "From 1 to 100. Higher priorities are scheduled first, and may preempt jobs that are lower by at least 10.",
+        "From 1 to 100. Higher priorities are scheduled first, and may preempt jobs that are lower by at least 10. "
+        "A priority reserves no room.",
         LIMITED),
     Key("all_at_once", "Apply a plan completely or not at all when it conflicts with another one.", ALLOWED),
     Key("colocate", "Place all allocations of the job on one node.", ALLOWED, update=CONDITIONAL, own=True),
