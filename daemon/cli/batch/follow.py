@@ -65,7 +65,8 @@ class BatchFollower:
             return _INTERRUPTED
         except (Unavailable, DeadlineExceeded) as error:
             raise Unavailable(f"{error.message}. The job continues; {resume} follows it again") from None
-        report = views.outcome(status, self._folder, self._output, quotes=self._live is None)
+        quotes = self._live is None or not self._live.has_shown
+        report = views.outcome(status, self._folder, self._output, quotes=quotes)
         if self._live is None:
             self._session.show(status, report, as_json=as_json)
         else:

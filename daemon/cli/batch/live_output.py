@@ -26,6 +26,11 @@ class LiveOutput:
         self._shown: set[str] = set()
         self._sources: list[Source] = []
 
+    @property
+    def has_shown(self) -> bool:
+        """False if no task has started, as after a failed build."""
+        return bool(self._shown)
+
     def show(self, duration_s: float, *, is_last: bool) -> None:
         """Print what arrives within this time. The job's outcome does not depend on that."""
         until_s = time.monotonic() + duration_s

@@ -17,16 +17,10 @@ from daemon.cli.installer.rules import Release, directory_name
 from daemon.cli.process_paths import paths_of
 from daemon.model.errors import Conflict, Unavailable
 from plugins import syscalls
+from plugins.ca_bundle import ca_bundle
 
 _RELEASE = "release.json"
 _INCOMPLETE = ".incomplete"
-#: Debian, Red Hat (before and since 10) and SUSE.
-_CA_BUNDLES = (
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
-    "/etc/ssl/ca-bundle.pem",
-)
 #: with -I, neither PYTHONPATH nor a user's own packages replace the bundled ones.
 _COMMAND = "#!{home}/bin/python -I\nfrom daemon.cli.main import main\n\nraise SystemExit(main())\n"
 
@@ -207,6 +201,6 @@ def _relocate(new: Installed) -> None:
     new.command.chmod(0o755)
     # the bundled OpenSSL looks only below its own prefix, and would miss the CAs that an operator adds or removes
     link(home / "ssl/certs", Path("/etc/ssl/certs"))
-    if bundle := next(filter(os.path.exists, _CA_BUNDLES), None):
+    if bundle := ca_bundle():
         link(home / "ssl/cert.pem", Path(bundle))
     run(new.command, "version")

@@ -26,6 +26,7 @@ from daemon.node.runner.hooks.base import HookError, TaskContext
 from daemon.node.runner.taskconfig import Start
 from daemon.node.workspaces.cache import key_of
 from daemon.node.workspaces.python_project import BUILD_ENV, DECLARING, PYTHON_DIR, UV, build_script
+from plugins.ca_bundle import ca_bundle
 from plugins.driver import ExitResult, Mount, Reservation, TaskConfig, TaskNotFound
 from plugins.folder import Folder
 from plugins.python_command import find_program
@@ -163,10 +164,12 @@ class _Build:
             node=context.deps.view(),
         )
         memory_mb = max(_MEMORY_MIN_MB, config.limits.memory_mb)
+        # uv's own list lacks the authority of a company's proxy or index
+        trust = {"SSL_CERT_FILE": bundle} if (bundle := ca_bundle()) else {}
         return replace(
             config,
             config={"command": "/bin/sh", "args": ["-c", self.script], "work_dir": WORK_DIR},
-            env={**config.env, **BUILD_ENV, "PYTHONPATH": ""},
+            env={**trust, **config.env, **BUILD_ENV, "PYTHONPATH": ""},
             limits=replace(config.limits, memory_mb=memory_mb, memory_max_mb=0),
             # the environment is shared, so it must not depend on a volume
             mounts=tuple(

@@ -18,6 +18,7 @@ BUILD_ENV = {
     # the environment is read-only later, so each input would compile its libraries again
     "UV_COMPILE_BYTECODE": "1",
     "UV_NO_CACHE": "1",
+    "UV_LINK_MODE": "copy",
     "UV_NO_PROGRESS": "1",
     "HOME": "/tmp",
 }
