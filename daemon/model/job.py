@@ -585,6 +585,14 @@ class Job(Wire, frozen=True, kw_only=True):
         return self.run is not None and not self.run.is_scheduled
 
     @property
+    def is_ad_hoc(self) -> bool:
+        """Whether its failure is a result for whoever has started it, and so no outage and no fault of a node."""
+        if self.is_one_off or self.rehearsal is not None:
+            return True
+        is_recurring = self.parent_id or self.periodic is not None or self.parameterized_job is not None
+        return self.has_workspace and not is_recurring
+
+    @property
     def is_colocated_run(self) -> bool:
         return self.run is not None and self.run.is_colocated
 

@@ -347,6 +347,8 @@ def judge_complete(job: Job, status: str, version: int, allocs: Sequence[Allocat
             Outcome.FAILED, f'Job "{job.id}" has finished, and no allocation of version {version} has run'
         )
     words = [*(line for each in bad[:3] for line in last_words(each)), _logs(job.id)]
+    if job.run is None:
+        words.append(f"`encamp job retry {shlex.quote(job.id)}` runs only what has failed again.")
     shown = ", ".join(f'"{each.id[:8]}" ({each.client_status})' for each in bad[:5])
     return Verdict(Outcome.FAILED, f'Job "{job.id}" has failed: allocation {shown}', tuple(words))
 

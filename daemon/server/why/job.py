@@ -454,6 +454,9 @@ def _allocation_lines(job: Job, group: TaskGroup, mine: list[Allocation], due: d
             )
     if any(line.startswith(_QUOTE) for line in lines):
         lines.append(f"`encamp job logs -stderr -all {shlex.quote(job.id)}` shows the full error output.")
+    has_failed = any(alloc.client_status == ClientStatus.FAILED for alloc in latest.values())
+    if has_failed and job.type == JobType.BATCH and job.status == JobStatus.DEAD and job.run is None:
+        lines.append(f"`encamp job retry {shlex.quote(job.id)}` runs only what has failed again.")
     if any(_waits_out_delay(alloc, due) for alloc in latest.values()):
         only_group = ["-group", group.name] if len(job.task_groups) > 1 else []
         restart = shlex.join(["encamp", "job", "restart", *only_group, job.id])

@@ -124,6 +124,7 @@ def test_a_killed_worker_and_a_slow_input_fail_once_and_more_memory_helps(projec
     assert "it ran longer than its limit of 5s" in said
     assert "lack of memory (OOM); the limit is 64 MB" in said
     assert len(project.allocs("limits")) == 3
+    assert "limits" not in project.agent.run("alerts", check=False).stdout
     project.write({"fast": ""})
     assert "3 of 3 succeeded" in project.batch("retry", "-upload", "-memory", "300", "limits")
 
@@ -181,6 +182,8 @@ def test_a_failed_build_and_a_missing_program_fail_once(project):
     assert said.count("the Python environment could not be built") == 1
     assert "no-such-library" in said
     assert len(project.allocs("lib")) <= 4 * os.cpu_count()
+    with project.started("run", "python", "-V") as single_run:
+        assert "no-such-library" in single_run.communicate(timeout=LIMIT_S)[1]
 
 
 def test_two_writers_of_one_file_are_kept_and_a_link_is_no_result(project):

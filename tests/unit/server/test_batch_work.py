@@ -220,6 +220,13 @@ async def test_the_retry_of_a_parent_continues_its_failed_launches(kit, nodes):
     assert (counts.complete, counts.failed) == (2, 0)
 
 
+async def test_a_failed_job_names_the_retry(kit, nodes):
+    await kit.run(work())
+    await nodes.work(failing=["g1"])
+    (group,) = (await kit.why("work")).groups
+    assert "`encamp job retry work` runs only what has failed again." in group.lines
+
+
 async def test_a_retry_without_a_failure_or_of_a_service_is_refused(kit, nodes):
     await kit.run(work())
     await nodes.work()

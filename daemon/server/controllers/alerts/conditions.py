@@ -56,10 +56,9 @@ def of_jobs(state: State, healths: Healths, now_ns: int) -> Iterator[Alert]:
     yield from _oom_kills(state)
 
 
-def is_about_copy(state: State, alert: Alert) -> bool:
-    """Whether it is about the copy of a rehearsal, whose failure is a result and no outage."""
+def is_about_ad_hoc_job(state: State, alert: Alert) -> bool:
     job = state.job(alert.namespace, alert.job_id) if alert.job_id else None
-    return job is not None and job.rehearsal is not None
+    return job is not None and job.is_ad_hoc
 
 
 def _about(key: tuple[str, str], path: str, text: str, *, group: str = "", **fields: Any) -> Alert:

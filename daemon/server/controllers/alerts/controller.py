@@ -237,7 +237,7 @@ class AlertController(Controller):
         self._is_incomplete = False
         for source in sources:
             try:
-                yield from (alert for alert in source() if not conditions.is_about_copy(state, alert))
+                yield from (alert for alert in source() if not conditions.is_about_ad_hoc_job(state, alert))
             except Exception as error:  # a fault in one rule must not silence the others
                 if not was_incomplete:
                     self.log.exception("internal error in a rule for alerts")

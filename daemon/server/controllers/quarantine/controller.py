@@ -120,8 +120,8 @@ class QuarantineController(Controller):
 
     def _count(self, alloc: Allocation, time_ns: int) -> None:
         job = self._context.state.job(alloc.namespace, alloc.job_id)
-        if job is not None and (job.is_one_off or job.rehearsal is not None):
-            return  # a user's command or a rehearsal that fails says nothing about its node
+        if job is not None and job.is_ad_hoc:
+            return
         node = self._context.state.node(alloc.node_id)
         if node is not None and time_ns > node.pardoned_at_ns:
             self.scores.add(node.id, self._key(alloc), time_ns)
