@@ -275,7 +275,14 @@ def _of_batch(state: State, job: Job, deadlines: Deadlines, trusts_counters: boo
     failing = state.services.failing(job.key)
     if failing >= totals.running:
         return found._replace(health=JobHealth.UNHEALTHY)
-    return found._replace(health=JobHealth.DEGRADED) if failing or totals.queued else found
+    return found._replace(health=JobHealth.DEGRADED) if failing or _lacks_room(state, job) else found
+
+
+def _lacks_room(state: State, job: Job) -> bool:
+    """Inputs are meant to take turns in the room that there is."""
+    summary = state.summary(*job.key).summary
+    groups = (group for group in job.task_groups if not group.inputs and group.name in summary)
+    return any(summary[group.name].queued for group in groups)
 
 
 def _of_waiting_batch(state: State, job: Job, totals: GroupSummary, deadlines: Deadlines) -> JobHealth:

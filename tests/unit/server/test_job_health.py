@@ -18,6 +18,7 @@ from daemon.model.connect import Connect, SidecarProxy, SidecarService, Upstream
 from daemon.model.enums import ClientStatus, JobType, TaskStateName
 from daemon.model.errors import NotFound
 from daemon.model.job import JobSource
+from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.node import DriverInfo, NodeNetwork
 from daemon.model.policies import ParameterizedConfig, ReschedulePolicy, UpdateStrategy
 from daemon.model.resources import Network, Port, Resources
@@ -106,6 +107,17 @@ async def test_from_the_placement_to_the_stop(kit):
 async def test_no_job_is_healthy_without_a_node(kit, job, expected):
     if eval_id := (await kit.run(job)).eval_id:
         await kit.settled(eval_id)
+    assert await health(kit) == expected
+
+
+@pytest.mark.parametrize(("inputs", "expected"), [((), "degraded"), (("a", "b"), "healthy")])
+async def test_inputs_wait_for_their_turn_without_degrading_their_job(kit, inputs, expected):
+    node = await kit.node(attributes={ATTRIBUTE: str(LEVEL)})
+    memory_mb = node.node_resources.memory_mb * 2 // 3
+    task = {"resources": Resources(cpu=100, memory_mb=memory_mb)}
+    await kit.run_and_settle(make_job(type=JobType.BATCH, count=2, group={"inputs": inputs}, task=task))
+    [placed] = kit.live("web")
+    await kit.report(node, placed, ClientStatus.RUNNING)
     assert await health(kit) == expected
 
 
