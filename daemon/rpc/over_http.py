@@ -19,7 +19,7 @@ import time
 from collections import deque
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
 from websockets.client import ClientProtocol
@@ -31,12 +31,15 @@ from websockets.uri import WebSocketURI
 
 from daemon.api.operation import Operation
 from daemon.model.addresses import host_port
-from daemon.model.errors import EncampError, InvalidInput, PermissionDenied, Unavailable
+from daemon.model.errors import DeadlineExceeded, EncampError, InvalidInput, PermissionDenied, Unavailable
 from daemon.rpc.address import SOCKET_BYTES_MAX, Address
 from daemon.rpc.frames import MESSAGE_BYTES_MAX, RPC_ROUTE, Header, Kind, join_frame, split_frame
 from daemon.rpc.sync_client import Calls, Stream
 from daemon.rpc.transport.ipc_dealer import readable
 from plugins.tls import client_context
+
+Q = TypeVar("Q")
+A = TypeVar("A")
 
 #: time for connecting, which includes the start of the agent's HTTP process, and for sending one frame.
 CONNECT_S = 20.0
@@ -52,7 +55,7 @@ _HEARTBEAT = Header(Kind.PING, True, 0)
 
 
 class HttpConnection(Calls):
-    """A call after the connection was lost connects again. `tls`: the values of the TLS options, by their names."""
+    """A call after a loss or a timeout connects again. `tls`: the values of the TLS options, by their names."""
 
     def __init__(self, url: str, token: str, tls: Mapping[str, str], connect_s: float = 0.0) -> None:
         """Raises: InvalidInput, Unavailable, PermissionDenied."""
@@ -82,6 +85,7 @@ class HttpConnection(Calls):
     def _connect(self) -> None:
         self._protocol = ClientProtocol(self._uri, max_size=MESSAGE_BYTES_MAX)
         self._parts: list[bytes] = []
+        self._is_doubtful = False
         self._arrived = deque()
         request = self._protocol.connect()
         if self._token:
@@ -181,12 +185,21 @@ class HttpConnection(Calls):
                 self._arrived.append(split_frame(b"".join(self._parts)))
                 self._parts.clear()
 
+    def call(self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
+        try:
+            return super().call(method, request, timeout_s=timeout_s)
+        except DeadlineExceeded:
+            # The server may have lost power, or this computer its address. With a request on its way, TCP sends no
+            # keepalives, and tries for a quarter of an hour. An open stream has its own limit for silence.
+            self._is_doubtful = all(stream._done for stream in self._streams.values())
+            raise
+
     def _request(self, method: str, body: bytes, timeout_s: float) -> int:
         if len(body) > _REQUEST_BYTES_MAX - 256:
             raise InvalidInput(
                 f"{method} was not sent: over HTTP, a request has at most {_REQUEST_BYTES_MAX >> 20} MiB"
             )
-        if self.was_closed():
+        if self._is_doubtful or self.was_closed():
             self._end_streams()
             self.close()
             self._connect()

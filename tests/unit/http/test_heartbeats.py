@@ -14,6 +14,7 @@ import uvicorn
 from daemon.api import catalog as api
 from daemon.api.access import Role
 from daemon.http import connections
+from daemon.model.errors import DeadlineExceeded
 from daemon.rpc import over_http
 from tests.support.aclkit import WITH_ACLS, token_for
 from tests.support.httpkit import HttpKit
@@ -102,6 +103,21 @@ async def test_a_client_that_has_promised_no_heartbeats_may_be_silent():
         await open_stream(client, api.EVENT_STREAM)
         assert {thread for thread in threading.enumerate() if thread.name == "heartbeats"} <= threads
         assert await survives_silence(proxy, open_connections)
+
+
+@pytest.mark.parametrize("has_stream", [False, True])
+async def test_a_call_after_silence_uses_a_new_connection_unless_a_stream_needs_the_old_one(has_stream):
+    async with client_behind_proxy("http") as (client, proxy, open_connections):
+        if has_stream:
+            await open_stream(client, api.EVENT_STREAM)
+        before = set(open_connections)
+        proxy.is_silent = True
+        request = api.JobListRequest(token=client.token)
+        with pytest.raises(DeadlineExceeded):
+            await asyncio.to_thread(client.connection.call, api.JOB_LIST, request, timeout_s=0.001)
+        proxy.is_silent = False
+        await asyncio.to_thread(client.list_jobs)
+        assert (open_connections == before) is has_stream
 
 
 @pytest.mark.parametrize("scheme", ["http", "https"])
