@@ -59,6 +59,7 @@ def _install(revision: str, cache: Path) -> Path:
             print(f"installing {revision} into {place} ...")
             shutil.rmtree(place, ignore_errors=True)
             run(sys.executable, "-m", "venv", place)
-            run(place / "bin/pip", "install", f"git+{ROOT.as_uri()}@{commit}", timeout_s=1200)
+            # uv is beside the command, as the installer leaves it
+            run(place / "bin/pip", "install", f"git+{ROOT.as_uri()}@{commit}", "uv", timeout_s=1200)
             (place / "installed").touch()
     return place / "bin/encamp"

@@ -28,6 +28,7 @@ _HOME = Path("/home", USER)
 _USER_ID = 4646
 #: after the cluster's machines and the spare one.
 _NUMBER = 5
+_NEXT_ADDRESS = f"{network.SUBNETS['wan']}.55"
 _BROWSER_TIMEOUT_MS = 60_000
 _AUTHORITIES = Path("/etc/ssl/certs/ca-certificates.crt")
 _ENVIRONMENT = (
@@ -99,10 +100,11 @@ class Laptop(Machine):
         (root / "etc/group").write_text("\n".join([f"{USER}:x:{_USER_ID}:", *groups, ""]))
         self.write(".docker/config.json", self.engine.docker_config())
         self.write(".local/bin/encamp", f'#!/bin/sh\nexec {shlex.quote(str(command))} "$@"\n')
-        (self._home / ".local/bin/encamp").chmod(0o755)
+        (self.home / ".local/bin/encamp").chmod(0o755)
 
     @property
-    def _home(self) -> Path:
+    def home(self) -> Path:
+        """Where this computer sees it."""
         return self.root_disk.place / _HOME.relative_to("/")
 
     def shell(self, line: str, *, timeout_s: float = 600) -> str:
@@ -115,10 +117,20 @@ class Laptop(Machine):
 
     def write(self, name: str, content: str | bytes) -> None:
         """Save a file below the home directory."""
-        file = self._home / name
+        file = self.home / name
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_bytes(content.encode() if isinstance(content, str) else content)
-        run("chown", "-R", f"{_USER_ID}:{_USER_ID}", self._home)
+        run("chown", "-R", f"{_USER_ID}:{_USER_ID}", self.home)
+
+    @contextmanager
+    def travelling(self) -> Iterator[None]:
+        """It has no network meanwhile, and then another address. No peer is told, so no connection is closed."""
+        self.run("ip", "-4", "address", "flush", "dev", "wan")
+        try:
+            yield
+        finally:
+            self.run("ip", "address", "add", f"{_NEXT_ADDRESS}/24", "dev", "wan")
+            self.run("ip", "route", "replace", "default", "via", network.OUTSIDE)
 
     def trust(self, certificate: str) -> None:
         """Add a certificate authority to the system and to the browser."""

@@ -10,6 +10,7 @@ from itertools import combinations
 from typing import NamedTuple
 
 from tests.chaos import (
+    batch,
     endurance,
     faults,
     home,
@@ -84,7 +85,7 @@ RECIPES = {
     **_actions(_EVERYTHING, recipes.replace_machine, recipes.remove_machine),
     **_actions(_EVERYTHING, recipes.remove_user, recipes.rehearse, teams.invitation, teams.teams),
     **_actions(_EVERYTHING, shipping.first_deploy, shipping.ship, shipping.ship_and_lose, shipping.week),
-    **_actions(_EVERYTHING, spreading.spread, home.behind_nat, self_hosting.self_hosting),
+    **_actions(_EVERYTHING, spreading.spread, home.behind_nat, self_hosting.self_hosting, batch.batch),
 }
 ACTIONS = OPERATIONS | FAULTS | SIGNALS | ENDURANCE | RECIPES | _actions("", operations.quiet)
 
