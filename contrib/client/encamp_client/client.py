@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import base64
+import dataclasses
 import json
 import os
-import tempfile
+import re
 import time
 import uuid
 import warnings
@@ -16,19 +17,23 @@ from typing import Any
 from urllib.parse import quote
 
 from ._folders import FolderError
-from ._folders.results import Origin, OutputFolder
-from ._folders.selection import matching_files
-from .connection import Connection
-from .errors import InvalidInput, JobFailed, WaitTimeout
+from ._folders.parts import File, all_files
+from ._folders.selection import matching_files, project_files
+from .connection import PATIENCE_S, Connection, Scope
+from .errors import EncampError, InvalidInput, JobFailed, NotFound, WaitTimeout
 from .model import Job, Status
+from .results import Receiver
 from .settings import Settings
-from .transfers import download, upload_folder
+from .transfers import upload
 
-_POLL_S = 0.5
+_POLL_S = 0.25
 #: how long the cluster may be out of reach during a wait.
-_PATIENCE_S = 900.0
-_DAY_S = 24 * 3600.0
+_WAIT_PATIENCE_S = 900.0
 _NS_PER_S = 1_000_000_000
+_LOSSES_SHOWN = 10
+#: where the text of JSON is no HCL: it lacks two escapes, and has templates.
+_HCL_ESCAPES = {r"\b": r"\u0008", r"\f": r"\u000c", "$": r"\u0024", "%": r"\u0025"}
+_ESCAPE_OR_SIGN = re.compile(r"\\.|[$%](?=[$%]*\{)")
 
 
 class Client:
@@ -46,7 +51,9 @@ class Client:
     ) -> None:
         settings = Settings(address, token, namespace, region, {"ca-cert": ca_cert} if ca_cert else {})
         settings.complete(context, os.environ)
-        self._namespace = settings.namespace or "default"
+        #: only what the user has chosen, because that overrides a job file.
+        self._chosen = Scope("" if settings.namespace == "*" else settings.namespace, settings.region)
+        self._scope = Scope(self._chosen.namespace or "default", settings.region)
         self._connection = Connection(settings)
 
     def __enter__(self) -> Client:
@@ -59,28 +66,28 @@ class Client:
         self._connection.close()
 
     def run(self, file: str | os.PathLike[str], variables: Mapping[str, object] | None = None) -> Job:
-        """Submit a job file, and upload its workspace if it has one."""
-        with _local_errors():
+        """Submit a job file, and upload the folders that it names."""
+        with _local_errors("the job file cannot be read: "):
             text = Path(file).read_text(encoding="utf-8-sig")
-        assignments = (f"{name} = {_hcl_value(value)}\n" for name, value in (variables or {}).items())
+        assignments = (_assignment(name, value) for name, value in (variables or {}).items())
         return self._submit(text, "".join(assignments), Path(file).parent, is_new=False)
 
-    def dispatch(self, job: str, meta: Mapping[str, str] | None = None, payload: bytes = b"") -> Job:
-        """Launch a parameterized job."""
+    def dispatch(self, job: Job | str, meta: Mapping[str, str] | None = None, payload: bytes = b"") -> Job:
+        """Launch a parameterized job, and return the launch."""
+        job = self._job(job)
         body = {"Meta": dict(meta or {}), "Payload": base64.b64encode(payload).decode()}
         # with a token, a request whose answer was lost can be repeated
         query = {"idempotency_token": str(uuid.uuid4())}
-        path = f"/v1/job/{quote(job, safe='')}/dispatch"
-        answer = self._connection.request("PUT", path, self._namespace, query=query, json=body)
-        return Job(answer.json()["DispatchedJobID"], self._namespace)
+        answer = self._ask("PUT", "/v1/job/{}/dispatch", job, query=query, json=body)
+        return dataclasses.replace(job, id=answer["DispatchedJobID"])
 
     def batch(
         self,
         command: Sequence[str],
         *,
         each: str | None = None,
-        inputs: Iterable[str] | None = None,
-        output: str = "",
+        inputs: Iterable[str | PurePath] | None = None,
+        output: str | os.PathLike[str] = "",
         folder: str | os.PathLike[str] = ".",
         image: str = "",
         max_running: int = 0,
@@ -94,19 +101,16 @@ class Client:
         name: str = "",
     ) -> Job:
         """Like `encamp batch run -detach`. `each` is a pattern, `memory` is in MB, and `timeout` in seconds."""
-        if isinstance(command, str) or isinstance(inputs, str) or None not in (each, inputs):
-            raise InvalidInput("give the command as a list of words, and either `each` or a list of `inputs`")
+        if isinstance(command, str):
+            raise InvalidInput('`command` must be a list of words, such as ["python", "main.py", "{}"]')
         top = Path(folder).resolve()
-        output = PurePath(output).as_posix() if output else ""
-        with _local_errors():
-            listed = matching_files(str(top), each, output) if each is not None else list(inputs or ())
-        if inputs is not None and not listed:
-            raise InvalidInput("`inputs` is empty")
+        output = PurePath(os.path.relpath(top / output, top)).as_posix() if output else ""
+        listed = _inputs(top, each, inputs, output)
         wishes = {
             "Command": list(command),
             "Inputs": listed,
             "Name": name,
-            "FolderName": top.name,
+            "FolderName": os.fsencode(top.name).decode(errors="ignore"),
             "Output": output,
             "Image": image,
             "Env": dict(env or {}),
@@ -118,30 +122,44 @@ class Client:
             "Timeout": int(timeout * _NS_PER_S),
             "Retries": retries,
         }
-        described = self._connection.request("PUT", "/v1/encamp/batch/job-file", self._namespace, json=wishes)
+        described = self._connection.request("PUT", "/v1/encamp/batch/job-file", self._scope, json=wishes)
         return self._submit(described.json()["Text"], "", top, is_new=True)
 
     def _submit(self, text: str, variables: str, folder: Path, *, is_new: bool) -> Job:
-        request = self._connection.request
-        parsed = {"JobHCL": text, "Variables": variables}
-        spec = request("PUT", "/v1/jobs/parse", self._namespace, json=parsed).json()
-        job = Job(spec["ID"], spec.get("Namespace") or self._namespace)
-        for group, workspace in _workspaces(spec):
-            source = folder / (workspace.get("Source") or ".")
-            workspace["Upload"] = self._upload(job, source, group, workspace)
-            if workspace.get("Output"):
-                job = Job(job.id, job.namespace, (source / workspace["Output"]).absolute())
-        source_text = {"Source": text, "Format": "hcl2", "Variables": variables}
-        body = {"Job": spec, "Submission": source_text, "EnforceIndex": is_new}
-        answer = request("PUT", "/v1/jobs", job.namespace, json=body, may_repeat=not is_new).json()
-        if answer.get("Warnings"):
+        source = {"JobHCL": text, "Variables": variables}
+        spec = self._connection.request("PUT", "/v1/jobs/parse", self._scope, json=source).json()
+        namespace = self._chosen.namespace or spec["Namespace"] or "default"
+        region = self._chosen.region or spec["Region"] or ""
+        job = Job(spec["ID"], namespace, _output_of(spec, folder), region)
+        self._upload_folders(job, spec, folder)
+        submission = {"Source": text, "Format": "hcl2", "Variables": variables}
+        body = {"Job": spec, "Submission": submission, "EnforceIndex": is_new}
+        answer = self._ask("PUT", "/v1/jobs", job, json=body, may_repeat=not is_new)
+        if answer["Warnings"]:
             warnings.warn(answer["Warnings"], stacklevel=3)
         return job
 
-    def _upload(self, job: Job, folder: Path, group: Mapping[str, Any], workspace: Mapping[str, Any]) -> str:
-        inputs = group.get("Inputs") or ()
+    def _upload_folders(self, job: Job, spec: Mapping[str, Any], folder: Path) -> None:
+        """Writes the ids of the uploads into `spec`."""
+        for group, workspace in _workspaces(spec):
+            if not workspace.get("Upload"):
+                workspace["Upload"] = self._upload_workspace(
+                    job, folder / workspace["Source"], group, workspace
+                )
+        for artifact in _folder_artifacts(spec):
+            source = artifact["GetterSource"]
+            name = f"{job.id}/{source.removeprefix('./')}"
+            artifact["Upload"] = self._upload(job, name, folder / source, all_files(str(folder / source)))
+
+    def _upload_workspace(
+        self, job: Job, folder: Path, group: Mapping[str, Any], workspace: Mapping[str, Any]
+    ) -> str:
+        files = project_files(str(folder), group.get("Inputs") or (), workspace.get("Output") or "")
+        return self._upload(job, job.id, folder, files)
+
+    def _upload(self, job: Job, name: str, folder: Path, files: Iterable[File]) -> str:
         with _local_errors(f"the folder {folder} cannot be uploaded: "):
-            return upload_folder(self._connection, job, str(folder), inputs, workspace.get("Output") or "")
+            return upload(self._connection, _scope_of(job), job.id, name, files)
 
     def status(self, job: Job | str) -> Status:
         """How far a batch job has got."""
@@ -151,7 +169,7 @@ class Client:
         self,
         job: Job | str,
         *,
-        timeout: float = 7 * _DAY_S,
+        timeout: float | None = None,
         check: bool = True,
         output: str | os.PathLike[str] | None = None,
     ) -> Status:
@@ -161,98 +179,166 @@ class Client:
         """
         job = self._job(job)
         path = Path(output) if output is not None else job.output
-        folder = OutputFolder(str(path))
-        received: set[str] = set()
-        until = time.monotonic() + timeout
-        cursor = 0 if path is not None else -1
-        while True:
-            patience_s = min(_PATIENCE_S, until - time.monotonic())
-            progress = self._progress(job, {"results_after": cursor}, patience_s)
-            if path is not None:
-                cursor = progress["Cursor"]
-                for result in progress["Results"] or ():
-                    if result["AllocID"] not in received:
-                        self._receive(job, result, path, folder)
-                        received.add(result["AllocID"])
-            if progress["IsOver"]:
-                break
-            if time.monotonic() > until:
-                raise WaitTimeout(self.status(job))
-            time.sleep(_POLL_S)
-        for conflict in folder.conflicts:
-            warnings.warn(str(conflict), stacklevel=2)
-        status = self.status(job)
+        receiver = Receiver(self._connection, _scope_of(job), path) if path is not None else None
+        until = time.monotonic() + (timeout if timeout is not None else float("inf"))
+        status = self._follow(job, receiver, until)
+        if receiver is not None:
+            for conflict in receiver.folder.conflicts:
+                warnings.warn(str(conflict), stacklevel=2)
+            if receiver.losses:
+                raise EncampError("\n".join([*receiver.losses[:_LOSSES_SHOWN], "another `wait` tries again"]))
+        if not status.is_over:
+            raise WaitTimeout(status)
         if check and not status.ok:
             raise JobFailed(status)
         return status
 
-    def _progress(self, job: Job, query: dict[str, Any], patience_s: float = 30.0) -> Any:
-        path = f"/v1/encamp/job/{quote(job.id, safe='')}/progress"
-        return self._connection.request("GET", path, job.namespace, query=query, patience_s=patience_s).json()
+    def _follow(self, job: Job, receiver: Receiver | None, until: float) -> Status:
+        """Returns at the end of the job, or at `until`. All results that the status counts have arrived."""
+        results_query = {"results_after": 0} if receiver is not None else {}
+        is_last = False
+        while True:
+            patience_s = min(_WAIT_PATIENCE_S, until - time.monotonic())
+            # the failures can be long, so only the last request asks for them
+            progress = self._progress(job, results_query | {"failures": is_last}, patience_s)
+            if receiver is not None:
+                results_query["results_after"] = progress["Cursor"]
+                for result in progress["Results"] or ():
+                    receiver.receive(result, patience_s)
+            has_ended = progress["IsOver"] or time.monotonic() >= until
+            if has_ended and is_last:
+                return Status.from_json(progress)
+            is_last = has_ended
+            if not has_ended:
+                time.sleep(_POLL_S)
 
-    def _receive(self, job: Job, result: Mapping[str, Any], path: Path, folder: OutputFolder) -> None:
-        with _local_errors(f"the result of {result['Input']!r} was not written: "):
-            path.mkdir(parents=True, exist_ok=True)
-            with tempfile.TemporaryFile(dir=path) as archive:
-                download(self._connection, job.namespace, result, archive, _PATIENCE_S)
-                folder.add(Origin(result["Number"], result["Input"]), archive)
+    def _progress(self, job: Job, query: dict[str, Any], patience_s: float = PATIENCE_S) -> Any:
+        try:
+            return self._ask("GET", "/v1/encamp/job/{}/progress", job, query=query, patience_s=patience_s)
+        except InvalidInput as error:
+            raise InvalidInput(f"`wait` and `status` need a batch job or a launch, but {error}") from None
 
     def retry(self, job: Job | str, *, memory: int = 0, folder: str | os.PathLike[str] | None = None) -> Job:
         """Run again what has failed. `folder`: upload this one first, so that it runs with your changes."""
         job = self._job(job)
-        quoted = quote(job.id, safe="")
         body: dict[str, Any] = {"MemoryMB": memory}
         if folder is not None:
-            workspaces = list(
-                _workspaces(self._connection.request("GET", f"/v1/job/{quoted}", job.namespace).json())
-            )
+            workspaces = list(_workspaces(self._ask("GET", "/v1/job/{}", job)))
             if len(workspaces) != 1:
                 raise InvalidInput(
                     f'`folder` needs a job with one workspace, and "{job.id}" has {len(workspaces)}'
                 )
-            body["Upload"] = self._upload(job, Path(folder), *workspaces[0])
-        self._connection.request(
-            "PUT", f"/v1/encamp/job/{quoted}/retry", job.namespace, json=body, may_repeat=False
-        )
+            body["Upload"] = self._upload_workspace(job, Path(folder), *workspaces[0])
+        self._ask("PUT", "/v1/encamp/job/{}/retry", job, json=body, may_repeat=False)
         return job
 
     def stop(self, job: Job | str) -> None:
         """Stop a job. The results of a batch job stay, and `retry` continues it."""
         job = self._job(job)
-        self._connection.request("DELETE", f"/v1/job/{quote(job.id, safe='')}", job.namespace)
+        # as in Nomad, the API stops an unknown job without an error
+        self._ask("GET", "/v1/job/{}/summary", job)
+        self._ask("DELETE", "/v1/job/{}", job)
 
     def logs(self, job: Job | str, *, number: int | None = None, stderr: bool = False) -> str:
         """The output so far of the newest allocation of each number, in order; or of one `number`."""
         job = self._job(job)
-        request = self._connection.request
-        listed = request("GET", f"/v1/job/{quote(job.id, safe='')}/allocations", job.namespace).json()
-        newest = {
-            (alloc["TaskGroup"], int(alloc["Name"].rpartition("[")[2].rstrip("]"))): alloc
-            for alloc in sorted(listed, key=lambda alloc: alloc["CreateIndex"])
-        }
-        parts = []
-        for (_, index), alloc in sorted(newest.items()):
-            for task in sorted(alloc["TaskStates"] or ()) if number in (None, index) else ():
-                query = {"task": task, "type": "stderr" if stderr else "stdout", "plain": True}
-                parts.append(
-                    request("GET", f"/v1/client/fs/logs/{alloc['ID']}", job.namespace, query=query).content
-                )
-        return b"".join(parts).decode(errors="replace")
+        allocs = self._ask("GET", "/v1/job/{}/allocations", job)
+        if not allocs:
+            # an unknown job has an empty list, too
+            self._ask("GET", "/v1/job/{}/summary", job)
+        allocs.sort(key=lambda alloc: alloc["CreateIndex"])
+        newest = {(alloc["TaskGroup"], _number_of(alloc)): alloc for alloc in allocs}
+        chosen = [alloc for _, alloc in sorted(newest.items()) if number in (None, _number_of(alloc))]
+        stream = "stderr" if stderr else "stdout"
+        texts = [
+            self._log(job, alloc["ID"], task, stream)
+            for alloc in chosen
+            for task in sorted(alloc["TaskStates"] or ())
+        ]
+        return "".join(texts)
+
+    def _log(self, job: Job, alloc_id: str, task: str, stream: str) -> str:
+        path = f"/v1/client/fs/logs/{alloc_id}"
+        query = {"task": task, "type": stream, "plain": True}
+        try:
+            answer = self._connection.request("GET", path, _scope_of(job), query=query)
+        except NotFound as error:
+            has_not_started = error.cause == "no_log"
+            if has_not_started:
+                return ""
+            raise
+        return answer.content.decode(errors="replace")
 
     def _job(self, job: Job | str) -> Job:
-        return Job(job, self._namespace) if isinstance(job, str) else job
+        return Job(job, self._scope.namespace, region=self._scope.region) if isinstance(job, str) else job
+
+    def _ask(self, method: str, path: str, job: Job, **options: Any) -> Any:
+        """The JSON of the answer. The id of the job replaces `{}` in `path`."""
+        path = path.format(quote(job.id, safe=""))
+        return self._connection.request(method, path, _scope_of(job), **options).json()
+
+
+def _scope_of(job: Job) -> Scope:
+    return Scope(job.namespace, job.region)
+
+
+def _number_of(alloc: Mapping[str, Any]) -> int:
+    return int(alloc["Name"].rpartition("[")[2].removesuffix("]"))
+
+
+def _inputs(
+    folder: Path, pattern: str | None, inputs: Iterable[str | PurePath] | None, output: str
+) -> list[str]:
+    if pattern is not None and inputs is not None:
+        raise InvalidInput("`each` and `inputs` cannot be combined")
+    if pattern is not None:
+        with _local_errors():
+            return matching_files(str(folder), pattern, output)
+    if inputs is None:
+        return []
+    if isinstance(inputs, str):
+        raise InvalidInput("`inputs` must be a list; `each` takes a pattern")
+    listed = [entry.as_posix() if isinstance(entry, PurePath) else entry for entry in inputs]
+    if not listed:
+        raise InvalidInput("`inputs` is empty")
+    return listed
 
 
 def _workspaces(spec: Mapping[str, Any]) -> Iterator[tuple[dict[str, Any], dict[str, Any]]]:
     """Each with its group."""
-    for group in spec["TaskGroups"]:
-        for task in group["Tasks"]:
+    for group in spec["TaskGroups"] or ():
+        for task in group["Tasks"] or ():
             if task.get("Workspace") is not None:
                 yield group, task["Workspace"]
 
 
-def _hcl_value(value: object) -> str:
-    return json.dumps(value, ensure_ascii=False).replace("${", "$${").replace("%{", "%%{")
+def _folder_artifacts(spec: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
+    """Those whose source is a folder beside the job file, and that name no upload yet."""
+    for group in spec["TaskGroups"] or ():
+        for task in group["Tasks"] or ():
+            for artifact in task["Artifacts"] or ():
+                source = artifact["GetterSource"]
+                is_folder = source.partition("/")[0] in (".", "..") and "${" not in source
+                if is_folder and not artifact.get("Upload"):
+                    yield artifact
+
+
+def _output_of(spec: Mapping[str, Any], folder: Path) -> Path | None:
+    """The local folder for the results of a job, if it has any."""
+    for _, workspace in _workspaces(spec):
+        if workspace.get("Output"):
+            return Path(folder, workspace["Source"], workspace["Output"]).absolute()
+    return None
+
+
+def _assignment(name: str, value: object) -> str:
+    """A line of HCL in which the value has no templates."""
+    try:
+        text = json.dumps(value, ensure_ascii=False, allow_nan=False)
+    except (TypeError, ValueError) as error:
+        raise InvalidInput(f"the variable {name!r} needs a value that JSON has: {error}") from None
+    literal = _ESCAPE_OR_SIGN.sub(lambda match: _HCL_ESCAPES.get(match[0], match[0]), text)
+    return f"{name} = {literal}\n"
 
 
 @contextmanager

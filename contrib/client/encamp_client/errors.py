@@ -6,7 +6,11 @@ from .model import Status
 
 
 class EncampError(Exception):
-    """The base of all errors of this package."""
+    """The base of all errors of this package. `cause`: the servers' name for the cause, if they give one."""
+
+    def __init__(self, message: object, *, cause: str = "") -> None:
+        super().__init__(message)
+        self.cause = cause
 
 
 class InvalidInput(EncampError):
@@ -22,7 +26,7 @@ class PermissionDenied(EncampError):
 
 
 class Unavailable(EncampError):
-    """No server can be reached, or the cluster has no leader."""
+    """No server can be reached or trusted, or the cluster has no leader."""
 
 
 class _WithStatus(EncampError):

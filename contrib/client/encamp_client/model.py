@@ -18,6 +18,8 @@ class Job:
     id: str
     namespace: str
     output: Path | None = None
+    #: "": that of the server.
+    region: str = ""
 
 
 @dataclass(frozen=True)
@@ -51,6 +53,7 @@ class Status:
     failed: int
     running: int
     is_over: bool
+    is_stopped: bool
     #: the first thousand.
     failures: tuple[Failure, ...]
     #: one for each node on which no input can start.
@@ -67,6 +70,7 @@ class Status:
             failed=data["Failed"],
             running=data["Running"],
             is_over=data["IsOver"],
+            is_stopped=data["IsStopped"],
             failures=tuple(map(Failure.from_json, data["Failures"] or ())),
             failed_starts=tuple(map(Failure.from_json, data["FailedStarts"] or ())),
             waits=tuple(data["Waits"] or ()),
@@ -79,5 +83,7 @@ class Status:
 
     def __str__(self) -> str:
         headline = f'job "{self.job_id}": {self.succeeded} of {self.total} succeeded, {self.failed} failed'
+        if self.is_stopped:
+            headline += "; it was stopped"
         failures = (*self.failed_starts, *self.failures)[:_SHOWN]
         return "\n".join([headline, *self.waits, *map(str, failures)])
