@@ -1,4 +1,5 @@
-"""One DAG has the same outcome with Nomad and with encamp, with the policy and the settings of the manual."""
+"""One DAG has the same outcome with Nomad and with encamp, with the policy and the settings of the manual. Another
+one uses encamp's Python client."""
 
 import configparser
 import json
@@ -14,18 +15,11 @@ from tests import ROOT
 from tests.interop.api_tour import BATCH, NO_RESCHEDULING, Api, job_file
 from tests.interop.conftest import cache
 from tests.interop.real_nomad import NO_ENGINES, NODE, NOMAD, needs_nomad, nomad_agent
+from tests.support.client_kit import ProtectedAgent, build_client, manual_blocks, write_files
 
-pytestmark = [pytest.mark.long, needs_nomad, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
 MANUAL = (ROOT / "docs/manual/api-clients.md").read_text().partition("## Airflow")[2]
-#: the settings with which `cluster init` protects the API.
-PROTECTED = """
-acl {
-  enabled       = true
-  require_token = true
-}
-tls { auto = true }
-"""
 #: a word that the task prints is not in its job file, which Airflow logs too.
 JOBS = {
     "works": ("echo half$((1))way >&2; echo $((6 * 7))", "memory = 32"),
@@ -78,6 +72,15 @@ def airflow():
     return prefix / "bin/airflow"
 
 
+@pytest.fixture(scope="module")
+def airflow_with_client(airflow, tmp_path_factory):
+    _, wheel = build_client(tmp_path_factory.mktemp("client"))
+    pip = airflow.with_name("pip")
+    # without --no-deps, pip could hide a conflict by changing Airflow's packages
+    subprocess.run([pip, "install", "--quiet", "--no-deps", "--force-reinstall", wheel], check=True)
+    return airflow
+
+
 @pytest.fixture(params=["nomad", "encamp"])
 def cluster(request, make_agent, tmp_path):
     """Its API with a management token, and the settings that Airflow needs for it."""
@@ -87,7 +90,7 @@ def cluster(request, make_agent, tmp_path):
             api.token = api("PUT acl/bootstrap")["SecretID"]
             yield api, {"agent_secure": "false"}
         return
-    agent = make_agent(PROTECTED + NO_ENGINES)
+    agent = make_agent(ProtectedAgent.CONFIG + NO_ENGINES)
     # the provider knows no other port
     agent.config.write_text(agent.config.read_text().replace("http = 0", "http = 4646"))
     agent.start()
@@ -111,6 +114,10 @@ def write_home(home, provider_settings):
     settings.read_string(from_manual("ini"))
     quick = {"operator_poll_delay": "1", "alloc_pending_timeout": "3", "runner_log_dir": str(home)}
     settings["nomad_provider"].update({"agent_host": "127.0.0.1"} | quick | provider_settings)
+    write_settings(home, settings)
+
+
+def write_settings(home, settings):
     settings["core"] = {"load_examples": "false"}
     settings["usage_data_collection"] = {"enabled": "false"}
     settings["metrics"] = {"statsd_on": "false", "otel_on": "false"}
@@ -119,11 +126,11 @@ def write_home(home, provider_settings):
         settings.write(file)
 
 
-def run_dag(airflow, home):
+def run_dag(airflow, home, dag="reports", **variables):
     """Returns Airflow's log."""
     env = {"AIRFLOW_HOME": str(home), "HOME": str(home), "PATH": os.defpath, "DO_NOT_TRACK": "1"}
     options = {
-        "env": env,
+        "env": env | variables,
         "stdout": subprocess.PIPE,
         "stderr": subprocess.STDOUT,
         "text": True,
@@ -131,9 +138,10 @@ def run_dag(airflow, home):
     }
     created = subprocess.run([airflow, "db", "migrate"], check=False, **options)
     assert created.returncode == 0, created.stdout
-    return subprocess.run([airflow, "dags", "test", "reports"], check=False, **options).stdout
+    return subprocess.run([airflow, "dags", "test", dag], check=False, **options).stdout
 
 
+@needs_nomad
 def test_the_operator_gets_output_result_and_failure_and_gives_up(airflow, cluster, tmp_path):
     api, settings = cluster
     api("PUT namespace", body={"Name": "data"})
@@ -156,3 +164,30 @@ def test_the_operator_gets_output_result_and_failure_and_gives_up(airflow, clust
     assert "Job huge got killed due to error" in outcomes["huge"]["error"]
     assert "{'memory': 1}" in outcomes["huge"]["error"]
     assert api("GET job/{}", "huge", namespace="data")["Stop"]
+
+
+@pytest.mark.root
+@pytest.mark.runc
+def test_the_python_client_runs_in_a_task_of_airflow(airflow_with_client, make_agent, tmp_path):
+    subprocess.run([airflow_with_client.with_name("pip"), "check"], check=True)
+    # encamp's own wheel would replace this package of Airflow's
+    subprocess.run(
+        [airflow_with_client.with_name("python"), "-I", "-c", "from daemon import DaemonContext"], check=True
+    )
+    cluster = ProtectedAgent(make_agent(ProtectedAgent.CONFIG + NO_ENGINES).start())
+    script = "import pathlib, sys\npath = pathlib.Path(sys.argv[1])\n"
+    script += "pathlib.Path('results', path.name).write_text(str(2 * int(path.read_text())))\n"
+    folder = tmp_path / "photos"
+    write_files({"main.py": script, "inputs/a": "1", "inputs/b": "2"}, folder)
+    home = tmp_path / "airflow"
+    write_files({"dags/photos.py": manual_blocks("python")[1].replace("/srv/photos", str(folder))}, home)
+    write_settings(home, configparser.ConfigParser())
+
+    log = run_dag(airflow_with_client, home, "photos", XDG_CONFIG_HOME=str(cluster.config_home))
+    assert "Returned value was: 2" in log, log[-9000:]
+    assert {path.name: path.read_text() for path in (folder / "results").iterdir()} == {"a": "2", "b": "4"}
+
+    write_files({"inputs/c": "three"}, folder)
+    log = run_dag(airflow_with_client, home, "photos", XDG_CONFIG_HOME=str(cluster.config_home))
+    assert re.search(r"JobFailed: .*2 of 3 succeeded, 1 failed", log), log[-9000:]
+    assert "invalid literal for int() with base 10: 'three'" in log
