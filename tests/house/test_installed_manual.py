@@ -8,7 +8,9 @@ from daemon.cli.manual import pages
 #: these describe how encamp is developed and measured.
 ABOUT_THE_SOURCE = {"benchmarks", "changelog", "decisions"}
 CHECKOUT = re.compile(
-    r"contrib/|\.venv|(?<!\()\bdocs/manual/|\]\(\.\./\.\./|\bmake (demo|cluster|test|bench|dist)\b|checkout of encamp"
+    # pip fetches a subdirectory of a repository by itself
+    r"(?<!#subdirectory=)contrib/"
+    r"|\.venv|(?<!\()\bdocs/manual/|\]\(\.\./\.\./|\bmake (demo|cluster|test|bench|dist)\b|checkout of encamp"
     r"|source directory|pip install \.$"
 )
 
