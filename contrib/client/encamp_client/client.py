@@ -216,6 +216,9 @@ class Client:
         try:
             return self._ask("GET", "/v1/encamp/job/{}/progress", job, query=query, patience_s=patience_s)
         except InvalidInput as error:
+            # such as an unknown region; the refusal of a kind of job has no name
+            if error.cause:
+                raise
             raise InvalidInput(f"`wait` and `status` need a batch job or a launch, but {error}") from None
 
     def retry(self, job: Job | str, *, memory: int = 0, folder: str | os.PathLike[str] | None = None) -> Job:

@@ -311,6 +311,11 @@ def test_an_unknown_job_is_not_found(admin, method):
         getattr(admin, method)("no/such job")
 
 
+def test_an_unknown_region_is_not_blamed_on_the_job():
+    with Client(region="mars") as client, pytest.raises(InvalidInput, match="^there is no region 'mars'"):
+        client.status("any")
+
+
 def test_a_refusal_names_what_the_token_lacks():
     with Client(namespace="other") as client, pytest.raises(PermissionDenied, match="other"):
         client.batch(["true"])
