@@ -55,7 +55,7 @@ detach_option = option("-detach", is_flag=True, help="Do not wait for the end.")
 @command(
     "run",
     example="encamp batch run -each 'inputs/*' -max-running 8 -output results -- python main.py {}\n"
-    "encamp batch run -gpus 1 -memory 8000 -output model -- python train.py",
+    "encamp batch run -gpus 1 -memory 8000 -output model -- python main.py",
     context_settings={"allow_interspersed_args": False},
 )
 @click.argument("words", nargs=-1, metavar="COMMAND [ARGS]...")
