@@ -11,7 +11,7 @@ from pathlib import Path
 
 import psutil
 
-from tests.chaos import alerts, batch_checks, faults, network
+from tests.chaos import batch_checks, faults, network
 from tests.chaos.batch_checks import Loss, Sighting
 from tests.chaos.batch_witness import Witness
 from tests.chaos.clients import Repeated
@@ -19,7 +19,6 @@ from tests.chaos.cluster import Cluster
 from tests.chaos.laptop import USER, Laptop, invite
 from tests.chaos.machine import Machine
 from tests.chaos.programs import Failure, Refusal, Skipped, pause, wait_until
-from tests.chaos.timeline import Explained
 from tests.support.webkit import serving
 
 JOB = "survey"
@@ -42,9 +41,10 @@ _SLOW_S = 5
 _QUICK_S = 0.2
 #: longer than the command waits for a response.
 _OFFLINE_S = 20
+#: so many inputs start while no command runs.
+_UNWATCHED = 20
 _WAIT_S = 90
 _EXIT = re.compile(r"exit status (\d+)\n\Z")
-_FAILED_JOB = (Explained(f"job/default/{JOB}", alerts.JOB_LAG_S, JOB),)
 
 
 def batch(cluster: Cluster) -> None:
@@ -89,7 +89,7 @@ class _Survey:
             self._kill_the_command()
             self._await_work_on(loss.machine)
             self._resume()
-        with self._cluster.operation("batch-retry", explains=_FAILED_JOB):
+        with self._cluster.operation("batch-retry"):
             retry_s = self._retry()
         self._judge(loss, retry_s)
 
@@ -146,6 +146,7 @@ class _Survey:
         """The job continues without the laptop, also on the node that has returned."""
         attempts = self._witness.attempts
         before = len(attempts)
+        self._await("the job to continue without the command", lambda: len(attempts) >= before + _UNWATCHED)
         self._await(
             f"an input to start on {machine} after its boot",
             lambda: any(attempt.machine == machine for attempt in attempts[before:]),
