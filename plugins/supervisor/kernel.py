@@ -59,7 +59,6 @@ def all_stats() -> list[Stat]:
     return stats
 
 
-@cache
 def handles_signal(pid: int, number: int) -> bool:
     """Whether a process catches a signal, or blocks it in order to wait for it. False: it has ended."""
     try:
@@ -70,6 +69,7 @@ def handles_signal(pid: int, number: int) -> bool:
     return any(int(mask, 16) >> (number - 1) & 1 for mask in masks)
 
 
+@cache
 def boot_id() -> str:
     """Return the id of this boot, which makes (pid, start time) unique across reboots."""
     with open("/proc/sys/kernel/random/boot_id", encoding="ascii") as file:
