@@ -15,6 +15,7 @@ WORKLOADS = (
     "access",
     "network",
     "beside",
+    "batch",
     "groups",
     "node",
     "node_drivers",

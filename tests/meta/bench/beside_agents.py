@@ -128,12 +128,15 @@ class Running:
             finally:
                 syscalls.setns(ours.fileno(), syscalls.CLONE_NEWNET)
 
-    def run(self, command: str) -> subprocess.CompletedProcess[str]:
+    def run(
+        self, command: str, cwd: Path | None = None, limit_s: float = 60
+    ) -> subprocess.CompletedProcess[str]:
         """Run one of the product's commands against this agent."""
         with self.network():
             return subprocess.run(
                 [self.product.program, *command.split()],
-                env=self._env, cwd=self.directory, capture_output=True, text=True, timeout=60, check=False,
+                env=self._env, cwd=cwd or self.directory, capture_output=True, text=True, timeout=limit_s,
+                check=False,
             )  # fmt: skip
 
     def until_ready(self) -> float:

@@ -7,20 +7,31 @@ import sys
 import tempfile
 import time
 
+#: words before a command. They need root. HyperQueue's server listens on all addresses, so it gets a network namespace.
+ISOLATED = (
+    "unshare",
+    "-nu",
+    "sh",
+    "-ec",
+    'ip link set lo up; hostname localhost; RUST_BACKTRACE=0 exec "$@"',
+    "sh",
+)
+
 
 def measure(count: int, at_a_time: int) -> dict[str, float]:
-    """Needs root: its server listens on all addresses, so it gets a network namespace."""
-    isolated = [
-        "unshare",
-        "-nu",
-        "sh",
-        "-ec",
-        'ip link set lo up; hostname localhost; RUST_BACKTRACE=0 exec "$@"',
-        "sh",
-    ]
     with tempfile.TemporaryDirectory(prefix="encamp-bench-") as folder:
-        command = [*isolated, sys.executable, "-P", __file__, str(count), str(at_a_time)]
+        command = [*ISOLATED, sys.executable, "-P", __file__, str(count), str(at_a_time)]
         return json.loads(subprocess.check_output(command, cwd=folder, timeout=300).splitlines()[-1])
+
+
+def until_ended(client, waiting: list, poll_s: float = 0.005) -> None:
+    """`wait_for_jobs` polls only once a second; forgetting a job fails until it has finished."""
+    while waiting:
+        try:
+            client.forget(waiting[-1])
+            waiting.pop()
+        except RuntimeError:
+            time.sleep(poll_s)
 
 
 def main(count: int, at_a_time: int) -> None:
@@ -30,14 +41,7 @@ def main(count: int, at_a_time: int) -> None:
     def run_ms(jobs: int) -> float:
         time.sleep(0.5)
         start = time.perf_counter()
-        waiting = [client.submit(job) for _ in range(jobs)]
-        # wait_for_jobs polls only once a second; forgetting a job fails until it has finished
-        while waiting:
-            try:
-                client.forget(waiting[-1])
-                waiting.pop()
-            except RuntimeError:
-                time.sleep(0.005)
+        until_ended(client, [client.submit(job) for _ in range(jobs)])
         return (time.perf_counter() - start) * 1000
 
     with LocalCluster(worker_config=WorkerConfig(cores=at_a_time)) as cluster:
