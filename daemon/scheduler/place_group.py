@@ -269,11 +269,11 @@ class GroupPlacer(GroupContext):
         if rest and self.preemption is not None and self.preemption.known:
             ranker.refresh()
         for at, index in enumerate(rest):
-            if quota is not None and quota.is_exhausted():
+            is_exhausted = quota is not None and quota.is_exhausted()
+            if is_exhausted or not self.push_out(-1, index, canary=canary):
+                # a failure changes nothing, so the others would fail too
                 self.fail(len(rest) - at)
                 return
-            if not self.push_out(-1, index, canary=canary):
-                self.fail()
 
     def place_each(self, indexes: list[int], *, canary: bool = False) -> None:
         """Place one at a time: for groups whose allocations each get their own cores, devices or volumes."""
@@ -287,7 +287,8 @@ class GroupPlacer(GroupContext):
             if row >= 0:
                 self.place_on(row, index, canary=canary)
             elif not self.push_out(-1, index, canary=canary):
-                self.fail()
+                self.fail(len(indexes) - at)
+                return
 
     def place_on(self, row: int, index: int, *, canary: bool = False) -> None:
         """Place one allocation on a row that can take it."""
