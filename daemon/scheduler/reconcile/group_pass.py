@@ -403,29 +403,31 @@ class NameIndex:
         self._used = set(used)
         self._finished = finished
         lowest_unset_bit = ~finished & (finished + 1)
+        #: all numbers below it are in use.
         self._next = lowest_unset_bit.bit_length() - 1
+        #: no number from here on is in `_used` or `_finished`.
+        self._end = max(finished.bit_length(), max(self._used, default=-1) + 1)
 
     def _is_used(self, index: int) -> bool:
-        return index in self._used or bool(self._finished >> index & 1)
+        return index < self._next or index in self._used or bool(self._finished >> index & 1)
 
     def claim(self, index: int) -> int:
         """Keep a predecessor's number if it is free, else take the next free one."""
         if self._is_used(index):
             return self.take(1)[0]
         self._used.add(index)
+        self._end = max(self._end, index + 1)
         return index
 
     def take(self, many: int) -> list[int]:
         """`many` numbers, lowest first."""
-        if not (self._used or self._next or self._finished):
-            taken = list(range(min(many, self.count)))
-            self._used.update(taken)
-            self._next = len(taken)
-            return [*taken, *range(many - len(taken))]
-        taken = []
-        while len(taken) < many and self._next < self.count:
+        taken: list[int] = []
+        while len(taken) < many and self._next < min(self._end, self.count):
             if not self._is_used(self._next):
-                self._used.add(self._next)
                 taken.append(self._next)
             self._next += 1
+        # in one step, because each evaluation of a batch job names all inputs that still wait
+        rest = range(self._next, min(self.count, self._next + many - len(taken)))
+        self._next += len(rest)
+        taken += rest
         return [*taken, *range(many - len(taken))]

@@ -120,6 +120,13 @@ def test_names_fill_gaps_then_overlap_from_zero() -> None:
     assert NameIndex(2).take(3) == [0, 1, 0]
 
 
+def test_names_skip_finished_and_claimed_numbers_and_none_is_given_twice() -> None:
+    names = NameIndex(10, {4}, finished=0b1011)
+    assert names.claim(7) == 7
+    assert names.take(5) == [2, 5, 6, 8, 9]
+    assert names.claim(8) == 0
+
+
 def test_a_replacement_keeps_its_number_unless_another_has_it() -> None:
     names = NameIndex(4, {0, 2})
     assert names.claim(3) == 3
