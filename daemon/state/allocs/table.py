@@ -159,10 +159,13 @@ class AllocTable:
         """Allocations that an evaluation placed."""
         yield from self._of(self._eval_blocks.get(eval_id, ()), self._eval_rows.get(eval_id, {}))
 
-    def blocks_of_eval(self, eval_id: str) -> list[StoredBlock]:
-        """Blocks that an evaluation placed, if they still exist."""
-        numbers = self._eval_blocks.get(eval_id, ())
-        return [entry for entry in map(self.blocks.get, numbers) if entry is not None]
+    def has_block_of_eval(self, eval_id: str, *, below: int) -> bool:
+        """Whether a block with a lower number than `below` still exists that the evaluation has placed."""
+        return any(number < below for number in self._eval_blocks.get(eval_id, ()))
+
+    def any_in_blocks(self, alloc_ids: list[str]) -> bool:
+        """Whether a block has one of these allocations."""
+        return any(self._ids.locate(alloc_id) != NO_SLOT for alloc_id in self._ids.expect(alloc_ids))
 
     def by_node(self, node_id: str) -> Iterator[Allocation]:
         """A node's allocations: by slot, then the others by id."""

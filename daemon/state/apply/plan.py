@@ -229,16 +229,10 @@ def _within_volumes(run: _Pass, block: AllocBlock) -> AllocBlock:
 
 def _is_known(run: _Pass, block: AllocBlock) -> bool:
     """True when the block is stored already: a plan that is proposed twice has the same ids for its evaluation."""
-    tables = run.draft.tables
-    known = [e for e in tables.allocs.blocks_of_eval(block.eval_id) if e.number < run.first_block]
-    if not known:
+    allocs = run.draft.tables.allocs
+    if not allocs.has_block_of_eval(block.eval_id, below=run.first_block):
         return False
-    ids = {block.ids[16 * row : 16 * row + 16] for row in range(block.count)}
-    for entry in known:
-        held = entry.facts.ids
-        if any(held[16 * row : 16 * row + 16] in ids for row in range(entry.facts.count)):
-            return True
-    return False
+    return allocs.any_in_blocks(list(map(block.alloc_id, range(block.count))))
 
 
 def _place_alloc(run: _Pass, alloc: Allocation, moved: str) -> None:
