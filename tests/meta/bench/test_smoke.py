@@ -1,4 +1,4 @@
-"""Each placement benchmark runs at a tiny size and says what it counts. No figure is judged."""
+"""Each of these benchmarks runs at a tiny size and says what it counts. No figure is judged."""
 
 from __future__ import annotations
 
@@ -21,6 +21,7 @@ from tests.support.harness import ROOT, environment
         ("full", "0.01"),
         ("list", "0.001"),
         ("grid", "0.05"),
+        pytest.param("batch", "0.002", marks=[pytest.mark.root, pytest.mark.runc]),
     ],
 )
 def test_a_workload_runs_small(tmp_path: Path, name: str, scale: str) -> None:
