@@ -26,7 +26,7 @@ from tests.meta.bench.report import Figure
 
 INPUTS, WORK_S = 1000, 0.2
 #: the inputs of a run that is timed until its first one, and of the smaller run that the servers' CPU is measured for.
-FIRST_INPUTS, FEW_INPUTS = 100, 150
+FIRST_INPUTS, FEW_INPUTS = 100, 100
 GROWTH = 10
 
 
