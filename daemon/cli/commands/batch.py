@@ -54,7 +54,7 @@ detach_option = option("-detach", is_flag=True, help="Do not wait for the end.")
 
 @command(
     "run",
-    example="encamp batch run -each 'inputs/*' -max-running 8 -output results -- python main.py {}\n"
+    example="encamp batch run -each 'inputs/*' -output results -- python main.py {}\n"
     "encamp batch run -gpus 1 -memory 8000 -output model -- python main.py",
     context_settings={"allow_interspersed_args": False},
 )

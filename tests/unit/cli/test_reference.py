@@ -96,12 +96,14 @@ def test_every_built_in_plugin_is_listed_with_its_own_structs() -> None:
 
 def test_every_variable_that_the_node_sets_is_listed_and_no_other() -> None:
     text = source("daemon/node/env/taskenv.py", "daemon/model/credentials.py", "plugins/nvidia/gpus.py")
-    text += source("daemon/node/runner/hooks/vault.py", "daemon/node/devices/cuda.py")
+    text += source(
+        "daemon/node/runner/hooks/vault.py", "daemon/node/devices/cuda.py", "daemon/model/batch.py"
+    )
     found = {
         re.sub(r"\{[^}]*\}", "<>", each)
-        for each in re.findall(r'"((?:NOMAD|NVIDIA|CUDA|VAULT)_[^" ]+)"', text)
+        for each in re.findall(r'"((?:NOMAD|NVIDIA|CUDA|VAULT|ENCAMP)_[^" ]+)"', text)
     }
-    assert found - {"NOMAD_LICENSE"} == {re.sub(r"<\w+>", "<>", each) for each in names("environment")}
+    assert found - {"NOMAD_LICENSE", "ENCAMP_*"} == {re.sub(r"<\w+>", "<>", each) for each in names("environment")}
 
 
 def test_every_attribute_that_the_node_sets_is_listed_and_no_other() -> None:

@@ -115,6 +115,7 @@ def test_the_source_of_a_scaled_job_comes_with_a_note(agent, encamp):
 @pytest.mark.parametrize(("spec", "warns"), [("*/30 * * * * *", True), ("*/30 * * * *", False)])
 def test_job_status_warns_of_a_schedule_that_an_upgrade_has_changed(agent, encamp, spec, warns):
     serve_job(agent, make_job(periodic=PeriodicConfig(specs=(spec,))))
+    agent.on(api.JOB_LAUNCHES, api.LaunchListResponse())
     result = encamp("job", "status", "-json", "web")
     assert json.loads(result.out)["Health"] == "idle" and ('"*/30 * * * * * *"' in result.err) == warns
 

@@ -89,6 +89,7 @@ server {
   jobs_read_all_variables = true
   job_max_priority = 80
   upload_limit_mb = 512
+  result_limit_mb = 256
   snapshot {
     directory = "/srv/backups"
     interval  = "2h"
@@ -99,6 +100,7 @@ client {
   enabled    = true
   servers    = ["127.0.0.1:4647"]
   node_class = "big"
+  workspace_cache_mb = 128
   node_pool  = "gpu"
   meta {
     rack = "r1"

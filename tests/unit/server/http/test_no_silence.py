@@ -76,6 +76,7 @@ BODIES = {
     api.JOB_PARSE: {"JobHCL": 'job "a" {}'},
     api.VOLUME_PUT: {"Volume": {"ID": "volume-a", "Name": "a", "PluginID": "mkdir", "HostPath": "/a"}},
     api.CSI_PUT: {"Volumes": [{"ID": "a", "Name": "a", "PluginID": "a", "ExternalID": "a"}]},
+    api.BATCH_JOB: {"Command": ["true"]},
     api.TOKEN_PUT: {"AccessorID": "a"},
     api.SEARCH_FUZZY: {"Text": "aa"},
     **dict.fromkeys((api.JOB_REGISTER, api.JOB_PLAN, api.JOB_VALIDATE), {"Job": to_nomad(make_job("a"))}),
@@ -102,6 +103,8 @@ class Recorder:
             return api.SERVER_MEMBERS.response(servers=(ServerHealth(id="a"), ServerHealth(id="b")))
         if operation is api.AUTH_METHOD_GET:
             return least_answer(operation)
+        if operation is api.UPLOAD_WRITE:
+            return operation.response(offsets=(0,))
         if operation is api.BINDING_RULE_GET:
             return operation.response(binding_rule=BindingRule(id="a", auth_method="a"))
         if operation.is_write or operation.served_by != "server" or isinstance(request, api.JobRequest):
