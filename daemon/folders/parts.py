@@ -158,11 +158,12 @@ def _bytes_of(spans: Sequence[Span]) -> Iterator[bytes]:
         # a link or a pipe may have taken the place of the file since it was listed
         descriptor = os.open(span.path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
         with open(descriptor, "rb", buffering=0) as file:
-            read_bytes = 0
-            while read_bytes <= span.size and (content := file.read(_READ_BYTES)):
-                read_bytes += len(content)
+            # what was appended since is left out, as the file may be a log of this very command
+            left_bytes = span.size
+            while content := file.read(min(_READ_BYTES, left_bytes)):
+                left_bytes -= len(content)
                 yield content
-        if read_bytes != span.size:
+        if left_bytes:
             raise FolderError(f"{span.path!r} has changed while it was read; run the command again")
 
 

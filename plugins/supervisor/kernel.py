@@ -59,16 +59,6 @@ def all_stats() -> list[Stat]:
     return stats
 
 
-def handles_signal(pid: int, number: int) -> bool:
-    """Whether a process catches a signal, or blocks it in order to wait for it. False: it has ended."""
-    try:
-        with open(f"/proc/{pid}/status", "rb") as file:
-            masks = [line.split()[1] for line in file if line.startswith((b"SigCgt:", b"SigBlk:"))]
-    except OSError:
-        return False
-    return any(int(mask, 16) >> (number - 1) & 1 for mask in masks)
-
-
 @cache
 def boot_id() -> str:
     """Return the id of this boot, which makes (pid, start time) unique across reboots."""
