@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 import shlex
+import sys
 import tempfile
 import time
 from contextlib import ExitStack
@@ -76,6 +77,11 @@ class BatchFollower:
             self._session.console.warn(clean(str(conflict)))
         if self._lost:
             raise Unavailable("\n".join([*self._lost[:10], f"{resume} tries again"]))
+        if self._live is not None and self._live.flaw:
+            # in a file or a pipe, it would pass for the result
+            if status.succeeded and not sys.stdout.isatty():
+                raise EncampError(self._live.flaw)
+            self._session.console.warn(self._live.flaw)
         return 0 if status.succeeded == status.total else FAILED
 
     def _follow(self, *, waits: bool) -> None:
