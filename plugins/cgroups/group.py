@@ -153,12 +153,11 @@ def _try_write(path: str, value: str) -> None:
         pass  # without freezing, killing only takes a few more rounds
 
 
-def signal_members(layout: Layout, number: int, except_pid: int) -> int:
-    """Send a signal to all other members once. Returns how many there were."""
-    others = [pid for pid in pids(layout) if pid != except_pid]
-    for pid in others:
-        _kill_member(layout, pid, number)
-    return len(others)
+def signal_members(layout: Layout, number: int, except_pid: int) -> None:
+    """Send a signal to all other members once."""
+    for pid in pids(layout):
+        if pid != except_pid:
+            _kill_member(layout, pid, number)
 
 
 def _kill_member(layout: Layout, pid: int, number: int = signal.SIGKILL) -> None:

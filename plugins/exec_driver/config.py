@@ -69,8 +69,8 @@ class ExecConfig(IsolationConfig, frozen=True, kw_only=True, forbid_unknown_fiel
     command: str
     #: Its arguments.
     args: list[str] = []
-    #: Send the stop signal to all of the task's processes, so that it also reaches a program behind `sh -c`.
-    signal_all: bool = False
+    #: Run the command below `/bin/sh`, because process 1 ignores most signals. Signals then go to all processes.
+    init: bool = False
 
     def problems(self) -> list[tuple[str, str]]:
         """Check rules that the types cannot express."""

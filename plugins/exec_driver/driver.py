@@ -47,12 +47,12 @@ from plugins.exec_driver.bundle import Wanted, configuration, device_files
 from plugins.exec_driver.capabilities import choose
 from plugins.exec_driver.config import ExecConfig, ExecPluginConfig
 from plugins.exec_driver.etc import PublicEtc
+from plugins.exec_driver.init import INIT
 from plugins.exec_driver.root import ETC, Piece, find_inside, view
 from plugins.exec_driver.runtime import Runtime
 from plugins.folder import Folder
 from plugins.supervisor.commands import DEFAULT_PATH, signal_number
 from plugins.supervisor.driver import SupervisedDriver
-from plugins.supervisor.kernel import handles_signal
 from plugins.supervisor.streams import run_command
 from plugins.supervisor.types import CommandSpec, Launcher, LogTarget, ProcessSpec, StartFailed, key_of
 from plugins.supervisor.users import Account, check_allowed, find_account, parse_ranges
@@ -155,8 +155,8 @@ class ExecDriver(SupervisedDriver):
             "bundle": str(bundle),
             "runtime": self._runtime.program,
         }
-        if config.signal_all:
-            state["signal_all"] = True
+        if config.init:
+            state["has_init"] = True
         try:
             # after a crash of the agent the task may be running already; then its bundle must not change
             return self.remember(await self.supervisor.recover(task.id), state)
@@ -246,7 +246,7 @@ class ExecDriver(SupervisedDriver):
         command, *args = task.run_command or (config.command, *config.args)
         program = find_inside(command, env["PATH"], pieces, task.task_dir)
         return Wanted(
-            argv=[program, *args],
+            argv=[*(INIT if config.init else ()), program, *args],
             terminal=task.run.terminal if task.run else None,
             env=env,
             work_dir=config.work_dir or "/",
@@ -306,14 +306,22 @@ class ExecDriver(SupervisedDriver):
         )
 
     async def stop(self, task_id: str, signal: str, timeout_s: float) -> None:
-        known = self.tasks.get(task_id)
-        if known is not None and known.state.get("signal_all") and timeout_s > 0:
-            number = signal_number(signal or "SIGTERM")
-            others = await asyncio.to_thread(signal_members, known.state["cgroup"], number, known.info.pid)
-            # the first process of a namespace would not be ended by a signal that it does not handle
-            if not others and not handles_signal(known.info.pid, number):
-                timeout_s = 0
+        if self._has_init(task_id) and timeout_s > 0:
+            with suppress(TaskNotFound):
+                # the init must know of the stop before its child ends
+                await super().signal(task_id, "SIGTERM")
+                await self.signal(task_id, signal or "SIGTERM")
         await super().stop(task_id, signal, timeout_s)
+
+    async def signal(self, task_id: str, signal: str) -> None:
+        if not self._has_init(task_id):
+            await super().signal(task_id, signal)
+            return
+        known = self.known(task_id)
+        await asyncio.to_thread(signal_members, known.state["cgroup"], signal_number(signal), known.info.pid)
+
+    def _has_init(self, task_id: str) -> bool:
+        return task_id in self.tasks and "has_init" in self.tasks[task_id].state
 
     async def destroy(self, task_id: str) -> None:
         """Kill the task, and remove the container and its bundle."""

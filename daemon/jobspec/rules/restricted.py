@@ -88,7 +88,7 @@ _CONTAINER = {
 }
 #: driver -> config key -> whether a value is allowed.
 ALLOWED: dict[str, dict[str, Test]] = {
-    "exec": _ISOLATED | _any("command signal_all"),
+    "exec": _ISOLATED | _any("command init"),
     "java": _ISOLATED | _any("jar_path class class_path jvm_options"),
     "docker": {
         **_CONTAINER,

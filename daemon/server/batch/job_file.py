@@ -22,6 +22,7 @@ CPUS = 0.5
 #: below the default of other jobs, which so get the room that an input frees.
 _PRIORITY = 30
 _KILL_TIMEOUT = "30s"
+_LOG_FILE_MB = 10
 _GPU = "gpu"
 _PLACEHOLDER = "{}"
 
@@ -121,7 +122,7 @@ def _write_policies(out: Writer, request: BatchJobRequest) -> None:
         if request.retries:
             out.set(delay="5s", delay_function="constant", interval="8760h")
     with out.block("ephemeral_disk"):
-        out.set(size=30)
+        out.set(size=(_log_files(request) + 1) * _LOG_FILE_MB)
 
 
 def _write_task(out: Writer, request: BatchJobRequest, driver: str, core_mhz: int) -> None:
@@ -131,7 +132,7 @@ def _write_task(out: Writer, request: BatchJobRequest, driver: str, core_mhz: in
     program, *args = _command_line(request)
     with out.block("config"):
         if driver == "exec":
-            out.set(command=_in_workspace(program, request), args=args, work_dir=WORK_DIR, signal_all=True)
+            out.set(command=_in_workspace(program, request), args=args, work_dir=WORK_DIR, init=True)
         else:
             # as with `docker run`, the image's entry point gets the command
             out.set(image=_as_text(request.image), command=program, args=args, init=True)
@@ -149,7 +150,12 @@ def _write_task(out: Writer, request: BatchJobRequest, driver: str, core_mhz: in
             with out.block("device", _GPU):
                 out.set(count=request.gpus)
     with out.block("logs"):
-        out.set(max_files=2)
+        out.set(max_files=_log_files(request), max_file_size=_LOG_FILE_MB)
+
+
+def _log_files(request: BatchJobRequest) -> int:
+    """The output of a single run is often its result."""
+    return 2 if request.inputs else 20
 
 
 def _command_line(request: BatchJobRequest) -> list[str]:

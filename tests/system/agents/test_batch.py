@@ -101,6 +101,41 @@ def test_a_single_run_shows_its_output_and_sees_no_secret_and_writes_only_its_ou
     assert project.results() == {"earlier": "kept", "new": "new\n"}
 
 
+def test_a_program_dies_of_its_own_signals(project):
+    program = (
+        "import os, signal, sys, time; os.kill(os.getpid(), getattr(signal, sys.argv[1])); time.sleep(1)"
+    )
+    said = project.batch(
+        "run", "-each-line", "-", "python", "-c", program, stdin="SIGALRM\nSIGKILL\n", code=2
+    )
+    assert "0 of 2 succeeded, 2 failed" in said
+
+
+def test_the_log_of_the_command_may_be_in_the_folder(project):
+    project.write({"run.log": "earlier\n"})
+    command = [sys.executable, "-m", "daemon.cli.main", "batch", "run", "seq", "300000"]
+    with (project.folder / "run.log").open("a") as log:
+        subprocess.run(command, env=project.env, cwd=project.folder, stdout=log, stderr=log, check=True)
+    numbers = [line for line in (project.folder / "run.log").read_text().splitlines() if line.isdigit()]
+    assert numbers == list(map(str, range(1, 300_001)))
+
+
+@pytest.mark.long
+def test_output_that_a_pipe_has_missed_is_a_failure(project):
+    project.write({"main.sh": "echo begun; head -c 300M /dev/zero"})
+    with project.started("run", "-name", "flood", "sh", "main.sh") as command:
+        wait_for(
+            "its end",
+            lambda: (
+                '"IsOver": true' in project.agent.run("batch", "status", "-json", "flood", check=False).stdout
+            ),
+        )
+        output, errors = command.communicate(timeout=LIMIT_S)
+    assert len(output) < 300 << 20
+    assert command.returncode == 1
+    assert "some output is missing" in errors
+
+
 def test_a_killed_worker_and_a_slow_input_fail_once_and_more_memory_helps(project):
     script = """case $1 in
         slow) test -e fast || sleep 600;;
@@ -131,8 +166,8 @@ def test_a_killed_worker_and_a_slow_input_fail_once_and_more_memory_helps(projec
 
 def test_sigterm_reaches_a_program_behind_a_shell_and_a_cancelled_job_continues(project):
     program = """
-import os, signal, sys
-signal.signal(signal.SIGTERM, lambda *_: sys.exit(print("checkpoint")))
+import os, signal, sys, time
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(time.sleep(0.5) or print("checkpoint")))
 print("ready")
 os.path.exists("go") or signal.pause()
 """

@@ -103,7 +103,9 @@ def test_every_variable_that_the_node_sets_is_listed_and_no_other() -> None:
         re.sub(r"\{[^}]*\}", "<>", each)
         for each in re.findall(r'"((?:NOMAD|NVIDIA|CUDA|VAULT|ENCAMP)_[^" ]+)"', text)
     }
-    assert found - {"NOMAD_LICENSE", "ENCAMP_*"} == {re.sub(r"<\w+>", "<>", each) for each in names("environment")}
+    assert found - {"NOMAD_LICENSE", "ENCAMP_*"} == {
+        re.sub(r"<\w+>", "<>", each) for each in names("environment")
+    }
 
 
 def test_every_attribute_that_the_node_sets_is_listed_and_no_other() -> None:
