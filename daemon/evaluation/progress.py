@@ -55,6 +55,7 @@ class JobProgress:
 
     def __init__(self, state: State, job: Job) -> None:
         self._job = job
+        self.has_inputs = any(group.inputs for group in job.task_groups)
         self.job_modify_index = job.job_modify_index
         self.tallies: dict[str, Tally] = defaultdict(Tally)
         self._completions: list[Completion] = []
@@ -140,6 +141,11 @@ class BatchProgress:
             if job.status is not JobStatus.DEAD:
                 self._jobs[job.key] = progress
         return progress
+
+    @property
+    def has_inputs(self) -> bool:
+        """Whether a job with inputs is under way."""
+        return any(progress.has_inputs for progress in self._jobs.values())
 
     def observe(self, changes: Changes) -> None:
         if changes.reset:

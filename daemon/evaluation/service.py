@@ -39,7 +39,7 @@ from daemon.evaluation.workers import Workers
 from daemon.fleet.neighbours import seeing
 from daemon.fleet.tracker import FleetTracker
 from daemon.fleet.view import FailedOn, eval_input
-from daemon.model.enums import EvalStatus, JobStatus
+from daemon.model.enums import EvalStatus, JobStatus, JobType
 from daemon.model.errors import Unavailable
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
@@ -410,7 +410,7 @@ class EvaluationService:
         )
         if progress is not None:
             item = avoiding_unfit_nodes(replace(item, progress=progress.for_scheduler()))
-        item = limited(item)
+        item = self._displacing_inputs(limited(item))
         if self._state.feature_level >= NodeRestart.since:
             flight.presumed_lost = presumed_lost(item)
         if item.job is not None and item.job.may_wait:
@@ -436,7 +436,16 @@ class EvaluationService:
 
     async def dry_run(self, item: EvalInput) -> Attempt:
         """Return what the scheduler would do, without any change."""
-        return await self._dry.run(item)
+        return await self._dry.run(self._displacing_inputs(item))
+
+    def _displacing_inputs(self, item: EvalInput) -> EvalInput:
+        """Inputs take all room that becomes free, so a service that is larger than one of them would never get any."""
+        job = item.job
+        if job is None or job.type is not JobType.SERVICE or job.rehearsal is not None:
+            return item
+        if item.config.preemption_config.service_scheduler_enabled or not self.progress.has_inputs:
+            return item
+        return replace(item, displaces_inputs=True)
 
     # ---- answers from workers ----
 

@@ -18,7 +18,9 @@ from daemon.state.state import State
 PRIORITY_GAP = 10
 
 
-def neighbours(state: State, job: Job, node_ids: Iterable[str]) -> dict[str, tuple[Neighbour, ...]]:
+def neighbours(
+    state: State, job: Job, node_ids: Iterable[str], *, only_inputs: bool = False
+) -> dict[str, tuple[Neighbour, ...]]:
     """For each node, the running allocations of jobs with a sufficiently lower priority."""
     jobs: dict[tuple[str, str], Job | None] = {}
 
@@ -36,6 +38,8 @@ def neighbours(state: State, job: Job, node_ids: Iterable[str]) -> dict[str, tup
             group = other.group(alloc.task_group)
             if group is not None and group.csi_plugin_ids:
                 continue  # without its plugin, no volume of the node could be unmounted
+            if only_inputs and (group is None or not group.inputs):
+                continue
             migrate = group.migrate if group is not None else None
             yield Neighbour(
                 alloc_id=alloc.id,
@@ -56,5 +60,5 @@ def seeing(state: State, item: EvalInput, node_ids: Iterable[str]) -> EvalInput:
     """The input, with the neighbours on these nodes added."""
     if item.job is None:
         return item
-    more = neighbours(state, item.job, node_ids)
+    more = neighbours(state, item.job, node_ids, only_inputs=item.displaces_inputs)
     return msgspec.structs.replace(item, neighbours={**item.neighbours, **more})

@@ -176,6 +176,8 @@ class EvalInput(Wire, frozen=True, kw_only=True):
     nodes: tuple[NodeView, ...] = ()
     #: node id -> allocations that this job may preempt; only for nodes that an earlier attempt asked for.
     neighbours: dict[str, tuple[Neighbour, ...]] = {}
+    #: although its type may not preempt, this job may take the room of a batch job's inputs.
+    displaces_inputs: bool = False
     #: the job's latest deployment, active or not.
     deployment: Deployment | None = None
     #: node id -> weight of the job's recent failures there, 0 to 1; nodes without failures are left out.

@@ -65,7 +65,7 @@ class Placer:
             budget = Budget(quota, input_.allocs) if quota is not None else None
             working = Working(fleet, input_.allocs, budget)
         self.plan = PlanContext(input_, job, fleet, ids, working)
-        if preemption is None and enabled(input_.config.preemption_config, job):
+        if preemption is None and (input_.displaces_inputs or enabled(input_.config.preemption_config, job)):
             preemption = Preemption(input_, working)
         self.preemption = preemption
         self.location = location_checks(job, fleet)

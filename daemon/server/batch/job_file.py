@@ -19,8 +19,9 @@ from plugins.durations import format_duration
 MEMORY_MB = 512
 #: two inputs share a core, so that it has work while one of them starts or ends.
 CPUS = 0.5
-#: below the default of other jobs, which so get the room that an input frees.
-_PRIORITY = 30
+#: so far below the default that a service may preempt an input. A single run does not wait behind all inputs.
+_INPUTS_PRIORITY = 30
+_RUN_PRIORITY = 35
 _KILL_TIMEOUT = "30s"
 _LOG_FILE_MB = 10
 _GPU = "gpu"
@@ -38,10 +39,11 @@ def job_file(request: BatchJobRequest, job_id: str, namespace: Namespace, nodes:
     pool = request.node_pool or namespace.default_pool
     driver, suitable = _driver_and_nodes(request, pool, nodes)
     core_mhz = min(node.node_resources.core_mhz for node in suitable)
+    priority = _INPUTS_PRIORITY if request.inputs else _RUN_PRIORITY
     out = Writer(Range(Source("", ""), 0, 0))
     with out.block("job", job_id):
         out.set(
-            type="batch", namespace=namespace.name, node_pool=request.node_pool or None, priority=_PRIORITY
+            type="batch", namespace=namespace.name, node_pool=request.node_pool or None, priority=priority
         )
         with out.block("group", "inputs" if request.inputs else "run"):
             _write_policies(out, request)
