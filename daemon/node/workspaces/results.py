@@ -21,6 +21,9 @@ _PIECE_BYTES = 512 << 10
 _IN_FLIGHT = 4
 _CALL_S = 40.0
 _AGAIN_S = 1.0
+#: finished work waits so long for somebody to make room. Meanwhile it keeps its place, so no more output piles up.
+FULL_DISK_S = 3600.0
+_FULL_AGAIN_S = 5.0
 
 
 class ResultSender:
@@ -31,9 +34,12 @@ class ResultSender:
         self._server = server
         self._sending = asyncio.Semaphore(_IN_FLIGHT)
 
-    async def send(self, alloc_id: str, output: Output, is_wanted: Callable[[], bool]) -> None:
-        """Return when the servers have stored it, or it is no longer wanted. It waits for servers that are away.
+    async def send(
+        self, alloc_id: str, output: Output, is_wanted: Callable[[], bool], note: Callable[[str], None]
+    ) -> None:
+        """Return when the servers have stored it, or it is no longer wanted.
 
+        It waits for servers that are away, and for a while for room on their disks; `note` is told of that.
         Raises: EncampError, OSError.
         """
         blob = await in_thread(output.blob)
@@ -41,14 +47,19 @@ class ResultSender:
             return
         reader = _Reader(output, blob)
         offset = 0
+        full_s = 0.0
         try:
             while offset < blob.size and is_wanted():
                 try:
                     offset = await self._write(alloc_id, await in_thread(reader.piece, offset))
                 except (Unavailable, DeadlineExceeded, NotLeader, PeerFault) as error:
-                    if error.details.get("reason") == "disk_full":
+                    is_full = error.details.get("reason") == "disk_full"
+                    if is_full and full_s >= FULL_DISK_S:
                         raise
-                    await asyncio.sleep(_AGAIN_S)
+                    if is_full and not full_s:
+                        note(f"Its output waits: {error.message}")
+                    full_s += _FULL_AGAIN_S if is_full else 0
+                    await asyncio.sleep(_FULL_AGAIN_S if is_full else _AGAIN_S)
         finally:
             reader.close()
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from daemon.aio.threads import in_thread
@@ -90,8 +91,9 @@ class WorkspaceHook(TaskHook):
         if not self._workspace.output:
             return ""
         context = self.context
+        note = partial(context.note, event_type=EventType.TASK_SETUP)
         try:
-            await context.deps.results().send(context.placed().alloc.id, self._output, is_wanted)
+            await context.deps.results().send(context.placed().alloc.id, self._output, is_wanted, note)
         except (EncampError, OSError) as error:
             return f"its output was not stored: {error}"
         return ""
