@@ -40,7 +40,7 @@ class BatchJobResponse(Answer, frozen=True, kw_only=True):
 class BatchStatusRequest(IdQuery, frozen=True, kw_only=True):
     #: list the results since an earlier answer with this `cursor`; 0: all of them; -1: none.
     results_after: int = -1
-    #: also list the failures.
+    #: also list the failures, and what runs.
     failures: bool = False
 
 
@@ -65,6 +65,18 @@ class InputFailure(Wire, frozen=True, kw_only=True):
     #: of its standard error, if the caller may read logs.
     last_lines: tuple[str, ...] = ()
     is_out_of_memory: bool = False
+    is_timed_out: bool = False
+
+
+class RunningInput(Wire, frozen=True, kw_only=True):
+    alloc_id: str
+    number: int
+    input: str = ""
+    node_name: str
+    #: since its placement.
+    age_ns: int
+    #: its latest event.
+    event: str = ""
 
 
 class BatchStatus(Answer, frozen=True, kw_only=True):
@@ -85,6 +97,8 @@ class BatchStatus(Answer, frozen=True, kw_only=True):
     failures: tuple[InputFailure, ...] = ()
     #: one for each node on which no input can start. These inputs are placed again, and do not count as failed.
     failed_starts: tuple[InputFailure, ...] = ()
+    #: the ten that have run longest.
+    longest_running: tuple[RunningInput, ...] = ()
     #: why nothing runs, although it is not over.
     waits: tuple[str, ...] = ()
 
@@ -119,8 +133,15 @@ class JobRetryRequest(Write, frozen=True, kw_only=True):
     id: str
     #: for the tasks that have failed; 0: as before.
     memory_mb: int = 0
+    #: for the groups that run again; 0: as before.
+    timeout_ns: int = 0
+    max_running: int = 0
     #: the id of an uploaded folder that replaces the workspace.
     upload: str = ""
+
+    @property
+    def changes_job(self) -> bool:
+        return bool(self.memory_mb or self.timeout_ns or self.max_running or self.upload)
 
 
 class RetriedJob(Wire, frozen=True, kw_only=True):
@@ -149,7 +170,7 @@ RESULT_READ = Operation(
     needs=InNamespace("read-fs", of=Target("allocation")), http="GET /v1/encamp/allocation/{id}/result")
 NODE_WRITE_RESULT = Operation(
     "Node.WriteResult", ResultWriteRequest, ResultWriteResponse, Kind.IDEMPOTENT, needs=OwnNode(), http=None)
-#: with `memory_mb` or `upload`, or for a stopped job, it also needs register-job.
+#: if it changes the job, or for a stopped job, it also needs register-job.
 JOB_RETRY = Operation(
     "Job.Retry", JobRetryRequest, JobRetryResponse, Kind.AT_MOST_ONCE,
     needs=InNamespace("evaluate-job", of=Target("job")), http="PUT /v1/encamp/job/{id}/retry")

@@ -15,6 +15,8 @@ from .links import DEPTH_MAX
 from .parts import File
 
 Names = tuple[str, ...]
+#: the files that declare a Python environment. Like inputs, they travel although git ignores them.
+DECLARING = ("pyproject.toml", "uv.lock", "requirements.txt", "uv.toml", ".python-version")
 _GIT_S = 120
 #: what every git-ignored path below the current folder is, with a folder standing for all that it has.
 _LIST_IGNORED = ("ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory")
@@ -22,11 +24,16 @@ _LIST_IGNORED = ("ls-files", "-z", "--others", "--ignored", "--exclude-standard"
 
 def matching_files(folder: str, pattern: str, output: str = "") -> list[str]:
     """The inputs of a pattern, sorted. `**` matches any number of folders. Raises: FolderError."""
+    pattern = pattern.removeprefix(os.path.join(os.path.abspath(folder), ""))
     if os.path.isabs(pattern) or ".." in PurePath(pattern).parts:
         raise FolderError(f"the pattern {pattern!r} leaves the folder, and only the folder is uploaded")
     matches = {PurePath(match).parts for match in glob.glob(pattern, root_dir=folder, recursive=True)}
     skipped = PurePath(output).parts
     paths = sorted("/".join(names) for names in matches if names and not _is_below(names, skipped))
+    if matches and skipped and not paths:
+        raise FolderError(
+            f"the pattern {pattern!r} matches only files of the output folder; choose another for the output"
+        )
     if not paths:
         raise FolderError(f"the pattern {pattern!r} matches no file in {os.path.abspath(folder)}")
     for path in paths:
@@ -58,19 +65,21 @@ def _is_below(names: Names, top: Names) -> bool:
     return bool(top) and names[: len(top)] == top
 
 
-def project_files(folder: str, inputs: Collection[str], output: str) -> Iterator[File]:
+def project_files(folder: str, inputs: Collection[str], output: str, job_file: str = "") -> Iterator[File]:
     """All but secrets, local environments, the output and what git ignores; but always the inputs that are files.
 
-    Raises: FolderError, OSError.
+    With its job file, every change of the job would be one of the work. Raises: FolderError, OSError.
     """
-    return _Selection(folder, inputs, output).walk((), set(), is_wanted=True)
+    job_path = os.path.realpath(job_file)
+    files = _Selection(folder, inputs, output).walk((), set(), is_wanted=True)
+    return (file for file in files if not job_file or file.path != job_path)
 
 
 class _Selection:
     def __init__(self, folder: str, inputs: Collection[str], output: str) -> None:
         self._folder = folder
         self._output = PurePath(output).parts
-        paths = (PurePath(text) for text in inputs if "\0" not in text)
+        paths = (PurePath(text) for text in (*inputs, *DECLARING) if "\0" not in text)
         named = (path.parts for path in paths if path.parts and not path.anchor and ".." not in path.parts)
         self._inputs = {names for names in named if os.path.lexists(self._path(names))}
         self._ways = {names[:length] for names in self._inputs for length in range(1, len(names) + 1)}

@@ -70,7 +70,7 @@ class Client:
         with _local_errors("the job file cannot be read: "):
             text = Path(file).read_text(encoding="utf-8-sig")
         assignments = (_assignment(name, value) for name, value in (variables or {}).items())
-        return self._submit(text, "".join(assignments), Path(file).parent, is_new=False)
+        return self._submit(text, "".join(assignments), Path(file).parent, os.fspath(file))
 
     def dispatch(self, job: Job | str, meta: Mapping[str, str] | None = None, payload: bytes = b"") -> Job:
         """Launch a parameterized job, and return the launch."""
@@ -123,15 +123,17 @@ class Client:
             "Retries": retries,
         }
         described = self._connection.request("PUT", "/v1/encamp/batch/job-file", self._scope, json=wishes)
-        return self._submit(described.json()["Text"], "", top, is_new=True)
+        return self._submit(described.json()["Text"], "", top)
 
-    def _submit(self, text: str, variables: str, folder: Path, *, is_new: bool) -> Job:
+    def _submit(self, text: str, variables: str, folder: Path, file: str = "") -> Job:
+        """Without a file, the job is a new one of `batch`."""
+        is_new = not file
         source = {"JobHCL": text, "Variables": variables}
         spec = self._connection.request("PUT", "/v1/jobs/parse", self._scope, json=source).json()
         namespace = self._chosen.namespace or spec["Namespace"] or "default"
         region = self._chosen.region or spec["Region"] or ""
         job = Job(spec["ID"], namespace, _output_of(spec, folder), region)
-        self._upload_folders(job, spec, folder)
+        self._upload_folders(job, spec, folder, file)
         submission = {"Source": text, "Format": "hcl2", "Variables": variables}
         body = {"Job": spec, "Submission": submission, "EnforceIndex": is_new}
         answer = self._ask("PUT", "/v1/jobs", job, json=body, may_repeat=not is_new)
@@ -139,12 +141,12 @@ class Client:
             warnings.warn(answer["Warnings"], stacklevel=3)
         return job
 
-    def _upload_folders(self, job: Job, spec: Mapping[str, Any], folder: Path) -> None:
+    def _upload_folders(self, job: Job, spec: Mapping[str, Any], folder: Path, file: str) -> None:
         """Writes the ids of the uploads into `spec`."""
         for group, workspace in _workspaces(spec):
             if not workspace.get("Upload"):
                 workspace["Upload"] = self._upload_workspace(
-                    job, folder / workspace["Source"], group, workspace
+                    job, folder / workspace["Source"], group, workspace, file
                 )
         for artifact in _folder_artifacts(spec):
             source = artifact["GetterSource"]
@@ -152,9 +154,9 @@ class Client:
             artifact["Upload"] = self._upload(job, name, folder / source, all_files(str(folder / source)))
 
     def _upload_workspace(
-        self, job: Job, folder: Path, group: Mapping[str, Any], workspace: Mapping[str, Any]
+        self, job: Job, folder: Path, group: Mapping[str, Any], workspace: Mapping[str, Any], file: str = ""
     ) -> str:
-        files = project_files(str(folder), group.get("Inputs") or (), workspace.get("Output") or "")
+        files = project_files(str(folder), group.get("Inputs") or (), workspace.get("Output") or "", file)
         return self._upload(job, job.id, folder, files)
 
     def _upload(self, job: Job, name: str, folder: Path, files: Iterable[File]) -> str:
@@ -221,10 +223,22 @@ class Client:
                 raise
             raise InvalidInput(f"`wait` and `status` need a batch job or a launch, but {error}") from None
 
-    def retry(self, job: Job | str, *, memory: int = 0, folder: str | os.PathLike[str] | None = None) -> Job:
+    def retry(
+        self,
+        job: Job | str,
+        *,
+        memory: int = 0,
+        timeout: float = 0,
+        max_running: int = 0,
+        folder: str | os.PathLike[str] | None = None,
+    ) -> Job:
         """Run again what has failed. `folder`: upload this one first, so that it runs with your changes."""
         job = self._job(job)
-        body: dict[str, Any] = {"MemoryMB": memory}
+        body: dict[str, Any] = {
+            "MemoryMB": memory,
+            "Timeout": int(timeout * _NS_PER_S),
+            "MaxRunning": max_running,
+        }
         if folder is not None:
             workspaces = list(_workspaces(self._ask("GET", "/v1/job/{}", job)))
             if len(workspaces) != 1:

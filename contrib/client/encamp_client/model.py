@@ -31,11 +31,19 @@ class Failure:
     node: str
     cause: str
     last_lines: tuple[str, ...]
+    is_out_of_memory: bool
+    is_timed_out: bool
 
     @classmethod
     def from_json(cls, data: Mapping[str, Any]) -> Failure:
         return cls(
-            data["Input"], data["Number"], data["NodeName"], data["Cause"], tuple(data["LastLines"] or ())
+            data["Input"],
+            data["Number"],
+            data["NodeName"],
+            data["Cause"],
+            tuple(data["LastLines"] or ()),
+            data["IsOutOfMemory"],
+            data["IsTimedOut"],
         )
 
     def __str__(self) -> str:

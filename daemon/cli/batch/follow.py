@@ -31,6 +31,7 @@ _POLL_S = 0.25
 #: how long the cluster may be out of reach, as while a laptop changes its network.
 _PATIENCE_S = 900.0
 _AGAIN_S = 1.0
+_IDLE_S = 3.0
 _IN_MEMORY_BYTES = 8 << 20
 
 
@@ -50,6 +51,7 @@ class BatchFollower:
         self._lost: list[str] = []
         self._said: set[object] = set()
         self._meter = Meter()
+        self._idle_since_s = time.monotonic()
 
     def run(self, *, waits: bool = True, as_json: bool = False) -> int:
         """Returns the exit code."""
@@ -73,6 +75,7 @@ class BatchFollower:
         else:
             # standard output is the program's
             self._session.console.note("\n".join(report))
+        self._say_where_output_is(status)
         for conflict in self._folder.conflicts if self._folder is not None else ():
             self._session.console.warn(clean(str(conflict)))
         if self._lost:
@@ -83,6 +86,16 @@ class BatchFollower:
                 raise EncampError(self._live.flaw)
             self._session.console.warn(self._live.flaw)
         return 0 if status.succeeded == status.total else FAILED
+
+    def _say_where_output_is(self, status: BatchStatus) -> None:
+        if status.succeeded and status.output and not self._received:
+            self._session.console.warn(
+                clean(f"no file has arrived, because nothing was written to {status.output}")
+            )
+        elif status.succeeded and not status.output and self._live is None:
+            self._session.console.note(
+                clean(f"`encamp job logs -all {shlex.quote(self._job_id)}` shows the output.")
+            )
 
     def _follow(self, *, waits: bool) -> None:
         pace = views.Pace()
@@ -107,7 +120,10 @@ class BatchFollower:
             self._meter.show(views.progress_line(status, pace.seconds_left(status, time.monotonic())))
 
     def _say_news(self, status: BatchStatus) -> None:
-        if status.waits and not status.is_over:
+        if not status.waits or status.is_over:
+            self._idle_since_s = time.monotonic()
+        # between two inputs, the room of the first may not be free yet
+        elif time.monotonic() - self._idle_since_s > _IDLE_S:
             self._say_once("waits", ["Nothing runs, because:", *(f"  {line}" for line in status.waits)])
         # if no input starts anywhere, the end of the job says it once
         for failure in status.failed_starts if status.succeeded else ():

@@ -7,7 +7,7 @@ import os
 import shlex
 import sys
 import time
-from pathlib import PurePath
+from pathlib import Path, PurePath
 from typing import Any
 
 import click
@@ -19,6 +19,7 @@ from daemon.cli import complete, resolve
 from daemon.cli.batch.follow import BatchFollower
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, json_option, option
+from daemon.cli.megabytes import MEGABYTES
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.cli.variables import as_text, variables_of
@@ -41,10 +42,21 @@ name_argument = click.argument("name", shell_complete=complete.jobs)
 memory_option = option(
     "-memory",
     "memory_mb",
-    type=click.IntRange(10, 2**31 - 1),
+    type=MEGABYTES,
     default=None,
     metavar="MB",
     help="Memory for each input, and its limit.",
+)
+timeout_option = option(
+    "-timeout",
+    "timeout_s",
+    type=DURATION,
+    default=None,
+    metavar="TIME",
+    help="Fail an input after this time.",
+)
+max_running_option = option(
+    "-max-running", type=click.IntRange(1), default=None, metavar="N", help="Run at most so many at a time."
 )
 output_option = option(
     "-output", default="", metavar="DIR", help="Where the results go. Default: the job's output folder, here."
@@ -73,20 +85,13 @@ detach_option = option("-detach", is_flag=True, help="Do not wait for the end.")
 @option(
     "-image", default="", help="Run in this image. Default: the folder's Python environment, built by uv."
 )
-@option("-max-running", type=click.IntRange(1), default=None, metavar="N", help="Default: as many as fit.")
+@max_running_option
 @memory_option
 @option(
     "-cpu", "cpus", type=click.FloatRange(0.01, 4096), default=None, metavar="N", help="CPUs for each input."
 )
 @option("-gpus", type=click.IntRange(0, 1024), default=0, metavar="N", help="GPUs for each input.")
-@option(
-    "-timeout",
-    "timeout_s",
-    type=DURATION,
-    default=None,
-    metavar="TIME",
-    help="Fail an input after this time.",
-)
+@timeout_option
 @option(
     "-retries", type=click.IntRange(0, 100), default=0, metavar="N", help="Repeat a failed input so often."
 )
@@ -141,6 +146,8 @@ def run(
     if only_print:
         session.console.write_bytes(described.text.encode())
         return 0
+    if not wishes["image"]:
+        _name_environment(session)
     _submit(session, described.text)
     session.console.note(
         clean(f'Job "{described.job_id}" runs {many(len(inputs), "input") if inputs else "once"}.')
@@ -190,6 +197,20 @@ def _inputs(pattern: str | None, list_file: str | None, output: str) -> list[str
         raise InvalidInput(str(error)) from None
 
 
+def _name_environment(session: Session) -> None:
+    """Without one, an import fails, or finds another version on the node. Raises: OSError."""
+    from daemon.folders.selection import DECLARING
+    from daemon.node.workspaces.python_project import source_of
+
+    source = source_of({path.name: path.read_bytes() for path in map(Path, DECLARING) if path.is_file()})
+    if source:
+        session.console.note(f"The Python environment comes from {source}.")
+    elif glob.glob("*.py"):
+        session.console.note(
+            "Without a requirements.txt or a [project] in pyproject.toml, Python has only the nodes' own packages."
+        )
+
+
 def _submit(session: Session, text: str) -> None:
     """Raises: EncampError."""
     from daemon.cli.job_file import placed_by_flags
@@ -236,13 +257,23 @@ def results(session: Session, name: str, output: str, waits: bool, as_json: bool
 )
 @name_argument
 @memory_option
+@timeout_option
+@max_running_option
 @option("-upload", is_flag=True, help="Upload this folder again, so that they run with your changes.")
 @output_option
 @detach_option
 @json_option
 @with_session
 def retry(
-    session: Session, name: str, memory_mb: int | None, upload: bool, output: str, detach: bool, as_json: bool
+    session: Session,
+    name: str,
+    memory_mb: int | None,
+    timeout_s: float | None,
+    max_running: int | None,
+    upload: bool,
+    output: str,
+    detach: bool,
+    as_json: bool,
 ) -> int:
     """Run the inputs again that have failed or were cancelled, and fetch all results.
 
@@ -255,7 +286,13 @@ def retry(
     before = session.call(BATCH_STATUS, id=job.id)
     upload_id = _upload_again(session, job) if upload else ""
     answer = session.call(
-        JOB_RETRY, timeout_s=_SUBMIT_S, id=job.id, memory_mb=memory_mb or 0, upload=upload_id
+        JOB_RETRY,
+        timeout_s=_SUBMIT_S,
+        id=job.id,
+        memory_mb=memory_mb or 0,
+        timeout_ns=int((timeout_s or 0) * NS_PER_S),
+        max_running=max_running or 0,
+        upload=upload_id,
     )
     count = before.total - before.succeeded if before.is_over else before.failed
     session.console.note(clean(f'Job "{job.id}" runs {many(count, "input")} again.'))
@@ -270,13 +307,15 @@ def _upload_again(session: Session, job: Job) -> str:
     from daemon.cli.uploads.folder_upload import FolderUpload
     from daemon.folders.selection import project_files
 
-    workspaces = [
-        (group, task.workspace) for group in job.task_groups for task in group.tasks if task.workspace
-    ]
-    if len(workspaces) != 1:
-        raise InvalidInput(f'-upload needs a job with one workspace, and "{job.id}" has {len(workspaces)}')
-    ((group, workspace),) = workspaces
-    upload = FolderUpload(".", project_files(".", group.inputs, workspace.output))
+    folders = {(task.workspace.source, task.workspace.output) for task in job.tasks if task.workspace}
+    sources = {source for source, _ in folders}
+    if len(sources) != 1:
+        raise InvalidInput(
+            f'-upload needs a job with one folder as its workspace, and "{job.id}" has {len(sources)}'
+        )
+    inputs = [text for group in job.task_groups for text in group.inputs]
+    output = folders.pop()[1] if len(folders) == 1 else ""
+    upload = FolderUpload(".", project_files(".", inputs, output))
     upload.send(session, job.id, lambda: None)
     return upload.id
 

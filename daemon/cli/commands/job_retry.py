@@ -10,6 +10,7 @@ from daemon.cli import complete, resolve
 from daemon.cli.following import follow
 from daemon.cli.following.judge import Outcome
 from daemon.cli.framework import command, json_option, option, verbose_option
+from daemon.cli.megabytes import MEGABYTES
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.cli.with_session import with_session
@@ -23,7 +24,7 @@ _FOLLOW_S = 24 * 3600.0
 @option(
     "-memory",
     "memory_mb",
-    type=click.IntRange(10, 2**31 - 1),
+    type=MEGABYTES,
     default=None,
     metavar="MB",
     help="Give this memory to the tasks that have failed.",

@@ -6,8 +6,9 @@ import shlex
 from collections import deque
 from typing import TYPE_CHECKING
 
-from daemon.api.batch import BatchStatus, InputFailure
+from daemon.api.batch import BatchStatus, InputFailure, RunningInput
 from daemon.cli.text import clean, span
+from daemon.model.base import NS_PER_S
 from daemon.model.wording import many
 
 if TYPE_CHECKING:
@@ -61,12 +62,19 @@ def outcome(
     if status.failed > len(status.failures):
         lines.append(f"... and {status.failed - len(status.failures)} more")
     lines += _failed_starts(status)
+    lines += map(_running_line, status.longest_running)
     if status.waits:
         lines += ["Nothing runs, because:", *(f"    {line}" for line in status.waits)]
     lines.append(summary(status))
     if folder is not None:
         lines.append(f"Results: {many(folder.files, 'file')} in {path}")
     return [*map(clean, lines), *_advice(status)]
+
+
+def _running_line(running: RunningInput) -> str:
+    where = f"allocation {running.alloc_id[:8]} on {running.node_name}"
+    line = f"Running for {span(running.age_ns // NS_PER_S)}: {running.input or running.number!r} ({where})"
+    return f"{line}: {running.event}" if running.event else line
 
 
 def _details(failure: InputFailure) -> list[str]:
@@ -114,4 +122,6 @@ def _advice(status: BatchStatus) -> list[str]:
     ]
     if any(failure.is_out_of_memory for failure in status.failures):
         lines.append("With -memory MB, they get more memory.")
+    if any(failure.is_timed_out for failure in status.failures):
+        lines.append("With -timeout TIME, they get more time.")
     return lines

@@ -19,13 +19,14 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
+from daemon.folders.selection import DECLARING
 from daemon.model.batch import WORK_DIR
 from daemon.model.tasks import EventType
 from daemon.node.runner import last_lines, taskconfig
 from daemon.node.runner.hooks.base import HookError, TaskContext
 from daemon.node.runner.taskconfig import Start
 from daemon.node.workspaces.cache import key_of
-from daemon.node.workspaces.python_project import BUILD_ENV, DECLARING, PYTHON_DIR, UV, build_script
+from daemon.node.workspaces.python_project import BUILD_ENV, PYTHON_DIR, UV, build_script
 from plugins.ca_bundle import ca_bundle
 from plugins.driver import ExitResult, Mount, Reservation, TaskConfig, TaskNotFound
 from plugins.folder import Folder
@@ -37,6 +38,7 @@ _MEMORY_MIN_MB = 1024
 _FILE_BYTES_MAX = 16 << 20
 _SYSTEM_PYTHON = "/usr/bin/python3"
 _FAILURES_MAX = 64
+_SAY_AGAIN = "echo 'Building again, with all files of the folder' >&2"
 
 
 class BuildFailed(HookError):
@@ -61,12 +63,16 @@ async def python_environment(context: TaskContext, start: Start, folder: Path) -
     if (built := await cache.use(key_with_folder, placed.alloc.id)) is not None:
         return built
 
-    def builder(key: str, copy: Callable[[Path], object]) -> Callable[[Path], Awaitable[None]]:
+    def builder(key: str, script: str, copy: Callable[[Path], object]) -> Callable[[Path], Awaitable[None]]:
         return lambda staging: _Build(context, start, script, staging).run_once(key, copy)
 
     with suppress(BuildFailed):
-        return await cache.get(key, placed.alloc.id, builder(key, lambda path: _write_files(files, path)))
-    copy_all = builder(key_with_folder, lambda path: shutil.copytree(folder, path, symlinks=True))
+        return await cache.get(
+            key, placed.alloc.id, builder(key, script, lambda path: _write_files(files, path))
+        )
+    copy_all = builder(
+        key_with_folder, f"{_SAY_AGAIN}; {script}", lambda path: shutil.copytree(folder, path, symlinks=True)
+    )
     return await cache.get(key_with_folder, placed.alloc.id, copy_all)
 
 

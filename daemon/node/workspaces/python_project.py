@@ -9,8 +9,6 @@ from collections.abc import Mapping
 PYTHON_DIR = "/python"
 BIN_DIR = f"{PYTHON_DIR}/venv/bin"
 UV = "/uv"
-#: the files that declare the environment.
-DECLARING = ("pyproject.toml", "uv.lock", "requirements.txt", "uv.toml", ".python-version")
 BUILD_ENV = {
     "UV_PROJECT_ENVIRONMENT": f"{PYTHON_DIR}/venv",
     "VIRTUAL_ENV": f"{PYTHON_DIR}/venv",
@@ -29,11 +27,18 @@ _INSTALL = f'{UV} venv --no-project "$VIRTUAL_ENV" && exec {UV} pip install -r r
 
 def build_script(files: Mapping[str, bytes]) -> str:
     """A script for sh; "" if the files declare no environment. `files`: those of DECLARING that the folder has."""
+    return {"": "", "requirements.txt": _INSTALL}.get(source_of(files), _SYNC)
+
+
+def source_of(files: Mapping[str, bytes]) -> str:
+    """The file that names the dependencies; "" if there is none. `files`: as for `build_script`."""
     if "pyproject.toml" in files:
         project = _project_table(files["pyproject.toml"])
-        if "uv.lock" in files or "dependencies" in project or (project and "requirements.txt" not in files):
-            return _SYNC
-    return _INSTALL if "requirements.txt" in files else ""
+        if "uv.lock" in files:
+            return "uv.lock"
+        if "dependencies" in project or (project and "requirements.txt" not in files):
+            return "pyproject.toml"
+    return "requirements.txt" if "requirements.txt" in files else ""
 
 
 def _project_table(content: bytes) -> Mapping[str, object]:

@@ -93,9 +93,11 @@ def _lacks_work(state: State, job: Job) -> bool:
 
 
 def changed(state: State, job: Job, request: JobRetryRequest) -> Job:
-    """The job with the request's memory and folder; itself, if that has neither. Raises: InvalidInput."""
+    """The job with the request's limits and folder; itself, if that has none. Raises: InvalidInput."""
     if request.memory_mb:
         job = _with_memory(state, job, request.memory_mb)
+    if request.timeout_ns or request.max_running:
+        job = _with_limits(state, job, request)
     if not request.upload:
         return job
     if not job.has_workspace:
@@ -105,6 +107,21 @@ def changed(state: State, job: Job, request: JobRetryRequest) -> Job:
             task, workspace=task.workspace and replace(task.workspace, upload=request.upload)
         )
     )
+
+
+def _with_limits(state: State, job: Job, request: JobRetryRequest) -> Job:
+    """For the groups that have failed. If none has, as after a stop, for all."""
+    failed = {alloc.task_group for alloc in _failed(_counted(state, job))}
+
+    def limited(group: TaskGroup) -> TaskGroup:
+        if failed and group.name not in failed:
+            return group
+        timeout_ns = request.timeout_ns or group.max_run_duration_ns
+        return replace(
+            group, max_run_duration_ns=timeout_ns, max_running=request.max_running or group.max_running
+        )
+
+    return replace(job, task_groups=tuple(map(limited, job.task_groups)))
 
 
 def _with_memory(state: State, job: Job, memory_mb: int) -> Job:

@@ -3,28 +3,31 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from heapq import nsmallest
 from itertools import islice
 
-from daemon.api.batch import BatchStatus, BatchStatusRequest, InputFailure, ResultStub
+from daemon.api.batch import BatchStatus, BatchStatusRequest, InputFailure, ResultStub, RunningInput
 from daemon.evaluation.progress import JobProgress
 from daemon.model.alloc import Allocation
 from daemon.model.condition import Cause
 from daemon.model.enums import EvalStatus, JobStatus
 from daemon.model.job import Job
-from daemon.model.tasks import TaskState
+from daemon.model.tasks import EventType, TaskState
 from daemon.server.why.job import explained
 from daemon.state.state import State
 from plugins.durations import format_duration
 
 _FAILURES_MAX = 1000
 _FAILED_STARTS_MAX = 20
+_RUNNING_MAX = 10
 
 
 def batch_status(
-    state: State, job: Job, progress: JobProgress, request: BatchStatusRequest, *, quotes: bool
+    state: State, job: Job, progress: JobProgress, request: BatchStatusRequest, now_ns: int, *, quotes: bool
 ) -> BatchStatus:
     """`quotes`: the caller may read what tasks have printed."""
-    running = sum(not alloc.client_terminal for alloc in progress.settle(state))
+    active = [alloc for alloc in progress.settle(state) if not alloc.client_terminal]
+    running = len(active)
     tallies = progress.tallies.values()
     failed_ids = (tally.failed[number] for tally in tallies for number in sorted(tally.failed))
     unstarted_ids = (alloc_id for tally in tallies for alloc_id in tally.unfit_nodes.values())
@@ -49,6 +52,7 @@ def batch_status(
         results=tuple(_results(state, job, completed_ids)),
         failures=failures(failed_ids, _FAILURES_MAX) if request.failures else (),
         failed_starts=failures(unstarted_ids, _FAILED_STARTS_MAX),
+        longest_running=tuple(_longest_running(job, active, now_ns)) if request.failures else (),
         waits=() if running else tuple(_waits(state, job)),
     )
 
@@ -72,6 +76,20 @@ def _results(state: State, job: Job, alloc_ids: list[str]) -> Iterator[ResultStu
             )
 
 
+def _longest_running(job: Job, allocs: list[Allocation], now_ns: int) -> Iterator[RunningInput]:
+    for alloc in nsmallest(_RUNNING_MAX, allocs, key=lambda alloc: alloc.create_index):
+        events = [task.events[-1] for task in alloc.task_states.values() if task.events]
+        latest = max(events, key=lambda event: event.time_ns, default=None)
+        yield RunningInput(
+            alloc_id=alloc.id,
+            number=alloc.index,
+            input=_input_of(job, alloc),
+            node_name=alloc.node_name,
+            age_ns=now_ns - alloc.create_time_ns,
+            event=latest.lines[0] if latest is not None and latest.type != EventType.STARTED else "",
+        )
+
+
 def _failure(job: Job, alloc: Allocation, *, quotes: bool) -> InputFailure:
     states = [state for _, state in sorted(alloc.task_states.items())]
     task = next((state for state in states if state.failed), states[0] if states else TaskState())
@@ -86,12 +104,17 @@ def _failure(job: Job, alloc: Allocation, *, quotes: bool) -> InputFailure:
         cause=_cause(job, alloc, task),
         last_lines=tuple(lines) if quotes else (),
         is_out_of_memory=task.had_oom_kill,
+        is_timed_out=_is_timed_out(alloc),
     )
+
+
+def _is_timed_out(alloc: Allocation) -> bool:
+    return alloc.condition is not None and alloc.condition.cause is Cause.TIME_LIMIT
 
 
 def _cause(job: Job, alloc: Allocation, task: TaskState) -> str:
     group = job.group(alloc.task_group)
-    if alloc.condition is not None and alloc.condition.cause is Cause.TIME_LIMIT and group is not None:
+    if _is_timed_out(alloc) and group is not None:
         return f"it ran longer than its limit of {format_duration(group.max_run_duration_ns)}"
     if alloc.imposed_ending:
         return alloc.imposed_ending

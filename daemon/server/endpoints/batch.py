@@ -74,7 +74,9 @@ class BatchEndpoints(AdmittingEndpoints):
             raise InvalidInput(f'job "{job.id}" {kind}; `encamp job status {shlex.quote(job.id)}` shows it')
         progress = self._leader().evaluation.progress.of(job)
         quotes = call.rights.has("read-logs", job.namespace)
-        return batch_status(self._context.state, job, progress, request, quotes=quotes)
+        return batch_status(
+            self._context.state, job, progress, request, self._context.clock.now_ns(), quotes=quotes
+        )
 
     @handles(api.JOB_RETRY)
     async def retry(self, request: api.JobRetryRequest, call: Call) -> api.JobRetryResponse:
@@ -85,7 +87,7 @@ class BatchEndpoints(AdmittingEndpoints):
         context.admit("the retry")
         context.check_open("the retry")
         target: Job = call.target
-        if request.memory_mb or request.upload or target.stop:
+        if request.changes_job or target.stop:
             call.require("register-job", target.namespace)
         all_failed = retries.failed_jobs(context.state, target)
         failed = all_failed[:RETRIED_MAX]

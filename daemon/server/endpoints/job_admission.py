@@ -129,7 +129,7 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Warn(job_steps.warn_of_deferred_changes),
     Warn(pins.warn_of_unpinned_revert, (Purpose.REVERT,)),
     Warn(job_steps.warn_of_undone_scaling),
-    Warn(job_steps.warn_of_repeated_work, (Purpose.PLAN,)),
+    Warn(job_steps.warn_of_repeated_work),
     Warn(env_steps.warn_of_uncompared_values, (Purpose.PLAN, Purpose.DIFF)),
     Warn(env_steps.warn_of_overrides),
     Warn(vault.warn_without_vault),

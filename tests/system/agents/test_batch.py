@@ -160,8 +160,11 @@ def test_a_killed_worker_and_a_slow_input_fail_once_and_more_memory_helps(projec
     assert "lack of memory (OOM); the limit is 64 MB" in said
     assert len(project.allocs("limits")) == 3
     assert "limits" not in project.agent.run("alerts", check=False).stdout
+    assert "With -timeout TIME" in said
     project.write({"fast": ""})
-    assert "3 of 3 succeeded" in project.batch("retry", "-upload", "-memory", "300", "limits")
+    assert "3 of 3 succeeded" in project.batch(
+        "retry", "-upload", "-memory", "300", "-timeout", "1m", "limits"
+    )
 
 
 def test_sigterm_reaches_a_program_behind_a_shell_and_a_cancelled_job_continues(project):

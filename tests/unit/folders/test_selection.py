@@ -55,6 +55,13 @@ def test_inputs_behind_a_link_travel_as_files_and_a_line_names_nothing_outside(t
     assert uploaded(project, inputs) == [".gitignore", "inputs/a.csv", "main.py"]
 
 
+def test_an_ignored_declaration_travels_and_a_pattern_may_be_absolute(tmp_path):
+    write(tmp_path, "requirements.txt", "notes.txt")
+    (tmp_path / ".gitignore").write_text("*.txt\n")
+    assert uploaded(tmp_path) == [".gitignore", "requirements.txt"]
+    assert matching_files(str(tmp_path), f"{tmp_path}/n*") == ["notes.txt"]
+
+
 def test_matches_are_sorted_skip_the_output_and_never_look_like_options(tmp_path):
     write(tmp_path, "b.txt", "-a.txt", "deep/er/c.txt", "results/d.txt")
     assert matching_files(str(tmp_path), "**/*.txt", "results") == ["./-a.txt", "b.txt", "deep/er/c.txt"]

@@ -12,6 +12,7 @@ from daemon.model.dependency import Dependency
 from daemon.model.enums import ClientStatus, JobType, TaskStateName
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.policies import ParameterizedConfig, ReschedulePolicy
+from daemon.model.resources import Resources
 from daemon.model.tasks import EventType, TaskEvent, TaskState
 from tests.support.aclkit import add_node
 from tests.support.banks import bank
@@ -196,6 +197,28 @@ async def test_a_retry_gives_more_memory_only_to_what_has_failed(kit, nodes):
     latest = sorted(kit.allocs("work"), key=lambda alloc: alloc.create_index)
     memory_mb = {alloc.task_group: alloc.allocated_resources.tasks["t"].memory_mb for alloc in latest}
     assert memory_mb == {"extract": 64, "transform": 300, "load": 64}
+
+
+async def test_a_retry_changes_the_limits(kit, nodes):
+    await kit.run(with_inputs(4, max_running=1))
+    await nodes.work(failing=["g1", "g2", "g3"])
+    await retry(kit, timeout_ns=10**12, max_running=2)
+    assert await nodes.work(rounds=1) == ["g1", "g2"]
+    stored = (await kit.call(api.JOB_GET, api.IdQuery(id="work"))).job
+    assert stored.task_groups[0].max_run_duration_ns == 10**12
+
+
+@pytest.mark.parametrize("has_inputs", [True, False])
+async def test_a_service_takes_the_room_of_inputs_and_of_no_other_work(kit, nodes, has_inputs):
+    quarter = {"resources": Resources(cpu=1000, memory_mb=64)}
+    job = replace(with_inputs(8) if has_inputs else work(8), priority=30)
+    await kit.run(job.with_tasks(lambda _, task: replace(task, **quarter)))
+    await kit.run(replace(with_inputs(1), id="other", priority=1))
+    await nodes.settle()
+    await kit.run(make_job("web", task={"resources": Resources(cpu=2500, memory_mb=64)}))
+    await nodes.settle()
+    assert (len(kit.live("web")), len(kit.live("work"))) == ((1, 1) if has_inputs else (0, 4))
+    assert await nodes.work() == [f"g{number}" for number in range(8)]
 
 
 async def test_a_job_that_gave_up_on_a_retried_one_follows_it(kit, nodes):

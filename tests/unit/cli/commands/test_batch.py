@@ -19,7 +19,7 @@ from daemon.node.identity import Identity
 from daemon.node.workspaces.output import Output
 from daemon.node.workspaces.results import ResultSender
 from daemon.server.controllers.gc import rules as gc_rules
-from tests.support.uploadkit import DAY_S, noise
+from tests.support.uploadkit import DAY_S, fill_disks, noise
 from tests.support.uploadkit import servers as servers
 
 RUN = ("batch", "run", "-name", "work", "-each", "inputs/*", "-output", "results")
@@ -41,6 +41,7 @@ class Worker:
         self.node = replace(node, drivers={"exec": DriverInfo(detected=True, healthy=True)})
         servers.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=self.node))
         self.own = {"node_id": node.id, "secret_id": node.secret_id}
+        self.note = pytest.fail
 
     def allocs(self):
         state = self.servers.leader.log.state
@@ -57,7 +58,9 @@ class Worker:
         (self.directory / alloc.id / "main" / "private").mkdir(parents=True, exist_ok=True)
         output = Output(AllocLayout(self.directory, alloc.id), "main")
         (output.create() / f"{alloc.index}.out").write_bytes(content)
-        self.servers.run(ResultSender(Identity(**self.own), self).send(alloc.id, output, lambda: True))
+        self.servers.run(
+            ResultSender(Identity(**self.own), self).send(alloc.id, output, lambda: True, self.note)
+        )
 
     def complete(self, alloc, content):
         self.send(alloc, content)
@@ -150,6 +153,42 @@ def test_results_have_a_limit_and_come_only_from_their_node(servers, encamp, pro
         worker.send(second, b"forged")
 
 
+def test_a_result_waits_for_room_on_the_leaders_disk(servers, encamp, project, tmp_path):
+    worker = Worker(servers.start(), tmp_path)
+    encamp(*RUN, "-detach", "true")
+    notes = []
+    with pytest.MonkeyPatch.context() as full:
+        fill_disks(full, {"a"})
+        worker.note = lambda text: notes.append(text) or full.undo()
+        worker.complete(worker.allocs()[0], noise(3 << 20))
+    assert ["has no room" in note for note in notes] == [True]
+    status = encamp("batch", "status", "work").out
+    assert "1 of 2 succeeded, 1 running" in status
+    assert "'inputs/b' (allocation" in status
+
+
+def test_an_edit_of_the_job_file_in_the_folder_keeps_finished_inputs(servers, encamp, project, tmp_path):
+    worker = Worker(servers.start(), tmp_path)
+    text = encamp(*RUN, "-max-running", "1", "-print", "true").out
+    (project / "work.hcl").write_text(text)
+    encamp("job", "run", "-detach", "work.hcl")
+    worker.complete(worker.allocs()[0], b"x")
+    (project / "work.hcl").write_text(text.replace("max_running = 1", "max_running = 2"))
+    assert encamp("job", "run", "-detach", "work.hcl").err == ""
+    assert "1 of 2 succeeded" in encamp("batch", "status", "work").out
+    (project / "main.py").write_text("other work")
+    assert "1 completed allocation" in encamp("job", "run", "-detach", "work.hcl").err
+
+
+def test_the_source_of_the_environment_is_named(servers, encamp, project, tmp_path):
+    Worker(servers.start(), tmp_path)
+    (project / "main.py").touch()
+    (project / "pyproject.toml").write_text("[tool.poetry.dependencies]")
+    assert "only the nodes' own packages" in encamp("batch", "run", "-detach", "-memory", "1.5G", "true").err
+    (project / "requirements.txt").touch()
+    assert "comes from requirements.txt" in encamp("batch", "run", "-detach", "true").err
+
+
 @pytest.mark.parametrize(
     ("words", "message"),
     [
@@ -161,6 +200,8 @@ def test_results_have_a_limit_and_come_only_from_their_node(servers, encamp, pro
         (("-each-line", "missing", "true"), "missing"),
         (("-output", "..", "true"), "must be a folder inside"),
         (("-output", ".", "true"), "must be a folder inside"),
+        (("-each", "inputs/*", "-output", "inputs", "true"), "only files of the output folder"),
+        (("-memory", "2", "true"), "write it as 2000 or 2G"),
         (("-gpus", "1", "true"), "has 1 or more GPUs"),
         (("-memory", "99999", "true"), "has 99999 MB"),
         (("-image", "python", "true"), "has Docker or Podman"),
