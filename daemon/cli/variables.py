@@ -4,7 +4,17 @@ from __future__ import annotations
 
 import os
 
+from daemon.cli.framework import option
 from daemon.model.errors import InvalidInput
+
+env_option = option(
+    "-env",
+    "-e",
+    "env",
+    multiple=True,
+    metavar="KEY[=VALUE]",
+    help="Set a variable; without a value, to the one that it has here. Can be repeated.",
+)
 
 
 def as_text(words: tuple[str, ...]) -> tuple[str, ...]:

@@ -22,7 +22,7 @@ from daemon.cli.framework import command, json_option, option
 from daemon.cli.megabytes import MEGABYTES
 from daemon.cli.session import Session
 from daemon.cli.text import clean
-from daemon.cli.variables import as_text, variables_of
+from daemon.cli.variables import as_text, env_option, variables_of
 from daemon.cli.views import batch as views
 from daemon.cli.with_session import with_session
 from daemon.folders import FolderError
@@ -95,14 +95,7 @@ detach_option = option("-detach", is_flag=True, help="Do not wait for the end.")
 @option(
     "-retries", type=click.IntRange(0, 100), default=0, metavar="N", help="Repeat a failed input so often."
 )
-@option(
-    "-env",
-    "-e",
-    "env",
-    multiple=True,
-    metavar="KEY[=VALUE]",
-    help="Set a variable; without a value, to the one that it has here. Can be repeated.",
-)
+@env_option
 @option("-node-pool", default="", metavar="POOL", help="Use the nodes of this pool.")
 @option("-name", default="", help="Name of the job. Default: that of the folder, with a suffix.")
 @option("-print", "only_print", is_flag=True, help="Only print the job file.")

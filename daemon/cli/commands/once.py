@@ -21,7 +21,7 @@ from daemon.cli.framework import command, option
 from daemon.cli.relay import Relay, escape_character
 from daemon.cli.session import Session, StreamPort
 from daemon.cli.text import clean, render
-from daemon.cli.variables import as_text, variables_of
+from daemon.cli.variables import as_text, env_option, variables_of
 from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
@@ -61,14 +61,7 @@ _GRACE_S = CLIENT_GRACE_NS / NS_PER_S
     metavar="MB",
     help="Memory to reserve, and its limit. Default: as the task has.",
 )
-@option(
-    "-env",
-    "-e",
-    "env",
-    multiple=True,
-    metavar="KEY[=VALUE]",
-    help="Set a variable; without a value, to the one that it has here. Can be repeated.",
-)
+@env_option
 @option("-volumes", "all_volumes", is_flag=True, help="Also mount the data that exactly one instance writes.")
 @option(
     "-it", is_flag=True, expose_value=False, help="Accepted for the habits of Docker: both are the default."
