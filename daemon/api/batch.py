@@ -16,6 +16,7 @@ class BatchJobRequest(Query, frozen=True, kw_only=True):
     #: "": the name of the folder, with a suffix.
     name: str = ""
     folder_name: str = ""
+    include: tuple[str, ...] = ()
     output: str = ""
     #: "": the node builds the folder's Python environment.
     image: str = ""

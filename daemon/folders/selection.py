@@ -7,7 +7,7 @@ import os
 import stat
 import subprocess
 import tempfile
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from pathlib import PurePath
 
 from . import FolderError
@@ -57,6 +57,11 @@ def lines_of(content: bytes, name: str) -> list[str]:
     return lines
 
 
+def ignored_files(folder: str, inputs: Collection[str], output: str, include: Iterable[str]) -> list[str]:
+    """What `project_files` leaves out only because git ignores it. Raises: FolderError."""
+    return _Selection(folder, inputs, output, include).ignored()
+
+
 def _is_text(path: str) -> bool:
     return not any("\ud800" <= char <= "\udfff" for char in path)
 
@@ -65,27 +70,43 @@ def _is_below(names: Names, top: Names) -> bool:
     return bool(top) and names[: len(top)] == top
 
 
-def project_files(folder: str, inputs: Collection[str], output: str, job_file: str = "") -> Iterator[File]:
+def project_files(
+    folder: str, inputs: Collection[str], output: str, include: Iterable[str] = (), job_file: str = ""
+) -> Iterator[File]:
     """All but secrets, local environments, the output and what git ignores; but always the inputs that are files.
 
+    `include`: patterns of files that count as inputs here.
     With its job file, every change of the job would be one of the work. Raises: FolderError, OSError.
     """
     job_path = os.path.realpath(job_file)
-    files = _Selection(folder, inputs, output).walk((), set(), is_wanted=True)
-    return (file for file in files if not job_file or file.path != job_path)
+    for file in _Selection(folder, inputs, output, include).walk((), set(), is_wanted=True):
+        if not job_file or file.path != job_path:
+            yield file
 
 
 class _Selection:
-    def __init__(self, folder: str, inputs: Collection[str], output: str) -> None:
+    def __init__(self, folder: str, inputs: Collection[str], output: str, include: Iterable[str]) -> None:
+        included = [path for pattern in include for path in matching_files(folder, pattern)]
         self._folder = folder
         self._output = PurePath(output).parts
-        paths = (PurePath(text) for text in (*inputs, *DECLARING) if "\0" not in text)
+        paths = (PurePath(text) for text in (*inputs, *included, *DECLARING) if "\0" not in text)
         named = (path.parts for path in paths if path.parts and not path.anchor and ".." not in path.parts)
         self._inputs = {names for names in named if os.path.lexists(self._path(names))}
         self._ways = {names[:length] for names in self._inputs for length in range(1, len(names) + 1)}
 
     def _path(self, names: Names) -> str:
         return os.path.join(self._folder, *names)
+
+    def ignored(self) -> list[str]:
+        paths = []
+        for names in sorted(_ignored_by_git(self._folder)):
+            outer = [names[:length] for length in range(1, len(names) + 1)]
+            is_meant = (
+                names in self._ways or _is_below(names, self._output) or not self._inputs.isdisjoint(outer)
+            )
+            if not is_meant and not any(map(self._is_local, outer)):
+                paths.append("/".join(names))
+        return paths
 
     def walk(
         self, above: Names, ignored: set[Names], *, is_wanted: bool, is_input: bool = False

@@ -30,6 +30,8 @@ class Workspace(Wire, frozen=True, kw_only=True):
     source: str = "."
     #: the id of its upload. The command sets it.
     upload: str = ""
+    #: patterns of files that are uploaded although git ignores them.
+    include: tuple[str, ...] = ()
     #: relative to the folder; "": the task has none.
     output: str = ""
     #: the node builds the Python environment that the folder declares.

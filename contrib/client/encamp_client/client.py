@@ -89,6 +89,7 @@ class Client:
         inputs: Iterable[str | PurePath] | None = None,
         output: str | os.PathLike[str] = "",
         folder: str | os.PathLike[str] = ".",
+        include: Sequence[str] = (),
         image: str = "",
         max_running: int = 0,
         memory: int = 0,
@@ -111,6 +112,7 @@ class Client:
             "Inputs": listed,
             "Name": name,
             "FolderName": os.fsencode(top.name).decode(errors="ignore"),
+            "Include": [include] if isinstance(include, str) else list(include),
             "Output": output,
             "Image": image,
             "Env": dict(env or {}),
@@ -156,7 +158,8 @@ class Client:
     def _upload_workspace(
         self, job: Job, folder: Path, group: Mapping[str, Any], workspace: Mapping[str, Any], file: str = ""
     ) -> str:
-        files = project_files(str(folder), group.get("Inputs") or (), workspace.get("Output") or "", file)
+        output, include = workspace.get("Output") or "", workspace.get("Include") or ()
+        files = project_files(str(folder), group.get("Inputs") or (), output, include, file)
         return self._upload(job, job.id, folder, files)
 
     def _upload(self, job: Job, name: str, folder: Path, files: Iterable[File]) -> str:

@@ -35,6 +35,7 @@ _SUBMIT_S = 60.0
 #: longer than a task has between SIGTERM and SIGKILL.
 _STOP_S = 60.0
 _POLL_S = 0.25
+_NAMED_MAX = 8
 #: more than a valid list of inputs has.
 _LIST_BYTES_MAX = 16 << 20
 
@@ -80,6 +81,12 @@ detach_option = option("-detach", is_flag=True, help="Do not wait for the end.")
     default=None,
     metavar="FILE",
     help="Run once for each line; - is standard input.",
+)
+@option(
+    "-include",
+    multiple=True,
+    metavar="PATTERN",
+    help="Also upload this, although git ignores it. Can be repeated.",
 )
 @option("-output", default="", metavar="DIR", help="The folder that the command writes to. It arrives here.")
 @option(
@@ -139,6 +146,7 @@ def run(
     if only_print:
         session.console.write_bytes(described.text.encode())
         return 0
+    _name_ignored_files(session, inputs, output, wishes["include"])
     if not wishes["image"]:
         _name_environment(session)
     _submit(session, described.text)
@@ -188,6 +196,22 @@ def _inputs(pattern: str | None, list_file: str | None, output: str) -> list[str
         return lines_of(content, "standard input" if list_file == "-" else list_file)
     except FolderError as error:
         raise InvalidInput(str(error)) from None
+
+
+def _name_ignored_files(session: Session, inputs: list[str], output: str, include: tuple[str, ...]) -> None:
+    """A program that looks for them may succeed without any. Raises: InvalidInput."""
+    from daemon.folders.selection import ignored_files
+
+    try:
+        paths = [path for path in ignored_files(".", inputs, output, include) if not path.startswith(".")]
+    except FolderError as error:
+        raise InvalidInput(f"the folder cannot be uploaded: {error}") from None
+    if paths:
+        more = f" and {len(paths) - _NAMED_MAX} more" if len(paths) > _NAMED_MAX else ""
+        named = ", ".join(paths[:_NAMED_MAX])
+        session.console.note(
+            clean(f"Not uploaded, because git ignores them: {named}{more}. -include adds them.")
+        )
 
 
 def _name_environment(session: Session) -> None:
@@ -308,7 +332,8 @@ def _upload_again(session: Session, job: Job) -> str:
         )
     inputs = [text for group in job.task_groups for text in group.inputs]
     output = folders.pop()[1] if len(folders) == 1 else ""
-    upload = FolderUpload(".", project_files(".", inputs, output))
+    include = [pattern for task in job.tasks if task.workspace for pattern in task.workspace.include]
+    upload = FolderUpload(".", project_files(".", inputs, output, include))
     upload.send(session, job.id, lambda: None)
     return upload.id
 

@@ -65,7 +65,9 @@ def read_folders(job: Job, file: str, root: str = "") -> Folders:
         from daemon.folders.selection import project_files
 
         path = _path(workspace.source, file, root, "workspace")
-        upload = FolderUpload(workspace.source, project_files(path, group.inputs, workspace.output, file))
+        upload = FolderUpload(
+            workspace.source, project_files(path, group.inputs, workspace.output, workspace.include, file)
+        )
         uploads[workspace.source, group.name] = upload
         return replace(workspace, upload=upload.id)
 

@@ -130,7 +130,12 @@ def _write_policies(out: Writer, request: BatchJobRequest) -> None:
 def _write_task(out: Writer, request: BatchJobRequest, driver: str, core_mhz: int) -> None:
     out.set(driver=driver, kill_signal="SIGTERM", kill_timeout=_KILL_TIMEOUT, fail_on_oom=True)
     with out.block("workspace"):
-        out.set(source=".", output=request.output or None, virtualenv=True if driver == "exec" else None)
+        out.set(
+            source=".",
+            include=list(request.include) or None,
+            output=request.output or None,
+            virtualenv=True if driver == "exec" else None,
+        )
     program, *args = _command_line(request)
     with out.block("config"):
         if driver == "exec":

@@ -237,7 +237,8 @@ def test_two_inputs_that_write_one_file_are_reported_and_kept(client):
 def test_large_files_travel_both_ways(client):
     content = random.Random(0).randbytes(3_500_000)
     Path("large").write_bytes(content)
-    job = client.batch(["cp", "large", "out/copy"], output="out", name="large", **SMALL)
+    Path(".gitignore").write_text("large")
+    job = client.batch(["cp", "large", "out/copy"], include=["large"], output="out", name="large", **SMALL)
     with pytest.raises(EncampError, match="the result of 0 was not written"):
         client.wait(job, output="large")
     client.wait(job)

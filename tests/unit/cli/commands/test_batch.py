@@ -180,6 +180,20 @@ def test_an_edit_of_the_job_file_in_the_folder_keeps_finished_inputs(servers, en
     assert "1 completed allocation" in encamp("job", "run", "-detach", "work.hcl").err
 
 
+def test_ignored_files_are_named_unless_they_are_included(servers, encamp, project, tmp_path):
+    Worker(servers.start(), tmp_path)
+    (project / ".gitignore").write_text("inputs\nresults\n*.bin\n.env\n")
+    (project / "results").mkdir()
+    for name in ("results/old", ".env", "old.bin"):
+        (project / name).touch()
+    (project / "model.bin").write_bytes(noise(1 << 20))
+    assert "git ignores them: model.bin, old.bin. " in encamp(*RUN, "-detach", "true").err
+    said = encamp(*RUN, "-name", "again", "-detach", "-include", "m*.bin", "true").err
+    assert "git ignores them: old.bin. " in said
+    assert "Uploading 1.0 MiB" in said
+    assert "matches no file" in encamp("batch", "run", "-include", "typo", "true").err
+
+
 def test_the_source_of_the_environment_is_named(servers, encamp, project, tmp_path):
     Worker(servers.start(), tmp_path)
     (project / "main.py").touch()
