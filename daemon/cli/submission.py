@@ -14,7 +14,7 @@ from daemon.api.allocs import ALLOC_LIST, EVAL_GET
 from daemon.api.deployments import JOB_DEPLOYMENTS
 from daemon.api.jobs import JOB_GET, JOB_REGISTER, JobRegisterResponse
 from daemon.cli.following import follow
-from daemon.cli.following.judge import Outcome, Verdict
+from daemon.cli.following.judge import Outcome, Verdict, is_under_way
 from daemon.cli.following.watch import Line
 from daemon.cli.session import Session
 from daemon.cli.text import clean
@@ -219,7 +219,8 @@ def follow_submission(
     timeout_s: float,
 ) -> Verdict:
     verdict = follower.evaluation(answer.eval_id, limit_s=min(timeout_s, follow.EVAL_LIMIT_S))
-    if verdict.outcome is Outcome.BLOCKED:
+    is_waiting = wait and is_under_way(job, verdict)
+    if verdict.outcome is Outcome.BLOCKED and not is_waiting:
         return follower.end(
             Verdict(
                 Outcome.BLOCKED,
@@ -227,7 +228,7 @@ def follow_submission(
                 (f"`encamp job why {shlex.quote(job.id)}` explains why.",),
             )
         )
-    if verdict.outcome is not Outcome.PLACED:
+    if verdict.outcome is not Outcome.PLACED and not is_waiting:
         return verdict if verdict.outcome is Outcome.TIMED_OUT else follower.end(verdict)
     # The job as the servers store it, which includes defaults for blocks that are missing in the file.
     job = follower.fetch(JOB_GET, id=job.id).job

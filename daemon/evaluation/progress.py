@@ -55,7 +55,7 @@ class JobProgress:
 
     def __init__(self, state: State, job: Job) -> None:
         self._job = job
-        self.has_inputs = any(group.inputs for group in job.task_groups)
+        self.has_inputs = job.has_inputs
         self.job_modify_index = job.job_modify_index
         self.tallies: dict[str, Tally] = defaultdict(Tally)
         self._completions: list[Completion] = []

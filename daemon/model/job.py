@@ -234,6 +234,11 @@ class Task(Wire, frozen=True, kw_only=True):
     workspace: Workspace | None = None
 
     @property
+    def fails_on_oom(self) -> bool:
+        """The output of a workspace would pass for complete."""
+        return self.fail_on_oom or self.workspace is not None
+
+    @property
     def pinnable_image(self) -> str:
         """The name of its image, if that is the same for all its allocations; else ""."""
         image = self.config.get("image")
@@ -647,11 +652,15 @@ class Job(Wire, frozen=True, kw_only=True):
 
     def without_inputs(self) -> "Job":
         """For messages that are sent once for each input, and so must not grow with their number."""
-        if not any(group.inputs for group in self.task_groups):
+        if not self.has_inputs:
             return self
         # the first one stays, so that the job still needs a node that knows inputs
         groups = (replace(group, inputs=group.inputs[:1]) for group in self.task_groups)
         return replace(self, task_groups=tuple(groups))
+
+    @property
+    def has_inputs(self) -> bool:
+        return any(group.inputs for group in self.task_groups)
 
     @property
     def has_workspace(self) -> bool:

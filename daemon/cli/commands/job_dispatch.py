@@ -12,7 +12,7 @@ from daemon.api.jobs import JOB_DISPATCH, JOB_GET, PERIODIC_FORCE
 from daemon.cli import complete, resolve, targets
 from daemon.cli.durations import DURATION
 from daemon.cli.following import follow
-from daemon.cli.following.judge import Outcome
+from daemon.cli.following.judge import Outcome, is_under_way
 from daemon.cli.framework import command, json_option, meta_of, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
@@ -96,7 +96,8 @@ def dispatch(
     if detach or not answer.eval_id or (answer.existing and not wait):
         return 0
     follower = follow.Follower(session, stub.namespace, verbose=verbose)
-    in_turns = bool(follower.fetch(JOB_GET, id=stub.id).job.max_running)
+    parent = follower.fetch(JOB_GET, id=stub.id).job
+    in_turns = bool(parent.max_running)
     limit_s = follow.EVAL_LIMIT_S if not in_turns else timeout_s if wait else TURN_S
     verdict = follower.evaluation(answer.eval_id, limit_s=min(timeout_s, limit_s))
     if in_turns and not wait and verdict.outcome is Outcome.TIMED_OUT:
@@ -104,7 +105,7 @@ def dispatch(
             [f"`encamp job why {shlex.quote(answer.dispatched_job_id)}` shows its position in the queue"]
         )
         return 0
-    if verdict.outcome is not Outcome.PLACED or not wait:
+    if not wait or not is_under_way(parent, verdict):
         return verdict.exit_code
     child = follower.fetch(JOB_GET, id=answer.dispatched_job_id).job
     ended = follower.completion(child, child.version, timeout_s)
@@ -135,7 +136,7 @@ def force(session: Session, job: str, detach: bool, wait: bool, verbose: bool, a
             return follow.evaluation(session, answer.eval_id, stub.namespace, verbose=verbose).exit_code
         # with max_running, it may have to wait for its turn
         verdict = follower.evaluation(answer.eval_id, limit_s=FOLLOW_S)
-        if verdict.outcome is not Outcome.PLACED:
+        if not is_under_way(follower.fetch(JOB_GET, id=stub.id).job, verdict):
             exit_code = follower.end(verdict).exit_code
             if verdict.outcome is Outcome.BLOCKED:
                 stop = f"`encamp job stop {shlex.quote(answer.job_id)}`"

@@ -281,6 +281,11 @@ def _ailment(alloc: Allocation) -> str:
     return "is unhealthy" if _unhealthy(alloc) else "keeps restarting"
 
 
+def is_under_way(job: Job, placement: Verdict) -> bool:
+    """Whether there is an end to wait for. Inputs take turns in the room that there is."""
+    return placement.outcome is Outcome.PLACED or (placement.outcome is Outcome.BLOCKED and job.has_inputs)
+
+
 def _logs(job_id: str) -> str:
     return f"`encamp job logs -stderr -all {shlex.quote(job_id)}` shows the full error output."
 

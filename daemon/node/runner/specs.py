@@ -199,7 +199,7 @@ def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: in
         serves_routes=leaves_with_group or (role == Role.MAIN and _has_routes(group)),
         has_own_routes=_has_routes(task),
         pre_stop_ns=min(task.pre_stop_ns, max_kill_timeout_ns),
-        fail_on_oom=task.fail_on_oom,
+        fail_on_oom=task.fails_on_oom,
     )
 
 

@@ -365,7 +365,7 @@ class TaskRunner:
             result = ExitResult(
                 error="it exited with 0, but the machine went down before the agent had seen that"
             )
-        if result.oom_kills and self.context.task.fail_on_oom:
+        if result.oom_kills and self.context.task.fails_on_oom:
             result = replace(result, oom_killed=True)
         ago_ns = time.monotonic_ns() - result.ended_mono_ns if result.ended_mono_ns else 0
         self._deps.usage.end(self.id_of(attempt), result, max(0, ago_ns) / 1e9)

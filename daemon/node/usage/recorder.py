@@ -69,7 +69,7 @@ class UsageRecorder:
     ) -> None:
         """A task has started, or was recovered. `on_oom` is called when it has survived the kill of a process."""
         size = _size(placed, name, driver)
-        if self._file is None and not (size.memory_limit_mb or placed.task(name).fail_on_oom):
+        if self._file is None and not (size.memory_limit_mb or placed.task(name).fails_on_oom):
             return
         job, alloc = placed.job, placed.alloc
         # what a user runs once says nothing about the needs of the job

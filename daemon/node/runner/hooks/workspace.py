@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
@@ -58,6 +59,7 @@ class WorkspaceHook(TaskHook):
         if workspace.output:
             output = await in_thread(self._create_output, folder)
             mounts.append(Mount(host_path=str(output), task_path=f"{WORK_DIR}/{workspace.output}"))
+        await in_thread(self._empty_tmp)
         start.mounts += mounts
         self._is_prepared = True
 
@@ -80,6 +82,13 @@ class WorkspaceHook(TaskHook):
             except (DownloadFailed, InvalidInput) as error:
                 raise HookError(f"the workspace cannot be used: {error}") from None
             os.rename(OUT, "data", src_dir_fd=folder.fd, dst_dir_fd=top.fd)
+
+    def _empty_tmp(self) -> None:
+        """A run that a power loss has cut off may start again in place, and must not find its own files."""
+        with suppress(FileNotFoundError), Folder.at(self.context.layout.root) as root:
+            with root.reach((self.context.name, "tmp")) as tmp:
+                for name in tmp.names():
+                    tmp.remove(name)
 
     def _create_output(self, folder: Path) -> Path:
         """A mount point cannot be made later, when the folder is read-only."""
