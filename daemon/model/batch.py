@@ -15,6 +15,8 @@ INPUTS_MAX = 20_000
 INPUTS_BYTES_MAX = 2 << 20
 INPUT_BYTES_MAX = 4096
 INPUT_VARIABLE = "ENCAMP_INPUT"
+#: in the meta of a job of `batch run`: the name of the folder that it was started from.
+FOLDER_META = "encamp_folder"
 #: where a task sees its workspace.
 WORK_DIR = "/work"
 #: how long results and their job stay after the job's end.
@@ -41,3 +43,8 @@ class Workspace(Wire, frozen=True, kw_only=True):
 def is_output_path(path: str) -> bool:
     """Whether it is a folder below the workspace, with a name that every driver can mount."""
     return re.fullmatch(rf"{_NAME}(/{_NAME}){{0,15}}", path) is not None
+
+
+def folder_label(name: str) -> str:
+    """The name as a value of meta, which nodes would otherwise interpolate."""
+    return re.sub(r"[^\w.-]", "_", name)

@@ -212,6 +212,10 @@ class Client:
                     receiver.receive(result, patience_s)
             has_ended = progress["IsOver"] or time.monotonic() >= until
             if has_ended and is_last:
+                if receiver is None and progress["Output"] and progress["Succeeded"]:
+                    warnings.warn(
+                        f'the results of job "{job.id}" were not fetched; pass `output`', stacklevel=3
+                    )
                 return Status.from_json(progress)
             is_last = has_ended
             if not has_ended:

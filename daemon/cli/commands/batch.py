@@ -27,6 +27,7 @@ from daemon.cli.views import batch as views
 from daemon.cli.with_session import with_session
 from daemon.folders import FolderError
 from daemon.model.base import NS_PER_S
+from daemon.model.batch import FOLDER_META, folder_label
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job
 from daemon.model.wording import many
@@ -137,7 +138,7 @@ def run(
         timeout_s=_SUBMIT_S,
         command=as_text(words),
         inputs=tuple(inputs),
-        folder_name=os.fsencode(os.path.basename(os.getcwd())).decode(errors="ignore"),
+        folder_name=_folder_name(),
         output=output,
         env=variables_of(env),
         timeout_ns=int((timeout_s or 0) * NS_PER_S),
@@ -170,6 +171,20 @@ def _check_words(words: tuple[str, ...], pattern: str | None) -> None:
         raise InvalidInput(
             "the shell has expanded the pattern of -each; put it in quotes, as in -each 'inputs/*'"
         )
+
+
+def _folder_name() -> str:
+    return os.fsencode(os.path.basename(os.getcwd())).decode(errors="ignore")
+
+
+def _require_own_folder(job: Job, *, uploads: bool, fetches: bool) -> None:
+    """Another project's files must neither run as this job, nor be replaced by its results. Raises: InvalidInput."""
+    here = folder_label(_folder_name())
+    own = job.meta.get(FOLDER_META, here)
+    has_results = any(task.workspace and task.workspace.output for task in job.tasks)
+    if own != here and (uploads or (fetches and has_results)):
+        other_way = "" if uploads else ", or choose a place for the results with -output"
+        raise InvalidInput(f'job "{job.id}" is from a folder named {own}; run this command there{other_way}')
 
 
 def _relative(output: str) -> str:
@@ -266,7 +281,9 @@ def status(session: Session, name: str, as_json: bool) -> None:
 def results(session: Session, name: str, output: str, waits: bool, as_json: bool) -> int:
     """Fetch the results of a job. They replace files of the same names. Exits 2 unless all inputs have succeeded."""
     stub = resolve.job(session, name)
-    return BatchFollower(session.within(stub.namespace), stub.id, output).run(waits=waits, as_json=as_json)
+    session = session.within(stub.namespace)
+    _require_own_folder(session.call(JOB_GET, id=stub.id).job, uploads=False, fetches=not output)
+    return BatchFollower(session, stub.id, output).run(waits=waits, as_json=as_json)
 
 
 @command(
@@ -300,6 +317,7 @@ def retry(
     session = session.within(stub.namespace)
     session.console.progress_to_stderr = True
     job = session.call(JOB_GET, id=stub.id).job
+    _require_own_folder(job, uploads=upload, fetches=not output and not detach)
     before = session.call(BATCH_STATUS, id=job.id)
     upload_id = _upload_again(session, job) if upload else ""
     answer = session.call(

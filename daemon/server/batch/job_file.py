@@ -10,7 +10,7 @@ from daemon.api.batch import BatchJobRequest
 from daemon.jobspec.rules.batch import OUTPUT_RULE, inputs_problem
 from daemon.jobspec.source import Range, Source
 from daemon.jobspec.writer import Writer, literal
-from daemon.model.batch import INPUT_VARIABLE, WORK_DIR, is_output_path
+from daemon.model.batch import FOLDER_META, INPUT_VARIABLE, WORK_DIR, folder_label, is_output_path
 from daemon.model.errors import InvalidInput
 from daemon.model.node import Node
 from daemon.model.scopes import ALL, Namespace
@@ -45,6 +45,7 @@ def job_file(request: BatchJobRequest, job_id: str, namespace: Namespace, nodes:
         out.set(
             type="batch", namespace=namespace.name, node_pool=request.node_pool or None, priority=priority
         )
+        out.mapping("meta", {FOLDER_META: folder_label(request.folder_name)})
         with out.block("group", "inputs" if request.inputs else "run"):
             _write_policies(out, request)
             if namespace.restricted and driver == "exec":
@@ -128,7 +129,7 @@ def _write_policies(out: Writer, request: BatchJobRequest) -> None:
 
 
 def _write_task(out: Writer, request: BatchJobRequest, driver: str, core_mhz: int) -> None:
-    out.set(driver=driver, kill_signal="SIGTERM", kill_timeout=_KILL_TIMEOUT, fail_on_oom=True)
+    out.set(driver=driver, kill_signal="SIGTERM", kill_timeout=_KILL_TIMEOUT)
     with out.block("workspace"):
         out.set(
             source=".",

@@ -5,6 +5,8 @@ from __future__ import annotations
 import shlex
 from collections.abc import Callable
 
+from msgspec.structs import replace
+
 from daemon.aio.threads import in_thread
 from daemon.api import batch as api
 from daemon.api.jobs import JobRequest
@@ -106,7 +108,8 @@ class BatchEndpoints(AdmittingEndpoints):
         )
 
     def _retry_entry(self, job: Job, spec: Job, call: Call) -> JobRetry:
-        if spec is not job and (problems := errors(validate_job(spec, check_config=None))):
+        as_submitted = replace(spec, payload=b"", dispatched=False)
+        if spec is not job and (problems := errors(validate_job(as_submitted, check_config=None))):
             raise InvalidInput(f'job "{job.id}" was not retried: {problems[0].message}')
         again = self._admission.admit(Purpose.REVERT, JobRequest(job=spec), call).job
         return JobRetry(

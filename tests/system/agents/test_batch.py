@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -222,6 +223,50 @@ def test_a_failed_build_and_a_missing_program_fail_once(project):
     assert len(project.allocs("lib")) <= 4 * os.cpu_count()
     with project.started("run", "python", "-V") as single_run:
         assert "no-such-library" in single_run.communicate(timeout=LIMIT_S)[1]
+
+
+HAND_WRITTEN = """
+job "own" {
+  type = "batch"
+  group "g" {
+    inputs = ["1", "2", "3"]
+    restart {
+      attempts = 1
+      delay    = "100ms"
+    }
+    task "t" {
+      driver = "exec"
+      workspace { output = "results" }
+      config {
+        command = "/bin/sh"
+        args    = ["/work/main.sh"]
+      }
+      resources {
+        cpu    = %d
+        memory = 64
+      }
+    }
+  }
+}
+"""
+
+
+def test_a_job_file_waits_for_its_turns_and_starts_afresh_after_a_killed_worker(project):
+    script = """
+        echo row >>/tmp/rows
+        if mkdir /local/tried; then python3 -c 'b"x" * (150 << 20)'; fi
+        cp /tmp/rows /work/results/$ENCAMP_INPUT
+    """
+    # a whole node, so that the inputs take turns
+    whole_node = project.batch("run", "-print", "-cpu", str(os.cpu_count() * 0.9), "true")
+    cpu_mhz = int(re.search(r"cpu = (\d+)", whole_node)[1])
+    project.write({"main.sh": script, "own.hcl": HAND_WRITTEN % cpu_mhz})
+    said = project.agent.run("job", "run", "-wait", str(project.folder / "own.hcl"), limit_s=120).stdout
+    assert "is complete" in said
+    project.batch("results", "own")
+    assert project.results() == dict.fromkeys("123", "row\n")
+    for alloc in project.allocs("own"):
+        assert alloc["TaskStates"]["t"]["Restarts"] == 1
 
 
 def test_two_writers_of_one_file_are_kept_and_a_link_is_no_result(project):

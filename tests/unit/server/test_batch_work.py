@@ -237,7 +237,7 @@ async def test_the_retry_of_a_parent_continues_its_failed_launches(kit, nodes):
     good, bad = [(await kit.call(api.JOB_DISPATCH, request)).dispatched_job_id for _ in range(2)]
     await nodes.work(good)
     await nodes.work(bad, failing=["transform0"])
-    assert [job.job_id for job in (await retry(kit)).jobs] == [bad]
+    assert [job.job_id for job in (await retry(kit, memory_mb=100)).jobs] == [bad]
     assert await nodes.work(bad) == ["load0", "transform0"]
     counts = (await kit.call(api.JOB_LAUNCHES, api.LaunchListRequest(id="work"))).counts
     assert (counts.complete, counts.failed) == (2, 0)

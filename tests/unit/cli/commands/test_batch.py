@@ -194,6 +194,21 @@ def test_ignored_files_are_named_unless_they_are_included(servers, encamp, proje
     assert "matches no file" in encamp("batch", "run", "-include", "typo", "true").err
 
 
+def test_another_projects_folder_neither_runs_nor_gets_the_results(
+    servers, encamp, project, tmp_path, monkeypatch
+):
+    worker = Worker(servers.start(), tmp_path)
+    encamp(*RUN, "-detach", "true")
+    worker.complete(worker.allocs()[0], b"x")
+    (tmp_path / "other").mkdir()
+    monkeypatch.chdir(tmp_path / "other")
+    for words in (("results", "-no-wait"), ("retry",), ("retry", "-upload", "-output", "o")):
+        assert "is from a folder named project" in encamp("batch", *words, "work").err
+    assert not list((tmp_path / "other").iterdir())
+    encamp("batch", "results", "-no-wait", "-output", "o", "work")
+    assert (tmp_path / "other/o/0.out").exists()
+
+
 def test_the_source_of_the_environment_is_named(servers, encamp, project, tmp_path):
     Worker(servers.start(), tmp_path)
     (project / "main.py").touch()
