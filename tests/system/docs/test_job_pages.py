@@ -76,7 +76,8 @@ def test_every_block_is_shown_in_an_example(name: str) -> None:
 
 
 def test_every_kind_of_job_is_shown() -> None:
-    kinds = re.findall(r"^\| `(\w+)` \|", PAGES["job-types.md"], re.MULTILINE)[1:]
+    introduction = PAGES["job-types.md"].partition("\n## ")[0]
+    kinds = re.findall(r"^\| `(\w+)` \|", introduction, re.MULTILINE)[1:]
     assert set(map(JobType, kinds)) == set(JobType)
 
 
