@@ -68,7 +68,8 @@ def _see_the_job(cluster: Cluster, laptop: Laptop, invitation: str) -> None:
 def _remove_the_teams(cluster: Cluster) -> None:
     """So that the next round meets neither their jobs nor their users."""
     for job in cluster.read("job status -namespace '*'"):
-        if job["Namespace"] != "default":
+        # the audit of the ledger's segment needs its stranger
+        if job["Namespace"] not in ("default", "other"):
             cluster.encamp(f"job stop -yes -purge -namespace {job['Namespace']} {job['ID']}")
     for token in cluster.read("acl token list"):
         if token["Name"] in _TOKENS:
