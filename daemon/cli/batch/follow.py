@@ -76,8 +76,9 @@ class BatchFollower:
             # standard output is the program's
             self._session.console.note("\n".join(report))
         self._say_where_output_is(status)
-        for conflict in self._folder.conflicts if self._folder is not None else ():
-            self._session.console.warn(clean(str(conflict)))
+        if self._folder is not None:
+            for conflict in self._folder.conflicts:
+                self._session.console.warn(clean(str(conflict)))
         if self._lost:
             raise Unavailable("\n".join([*self._lost[:10], f"{resume} tries again"]))
         if self._live is not None and self._live.flaw:
@@ -126,8 +127,9 @@ class BatchFollower:
         elif time.monotonic() - self._idle_since_s > _IDLE_S:
             self._say_once("waits", ["Nothing runs, because:", *(f"  {line}" for line in status.waits)])
         # if no input starts anywhere, the end of the job says it once
-        for failure in status.failed_starts if status.succeeded else ():
-            self._say_once(failure.node_name, views.avoided_node(failure))
+        if status.succeeded:
+            for failure in status.failed_starts:
+                self._say_once(failure.node_name, views.avoided_node(failure))
 
     def _say_once(self, subject: object, lines: list[str]) -> None:
         if subject not in self._said:

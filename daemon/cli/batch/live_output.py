@@ -83,7 +83,8 @@ class LiveOutput:
     def show(self, duration_s: float, *, is_last: bool) -> None:
         """Print what arrives within this time. A stream that breaks continues at the next call."""
         until_s = time.monotonic() + (_LAST_S if is_last else duration_s)
-        for _ in range(_LAST_ATTEMPTS if is_last else 1):
+        attempts = _LAST_ATTEMPTS if is_last else 1
+        for _ in range(attempts):
             with suppress(EncampError):
                 self._open_streams()
                 pump(self._sources, until_s)
@@ -93,8 +94,9 @@ class LiveOutput:
 
     def _open_streams(self) -> None:
         allocs = self._session.call(ALLOC_LIST, job=self._job_id).allocations
-        for alloc in sorted(allocs, key=lambda alloc: alloc.create_index):
-            for task in alloc.task_states if alloc.began else ():
+        started = [alloc for alloc in allocs if alloc.began]
+        for alloc in sorted(started, key=lambda alloc: alloc.create_index):
+            for task in alloc.task_states:
                 for kind in ("stdout", "stderr"):
                     self._logs.setdefault((alloc.id, task, kind), _Log(alloc.id, task, kind))
         lost_ids = {alloc.id for alloc in allocs if alloc.client_status is ClientStatus.LOST}
