@@ -66,7 +66,7 @@ def task_network(
             "the network of the allocation does not exist; see the agent's log", recoverable=True
         )
     directory = Path(network.directory)
-    hostname = texts.text(wanted.hostname) or directory.name[:8]
+    hostname = texts.text(wanted.hostname) or _default_hostname(directory.name)
     if not _HOSTNAME.match(hostname):
         raise DriverError(f'hostname "{hostname}" is not valid: letters, digits, dashes and dots, 64 at most')
     extra = config.get("extra_hosts")
@@ -86,6 +86,12 @@ def task_network(
         hosts_file=str(directory / f"{task}.hosts"),
         resolver_file=str(directory / f"{task}.resolv.conf"),
     )
+
+
+def _default_hostname(alloc_id: str) -> str:
+    """Resolvers take a name that has only digits for an IPv4 address, so such a name gets the id's next part too."""
+    short_id = alloc_id[:8]
+    return alloc_id[:13] if short_id.isdecimal() else short_id
 
 
 def _resolver_text(network: AllocNetwork, wanted: Network, texts: Interpolator) -> str:

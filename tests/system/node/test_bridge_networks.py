@@ -266,6 +266,16 @@ async def test_allocations_reach_each_other_and_other_machines_from_the_address_
 
 
 @pytest.mark.runc
+@pytest.mark.parametrize("short_id", ["71842299", "00000017", "7184229a"])
+async def test_the_default_hostname_resolves_to_the_tasks_address(data_dir, short_id):
+    async with node(data_dir, extra=isolated()[1:]) as (server, _):
+        job = bridged(script("t", "hostname -i; echo end; exec sleep 60", "exec"))
+        alloc = server.place(job, f"{short_id}-724b-4a8c-870c-9d3f3c7db308")
+        await server.status(alloc, "running")
+        assert await wait_for_output(data_dir, alloc, "t") == "172.26.64.2\nend\n"
+
+
+@pytest.mark.runc
 async def test_an_exec_task_has_the_name_servers_and_the_hostname_of_its_group(data_dir):
     async with node(data_dir, extra=isolated()[1:]) as (server, _):
         dns = DNSConfig(servers=("10.1.1.1",), searches=("a.example", "b.example"), options=("ndots:2",))
