@@ -156,6 +156,8 @@ class ServerBacklogResponse(Answer, frozen=True, kw_only=True):
 
     blobs: int = 0
     size_bytes: int = 0
+    #: what further blobs may take of its disk.
+    room_bytes: int = 0
 
 
 _MAY_SUBMIT = InNamespace("register-job")

@@ -71,6 +71,8 @@ class RescheduleTracker(Wire, frozen=True, kw_only=True):
 
     events: tuple[RescheduleEvent, ...] = ()
     last_reschedule: str = ""
+    #: how many predecessors in a row have ended for lack of disk space.
+    disk_failures: int = 0
 
 
 class NetworkStatus(Wire, frozen=True, kw_only=True):
@@ -199,7 +201,11 @@ class Allocation(Wire, frozen=True, kw_only=True):
     def imposed_ending(self) -> str:
         """Why its node has ended tasks that were working, so that their exit codes mean nothing; "": it has not."""
         condition = self.condition
-        is_imposed = condition is not None and condition.cause in (Cause.TIME_LIMIT, Cause.SHUTDOWN)
+        is_imposed = condition is not None and condition.cause in (
+            Cause.TIME_LIMIT,
+            Cause.SHUTDOWN,
+            Cause.DISK,
+        )
         return self.client_description if is_imposed else ""
 
     @property

@@ -45,11 +45,13 @@ class Cause(StrEnum):
     TIME_LIMIT = "time-limit"
     EARLY_EXIT = "early-exit"
     SHUTDOWN = "shutdown"
+    #: it was evicted from a disk that was nearly full, or has failed on one.
+    DISK = "disk"
 
 
 #: with these, its main tasks run.
 CHECK_CAUSES = frozenset({Cause.CHECK, Cause.UNROUTED_CHECK, Cause.OPTIONAL_CHECK})
-_FINAL_CAUSES = frozenset({Cause.SETUP, Cause.TIME_LIMIT, Cause.EARLY_EXIT, Cause.SHUTDOWN})
+_FINAL_CAUSES = frozenset({Cause.SETUP, Cause.TIME_LIMIT, Cause.EARLY_EXIT, Cause.SHUTDOWN, Cause.DISK})
 
 
 class Crash(Wire, frozen=True, kw_only=True):

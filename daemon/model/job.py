@@ -350,7 +350,11 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
     @property
     def repeats_cut_off_work(self) -> bool:
         """Whether what the shutdown or the reboot of its machine cuts off runs again, whatever its policies say."""
-        return bool(self.inputs) or any(task.workspace is not None for task in self.tasks)
+        return bool(self.inputs) or self.has_workspace
+
+    @property
+    def has_workspace(self) -> bool:
+        return any(task.workspace is not None for task in self.tasks)
 
     def input_of(self, index: int) -> str:
         return self.inputs[index] if index < len(self.inputs) else ""

@@ -12,6 +12,8 @@ from daemon.model.older import texts as older_texts
 PLUGIN_PROBLEM = "unique.plugin.problem."
 #: the attribute by which a node says that it cannot start new work for lack of disk space, and where.
 DISK_PROBLEM = "unique.storage.problem"
+#: the attribute that names a directory whose disk is nearly full. Such a node gets no task with a workspace.
+DISK_LOW = "unique.storage.low"
 #: the attributes by which it says that clients cannot reach some of its allocations.
 LOST_ADDRESSES, MESH_PROBLEM = "unique.network.lost-addresses", "unique.mesh.problem"
 #: a list of `LOST=NEW`, with commas.

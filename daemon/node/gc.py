@@ -19,6 +19,8 @@ from daemon.config.settings import ClientSettings
 KEEP_FAILED = 2
 #: above the threshold, the archive of logs takes at most a tenth of what is still free.
 _FREE_PER_ARCHIVED_BYTE = 10
+_LOW_SHARE = 0.05
+_LOW_MAX_BYTES = 1 << 30
 
 
 class Ended(msgspec.Struct, frozen=True, kw_only=True):
@@ -37,6 +39,12 @@ class DiskUse(msgspec.Struct, frozen=True, kw_only=True):
     disk_percent: float = 0.0
     inode_percent: float = 0.0
     free_bytes: int = 0
+    total_bytes: int = 0
+
+    @property
+    def is_low(self) -> bool:
+        """Whether the disk is nearly full."""
+        return self.free_bytes < min(self.total_bytes * _LOW_SHARE, _LOW_MAX_BYTES)
 
 
 def reason(use: DiskUse, limits: ClientSettings) -> str:

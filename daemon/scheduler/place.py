@@ -47,6 +47,9 @@ from daemon.scheduler.reconcile.decision import GroupDecision, Replace
 from daemon.scheduler.usage import group_resources
 from daemon.scheduler.working import Working
 
+#: these say nothing about an allocation that runs already.
+_ONLY_FOR_NEW = (*DRIVER_CHECKS, "low_disk")
+
 
 class Placer:
     """Places groups of one job on one fleet, one after the other."""
@@ -115,7 +118,7 @@ class Placer:
         if row < 0 or not fleet.alive[row]:
             return False
         checks = (*self.location[:2], *self.feasibility(group))
-        if not all(check.mask[row] or check.kind in DRIVER_CHECKS for check in checks):
+        if not all(check.mask[row] or check.kind in _ONLY_FOR_NEW for check in checks):
             return False
         if not self._in_place.may_stay(row, group):
             return False

@@ -202,7 +202,12 @@ class SimAllocDisk(AllocDisk):
         return "/data" if self._machine.disk_is_full else ""
 
     def use(self):
-        return DiskUse(disk_percent=99.0 if self._machine.disk_is_full else 20.0)
+        if self._machine.disk_is_full:
+            return DiskUse(disk_percent=99.0, total_bytes=1 << 40)
+        return DiskUse(disk_percent=20.0)
+
+    def used_bytes(self, layouts):
+        return [0] * len(layouts)
 
 
 class SimDiskProbe:

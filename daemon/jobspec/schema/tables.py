@@ -455,7 +455,7 @@ CONSUL = job_block("consul", None, IN_PLACE,
 # Storage
 
 EPHEMERAL_DISK = job_block("ephemeral_disk", EphemeralDisk, DESTRUCTIVE, "The allocation's own directory on the node.",
-    Key("size", "The disk space in MB that the scheduler reserves. It is not enforced.", ALLOWED),
+    Key("size", "The disk space in MB that the scheduler reserves. It is no hard limit.", ALLOWED),
     Key("sticky", "Prefer the same node for a replacement, which then keeps the data.", ALLOWED),
     Key("migrate", "Also copy the data to a replacement on another node.", ALLOWED),
 )

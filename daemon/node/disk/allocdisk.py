@@ -6,10 +6,11 @@ Theory: this class is an interface. The simulation replaces it with one that kee
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
 from pathlib import Path
 
 from daemon.api.disks import DiskPage, Position
-from daemon.node.disk import prepare, transfer
+from daemon.node.disk import prepare, transfer, usage
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.prepare import TaskDirs
 from daemon.node.gc import DiskUse
@@ -100,4 +101,9 @@ class AllocDisk:
             disk_percent=100 * (1 - found.f_bavail / blocks) if blocks else 0.0,
             inode_percent=100 * (1 - found.f_favail / inodes) if inodes else 0.0,
             free_bytes=found.f_bavail * found.f_frsize,
+            total_bytes=blocks * found.f_frsize,
         )
+
+    def used_bytes(self, layouts: Sequence[AllocLayout]) -> list[int]:
+        """What each of these allocations holds of it."""
+        return usage.used_bytes(layouts)

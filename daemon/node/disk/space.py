@@ -20,9 +20,10 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from daemon.model.errors import Unavailable
-from daemon.model.node import DISK_PROBLEM, Node
+from daemon.model.node import DISK_LOW, DISK_PROBLEM, Node
 from daemon.node.config import NodeConfig
 from daemon.node.disk.allocdisk import AllocDisk
+from daemon.node.disk.eviction import Evictor
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.store import NodeStore
 
@@ -84,6 +85,8 @@ class DiskSpace:
         self._runners = runners
         self._on_change = on_change
         self._fullness = Fullness()
+        self._lowness = Fullness()
+        self._evictor = Evictor(disk, runners)
         self._lacks_inodes = False
         #: MB that were reserved when the agent started; the highest capacity so far, and the one in the local state.
         self._reserved_mb = self._highest_mb = self._stored_mb = 0
@@ -101,6 +104,7 @@ class DiskSpace:
         while True:
             await asyncio.sleep(CHECK_S)
             await self._check()
+            await self._check_low()
             if self._highest_mb != self._stored_mb:
                 self._stored_mb = self._highest_mb
                 with suppress(sqlite3.Error, Unavailable):  # the store repeats the write
@@ -119,8 +123,20 @@ class DiskSpace:
             log.info("the disk has free space again; this node takes new allocations")
         self._on_change()
 
+    async def _check_low(self) -> None:
+        try:
+            use = await asyncio.to_thread(self._disk.use)
+        except OSError:
+            return  # whatever is wrong with it, more space would not help
+        now_s = time.monotonic()
+        if self._lowness.note(str(self._config.alloc_path) if use.is_low else "", now_s):
+            self._on_change()
+        await self._evictor.relieve(use, now_s)
+
     def advertise(self, node: Node) -> Node:
         """The node's record with the state and the capacity of its disk."""
+        if self._lowness.where:
+            node = replace(node, attributes=node.attributes | {DISK_LOW: self._lowness.where})
         if where := self._fullness.where:
             problem = "has no free inodes" if self._lacks_inodes else "is full"
             node = replace(

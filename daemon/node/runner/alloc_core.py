@@ -203,8 +203,8 @@ class AllocCore:
             case i.WorkDone():
                 is_last = len(self._tasks_with(Role.MAIN)) == 1
                 return [CancelTimer(timer=Timer.MAX_RUN)] if is_last and self.spec.max_run_ns else []
-            case i.RunTooLong():
-                self._exceed_run_limit(now_ns)
+            case i.RunTooLong() | i.Evict():
+                self._exceed_limit(input, now_ns)
                 return []
             case i.HealthyLongEnough():
                 if (
@@ -218,8 +218,7 @@ class AllocCore:
                 self._miss_deadline(now_ns)
                 return []
             case i.TornDown():
-                if phase == AllocPhase.CLEANING:
-                    self._set(phase=AllocPhase.DONE, done_at_ns=now_ns)
+                self._finish(input, now_ns)
                 return []
             case _:
                 raise InvariantBroken(f"an allocation cannot take {type(input).__name__}")
@@ -287,8 +286,21 @@ class AllocCore:
         self._set(phase=AllocPhase.PREPARING)
         return [Prepare()]
 
-    def _exceed_run_limit(self, now_ns: int) -> None:
-        if not self.ending:
+    def _finish(self, input: i.TornDown, now_ns: int) -> None:
+        if self.record.phase != AllocPhase.CLEANING:
+            return
+        self._set(phase=AllocPhase.DONE, done_at_ns=now_ns)
+        if input.lacked_space and self.record.failure_cause in (Cause.NONE, Cause.SETUP):
+            self._fail(Cause.DISK, "It has failed while the disk of its node was nearly full")
+
+    def _exceed_limit(self, input: i.RunTooLong | i.Evict, now_ns: int) -> None:
+        if self.ending:
+            return
+        if isinstance(input, i.Evict):
+            self._fail(Cause.DISK, input.reason)
+            event = task_events.note(EventType.DISK_EXCEEDED, now_ns, input.reason)
+            self._begin_kill(event, why="", no_delay=True)
+        else:
             self._fail(Cause.TIME_LIMIT, "It ran longer than max_run_duration allows")
             self._begin_kill(task_events.max_run(now_ns, self.spec.max_run_ns), why="")
 

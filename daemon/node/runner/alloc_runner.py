@@ -394,13 +394,23 @@ class AllocRunner:
             case Prepare():
                 await self._prepare(again=effect.again)
             case TearDown():
+                lacked_space = await self._has_failed_on_low_disk()
                 for name, runner in self._task_runners.items():
                     await runner.release(self.core.tasks[name].record.paused)
                     await runner.hooks.stop()
                 await self._setup.tear_down(self.placed)
-                self.post(i.TornDown())
+                self.post(i.TornDown(lacked_space=lacked_space))
             case _:
                 raise TypeError(f"unknown effect {type(effect).__name__}")
+
+    async def _has_failed_on_low_disk(self) -> bool:
+        if not (self.core.spec.has_workspace and self.core.failed):
+            return False
+        try:
+            use = await asyncio.to_thread(self._deps.disk.use)
+        except OSError:
+            return False
+        return use.is_low
 
     async def _prepare(self, *, again: bool) -> None:
         """Set up directories and network, and post the result. `again`: it is a repetition, which posts no result."""

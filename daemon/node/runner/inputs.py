@@ -298,12 +298,21 @@ class RunTooLong(Input, frozen=True, kw_only=True):
     """max_run_duration is over."""
 
 
+class Evict(Input, frozen=True, kw_only=True):
+    """It fills the node's disk."""
+
+    reason: str
+
+
 class WorkDone(Input, frozen=True, kw_only=True):
     """A task with a workspace has exited with 0. The time that storing its output takes is not its own."""
 
 
 class TornDown(Input, frozen=True, kw_only=True):
     """Everything is unmounted."""
+
+    #: it has a workspace and has failed, and the node's disk was nearly full at its end.
+    lacked_space: bool = False
 
 
 AllocInput = (
@@ -325,6 +334,7 @@ AllocInput = (
     | HealthyLongEnough
     | HealthDeadline
     | RunTooLong
+    | Evict
     | WorkDone
     | TornDown
 )

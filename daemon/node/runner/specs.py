@@ -234,7 +234,7 @@ def alloc_spec(
         drains_requests=drains_requests,
         shares_routes=bool(group.routed) and (group.count > 1 or job.type is JobType.SYSTEM),
         max_run_ns=group.max_run_duration_ns,
-        has_workspace=any(task.workspace is not None for task in group.tasks),
+        has_workspace=group.has_workspace,
         has_checks=group.has_checks,
         has_probation=group.update is not None and group.update.probation_ns > 0 and not group.once,
         awaits_response=alloc.awaits_probe and group.needs_first_response,

@@ -24,7 +24,6 @@ _AGAIN_S = 1.0
 #: finished work waits so long for somebody to make room. Meanwhile it keeps its place, so no more output piles up.
 FULL_DISK_S = 3600.0
 _FULL_AGAIN_S = 5.0
-_ANOTHER_LEADER = "`encamp operator raft transfer-leadership SERVER` lets a server with more room store it"
 
 
 class ResultSender:
@@ -58,7 +57,7 @@ class ResultSender:
                     if is_full and full_s >= FULL_DISK_S:
                         raise
                     if is_full and not full_s:
-                        note(f"Its output waits: {error.message}. {_ANOTHER_LEADER}")
+                        note(f"Its output waits: {error.message}")
                     full_s += _FULL_AGAIN_S if is_full else 0
                     await asyncio.sleep(_FULL_AGAIN_S if is_full else _AGAIN_S)
         finally:

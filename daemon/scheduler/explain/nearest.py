@@ -134,6 +134,8 @@ class Shortfall:
             return f'host volume "{check.subject}" is read-only, but the group requires write access'
         if kind in _VOLUME_LACKS:
             return _VOLUME_LACKS[kind].format(subject=check.subject)
+        if kind == "low_disk":
+            return "the node's disk is nearly full"
         if kind == "nat":
             return "the node is behind NAT, and the job names neither it nor its pool"
         if kind == "network" and check.subject == PRIVATE_MODE:
@@ -257,6 +259,7 @@ _SIMPLE = {
     "csi": "{subject}",
     "colocate": "{subject}",
     "binding": "{subject}",
+    "low_disk": "free space on the disk of {name}",
     "volume_offline": (
         "wait for the operation that `encamp volume status {subject}` shows, or end it with `volume cancel`"
     ),

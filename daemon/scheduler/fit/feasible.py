@@ -20,7 +20,7 @@ from daemon.fleet.deltas import DRIVER_DETECTED, DRIVER_HEALTHY
 from daemon.fleet.fleet import Fleet
 from daemon.model.job import RESTRICTED_BINDS_SINCE, Job, TaskGroup
 from daemon.model.levels import ATTRIBUTE, LEVEL, OLDEST, Newer, newest
-from daemon.model.node import BEHIND_NAT
+from daemon.model.node import BEHIND_NAT, DISK_LOW
 from daemon.model.policies import Constraint
 from daemon.scheduler.fit.addresses import is_own, offering
 from daemon.scheduler.fit.nat import names_its_nodes
@@ -118,6 +118,8 @@ def feasibility_checks(job: Job, group: TaskGroup, fleet: Fleet) -> list[Check]:
         for alias in dict.fromkeys(name for name in named if not is_own(name)):
             mask = cached(fleet, ("host network", alias), partial(offering, fleet, alias))
             checks.append(Check("host_network", f'missing host network "{alias}"', mask, alias))
+    if group.has_workspace:
+        checks.append(Check("low_disk", "disk nearly full", ~present(fleet, f"attr.{DISK_LOW}")))
     ask = unit_ask(group)
     if ask:
         checks.extend(cached(fleet, ("units", ask), partial(_by_the_piece, fleet, ask)))
@@ -143,6 +145,7 @@ def suited(job: Job, group: TaskGroup, fleet: Fleet) -> Suited:
         job.constraints,
         group.constraints,
         group.networks,
+        group.has_workspace,
         tuple(
             (task.driver, task.all_constraints, task.resources.cores, task.resources.devices)
             for task in group.tasks

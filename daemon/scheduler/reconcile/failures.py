@@ -107,8 +107,8 @@ class Failures:
         policy, asked = group.reschedule_policy, alloc.desired_transition
         if policy is None:
             return None
-        if reschedule.is_forced(group, alloc):
-            return self.now_ns
+        if (forced_at_ns := reschedule.forced_at_ns(group, alloc)) is not None:
+            return max(self.now_ns, forced_at_ns)
         if deployment.of_active(alloc) and not asked.reschedule:
             return None
         return reschedule.due_at_ns(alloc, policy)

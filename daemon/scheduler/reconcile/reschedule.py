@@ -19,6 +19,10 @@ WINDOW_NS = 1 * NS_PER_S
 #: due times this close share one follow-up evaluation.
 BATCH_NS = 5 * NS_PER_S
 _EVENTS_KEPT = 5
+#: work that lacks space so often probably fills any disk.
+_DISK_TRIES = 3
+#: by then its node has reported that its disk is nearly full.
+_DISK_DELAY_NS = 5 * NS_PER_S
 OK = "ok"
 NO_PLACEMENT = "no placement"
 
@@ -28,10 +32,22 @@ def enabled(policy: ReschedulePolicy | None) -> bool:
     return policy is not None and (policy.unlimited or policy.attempts > 0)
 
 
-def is_forced(group: TaskGroup, failed: Allocation) -> bool:
-    """Whether it is replaced at once, whatever the policy says."""
+def forced_at_ns(group: TaskGroup, failed: Allocation) -> int | None:
+    """From when on it is replaced, whatever the policy says; None: the policy decides."""
     was_shut_down = failed.condition is not None and failed.condition.cause is Cause.SHUTDOWN
-    return failed.desired_transition.force_reschedule or (was_shut_down and group.repeats_cut_off_work)
+    if failed.desired_transition.force_reschedule or (was_shut_down and group.repeats_cut_off_work):
+        return 0
+    if group.has_workspace and 0 < _disk_failures(failed) < _DISK_TRIES:
+        return fail_time_ns(failed) + _DISK_DELAY_NS
+    return None
+
+
+def _disk_failures(failed: Allocation) -> int:
+    """How often in a row it and its predecessors have ended for lack of disk space."""
+    if failed.condition is None or failed.condition.cause is not Cause.DISK:
+        return 0
+    tracker = failed.reschedule_tracker
+    return 1 + (tracker.disk_failures if tracker is not None else 0)
 
 
 def fail_time_ns(alloc: Allocation) -> int:
@@ -94,7 +110,7 @@ def tracker_of_replacement(alloc: Allocation, policy: ReschedulePolicy, now_ns: 
     move = RescheduleEvent(
         reschedule_time_ns=now_ns, prev_alloc_id=alloc.id, prev_node_id=alloc.node_id, delay_ns=delay
     )
-    return RescheduleTracker(events=(*kept, move), last_reschedule=OK)
+    return RescheduleTracker(events=(*kept, move), last_reschedule=OK, disk_failures=_disk_failures(alloc))
 
 
 def tracker_without_placement(alloc: Allocation) -> RescheduleTracker:

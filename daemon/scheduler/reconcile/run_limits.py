@@ -17,7 +17,7 @@ from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import EvalInput
 from daemon.scheduler.reconcile.classify import node_lost
-from daemon.scheduler.reconcile.reschedule import due_at_ns, is_forced
+from daemon.scheduler.reconcile.reschedule import due_at_ns, forced_at_ns
 
 
 def limited(item: EvalInput) -> EvalInput:
@@ -76,4 +76,4 @@ def is_rescheduled(group: TaskGroup, alloc: Allocation) -> bool:
     policy = group.reschedule_policy
     if alloc.client_status != ClientStatus.FAILED or alloc.next_allocation or policy is None:
         return False
-    return is_forced(group, alloc) or due_at_ns(alloc, policy) is not None
+    return forced_at_ns(group, alloc) is not None or due_at_ns(alloc, policy) is not None

@@ -10,7 +10,8 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager
 from typing import NamedTuple, TypeVar
 
 from daemon.aio.scope import Scope
@@ -232,17 +233,45 @@ class Copies:
 
     async def backlogs(self, leaving_id: str) -> dict[str, api.ServerBacklogResponse | None]:
         """By name, those of the other members that stay. None: it has not responded."""
-        request = api.ServerBacklogRequest(state_index=self._log.state.index)
-
-        async def backlog(server: ServerRecord) -> api.ServerBacklogResponse | None:
-            try:
-                return await self._call(server, api.SERVER_BLOB_BACKLOG, request)
-            except EncampError:
-                return None
-
         servers = [server for server in self._others(self._log.core.config.ids) if server.id != leaving_id]
-        answers = await asyncio.gather(*map(backlog, servers))
+        answers = await asyncio.gather(*map(self._backlog_of, servers))
         return {server.name: answer for server, answer in zip(servers, answers, strict=True)}
+
+    async def _backlog_of(self, server: ServerRecord) -> api.ServerBacklogResponse | None:
+        request = api.ServerBacklogRequest(state_index=self._log.state.index)
+        try:
+            return await self._call(server, api.SERVER_BLOB_BACKLOG, request)
+        except EncampError:
+            return None
+
+    @asynccontextmanager
+    async def yielding_if_full(self, needed_bytes: int) -> AsyncIterator[None]:
+        """If this server's disk has no room but a majority has, let the one with most lead. Raises: Unavailable."""
+        try:
+            yield
+        except Unavailable as error:
+            successor = await self._roomiest(needed_bytes) if _reason(error) == "disk_full" else None
+            if successor is None:
+                raise
+            self._log.transfer(successor.id)
+            log.warning("this disk has no room for an upload, so server %s takes the lead", successor.name)
+            raise Unavailable(
+                f"server {successor.name} takes the lead, because it has room for the upload", retry_after_s=1
+            ) from error
+
+    async def _roomiest(self, needed_bytes: int) -> ServerRecord | None:
+        """None, unless a majority has more room than is needed, and than this server has."""
+        config = self._log.core.config
+        bar_bytes = max(needed_bytes, await self._store.room_bytes() + 1)
+        servers = self._others(config.voters)
+        answers = await asyncio.gather(*map(self._backlog_of, servers))
+        room = {
+            server.id: answer.room_bytes - answer.size_bytes
+            for server, answer in zip(servers, answers, strict=True)
+            if answer is not None
+        }
+        roomy = [server for server in servers if room.get(server.id, 0) >= bar_bytes]
+        return max(roomy, key=lambda server: room[server.id]) if len(roomy) >= config.quorum else None
 
     async def _hold_at(
         self, server: ServerRecord, request: api.ServerHoldBlobsRequest

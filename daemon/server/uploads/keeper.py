@@ -129,7 +129,8 @@ class Keeper:
         sizes = [
             blob.size for key, blob in missing.items() if not isinstance(self.failures.get(key), NotFound)
         ]
-        return ServerBacklogResponse(blobs=len(sizes), size_bytes=sum(sizes))
+        room_bytes = await self._store.room_bytes()
+        return ServerBacklogResponse(blobs=len(sizes), size_bytes=sum(sizes), room_bytes=room_bytes)
 
     def _missing(self, files: dict[BlobKey, Stored]) -> dict[BlobKey, Blob]:
         listed = self.listed()

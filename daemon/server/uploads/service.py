@@ -68,7 +68,9 @@ class BlobService:
         present = {digest: stored.size for digest, stored in held.items() if stored.is_complete}
         missing = [blob for blob in dict.fromkeys(blobs) if blob.digest not in present]
         self.usage(namespace).require_room(missing)
-        await self.store.require_room(sum(max(0, blob.size - held[blob.digest].size) for blob in missing))
+        needed_bytes = sum(max(0, blob.size - held[blob.digest].size) for blob in missing)
+        async with self.copies.yielding_if_full(needed_bytes):
+            await self.store.require_room(needed_bytes)
         return present
 
     async def write(self, namespace: str, pieces: Sequence[api.Piece]) -> list[int]:
@@ -94,7 +96,8 @@ class BlobService:
         for piece in pieces:
             await self._catch_up(space, piece)
         passed_on = self.copies.pass_on(space, pieces)
-        results = await self.store.write(space, pieces)
+        async with self.copies.yielding_if_full(sum(piece.blob.size - piece.offset for piece in pieces)):
+            results = await self.store.write(space, pieces)
         await self.copies.keep_pace(passed_on)
         return [stored.size for stored in results]
 

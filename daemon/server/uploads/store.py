@@ -72,8 +72,11 @@ class BlobStore:
             reason="disk_full",
         )
 
+    async def room_bytes(self) -> int:
+        return await self._on_disk(self.files.room_bytes)
+
     async def require_room(self, needed_bytes: int) -> None:
-        room_bytes = await self._on_disk(self.files.room_bytes)
+        room_bytes = await self.room_bytes()
         if needed_bytes > room_bytes:
             raise self._full(f"it needs {size(needed_bytes)}, and {size(room_bytes)} are free beside the log")
 

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -100,6 +101,23 @@ def test_a_single_run_shows_its_output_and_sees_no_secret_and_writes_only_its_ou
     assert listing[4] != "0"
     assert listing[5:] == ["read-only"]
     assert project.results() == {"earlier": "kept", "new": "new\n"}
+
+
+@pytest.mark.long
+def test_an_input_that_fills_the_disk_fails_alone(make_agent, tmp_path):
+    (disk := tmp_path / "disk").mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=400m,mode=711", "tmpfs", disk], check=True)
+    try:
+        project = Project(make_agent(f'client {{\n alloc_dir = "{disk}/alloc"\n}}').start())
+        project.write({"main.sh": "test $1 = flood || exec sleep 4; cat /dev/zero >/tmp/all; sleep 600"})
+        words = ("-name", "work", "-each-line", "-", "-memory", "600", "sh", "main.sh")
+        said = project.batch("run", *words, stdin="flood\na\nb\n", code=2)
+        assert "2 of 3 succeeded, 1 failed" in said
+        assert re.search(r"evicted: it had written [34]\d\d.* with a reservation of 30", said)
+        assert len(project.allocs("work")) == 5
+        wait_for("the space", lambda: shutil.disk_usage(disk).free > 300 << 20)
+    finally:
+        subprocess.run(["umount", "-l", disk], check=True)
 
 
 def test_a_program_dies_of_its_own_signals(project):

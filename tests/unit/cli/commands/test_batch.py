@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.cli.batch import follow
+from daemon.model.condition import Cause, Condition, Phase
 from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.errors import InvalidInput, PermissionDenied
 from daemon.model.node import DriverInfo
@@ -34,10 +35,10 @@ DONE = TaskState(
 class Worker:
     """A node with the driver exec."""
 
-    def __init__(self, servers, directory):
+    def __init__(self, servers, directory, *name):
         self.servers = servers
         self.directory = directory
-        node = servers.add_node()
+        node = servers.add_node(*name)
         self.node = replace(node, drivers={"exec": DriverInfo(detected=True, healthy=True)})
         servers.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=self.node))
         self.own = {"node_id": node.id, "secret_id": node.secret_id}
@@ -165,6 +166,36 @@ def test_a_result_waits_for_room_on_the_leaders_disk(servers, encamp, project, t
     status = encamp("batch", "status", "work").out
     assert "1 of 2 succeeded, 1 running" in status
     assert "'inputs/b' (allocation" in status
+
+
+def test_a_leader_without_room_lets_another_server_store_results(
+    servers, encamp, project, tmp_path, monkeypatch
+):
+    worker = Worker(servers.start(3), tmp_path)
+    encamp(*RUN, "-detach", "true")
+    fill_disks(monkeypatch, {servers.leader.name})
+    for alloc in worker.allocs():
+        worker.complete(alloc, noise(3 << 20, seed=alloc.index))
+    assert encamp("batch", "results", "work").code == 0
+    assert (project / "results/1.out").read_bytes() == noise(3 << 20, seed=1)
+
+
+def test_a_node_whose_disk_is_nearly_full_leaves_its_inputs_to_others(servers, encamp, project, tmp_path):
+    cramped = Worker(servers.start(), tmp_path)
+    encamp(*RUN, "-detach", "true")
+    placed = cramped.allocs()
+    low = replace(cramped.node, attributes=cramped.node.attributes | {"unique.storage.low": "/data"})
+    servers.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=low))
+    lack = Condition(phase=Phase.FAILING, since_ns=1, cause=Cause.DISK)
+    report = {"client_status": ClientStatus.FAILED, "client_description": "No space", "condition": lack}
+    failed = tuple(replace(alloc, **report) for alloc in placed)
+    servers.call(api.NODE_UPDATE_ALLOC, api.NodeUpdateAllocRequest(updates=failed, **cramped.own))
+    servers.sleep(7)
+    assert "disk nearly full" in encamp("batch", "status", "work").out
+    roomy = Worker(servers, tmp_path, "n2")
+    for alloc in roomy.allocs():
+        roomy.complete(alloc, b"done")
+    assert "2 of 2 succeeded" in encamp("batch", "status", "work").out
 
 
 def test_an_edit_of_the_job_file_in_the_folder_keeps_finished_inputs(servers, encamp, project, tmp_path):

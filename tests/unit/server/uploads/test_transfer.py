@@ -245,6 +245,19 @@ def test_one_full_follower_is_tolerated_but_not_two(servers, monkeypatch):
     assert len(servers.listed().uploads) == 1
 
 
+def test_a_full_leader_yields_only_if_a_majority_has_room(servers, monkeypatch):
+    session = servers.start(3).session()
+    first = servers.leader
+    full = {first.name, servers.followers[0].name}
+    fill_disks(monkeypatch, full)
+    with pytest.raises(Unavailable, match="has no room"):
+        push(session, noise(2 * MB))
+    assert servers.leader is first
+    full &= {first.name}
+    push(session, noise(2 * MB))
+    assert len(servers.listed().uploads) == 1
+
+
 def test_a_cluster_with_an_older_server_refuses_uploads(servers):
     session = servers.start(level=5).session()
     with pytest.raises(Unavailable, match=r"the upload was not written.*finish the upgrade of server a"):
