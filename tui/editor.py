@@ -1,15 +1,12 @@
 """The editor: change a job file, check it, see what it would change, and run it.
 
-Theory: the servers keep the text of a job and its `-var` values, but not what came from other files or from the
-environment, and a job may have been scaled since. So the unchanged text is planned once. If that would change the job,
-running asks first. A run is tied to the job's modify index (`-check-index`), so that it never overwrites a change that
-the user has not been told about.
+Theory: if the servers say that the job differs from its source, running asks first. A run is tied to the job's modify
+index (`-check-index`), so that it never overwrites a change that the user has not been told about.
 """
 
 from __future__ import annotations
 
 import asyncio
-import json
 import os
 import shlex
 import tempfile
@@ -24,7 +21,8 @@ from textual.containers import Vertical
 from textual.widget import Widget
 from textual.widgets import TextArea
 
-from daemon.api.jobs import JOB_GET, JOB_SOURCE
+from daemon.api.jobs import JOB_COMPARE_SOURCE, JOB_GET, JOB_SOURCE
+from daemon.cli.text import clean, job_name
 from daemon.cli.views.plan import ADVICE, RUN_COMMAND
 from daemon.model.errors import EncampError, NotFound
 from daemon.model.job import Job, JobSource
@@ -36,7 +34,6 @@ from tui.page import Page
 from tui.page_view import NO_ROWS
 from tui.syntax import highlighted
 
-_DIFFERS = "The job differs from its source: it was scaled, or got values from files or from the environment."
 #: replaces the advice and the command at the end of a plan.
 _RUN_HINT = "\x1b[1;36mF4\x1b[0m runs the job."
 
@@ -77,8 +74,9 @@ class EditorPage(Page):
         self._begins_outside = outside
         #: the options with which the job was read.
         self._flags: tuple[str, ...] = ()
-        #: the job is what its text says, or the user wants it to become that.
-        self._is_as_written = False
+        self._variables_text = ""
+        #: how the job differs from its text; "": it does not, or the user wants it to become what the text says.
+        self._difference = ""
         self._compared = asyncio.Event()
         #: the job that the text is based on; None: it does not exist.
         self._base: Job | None = None
@@ -131,10 +129,11 @@ class EditorPage(Page):
                 kept = await self._source()
             except NotFound:
                 text = await self.app.runner.read(("job", "inspect", job), namespace)
-                self._is_as_written = True
+                has_source = False
                 said.show("The servers have no source for this version of the job, so this is its JSON.")
             else:
-                text = kept.source
+                has_source = True
+                text, self._variables_text = kept.source, kept.variables_text
                 self._flags = ("-hcl1",) if kept.format == "hcl1" else ()
                 self._flags += tuple(f"-var={name}={value}" for name, value in kept.variables.items())
         except EncampError as error:
@@ -143,7 +142,7 @@ class EditorPage(Page):
         self._area.text = self._written = f"{text.rstrip()}\n"
         if self._begins_outside:
             self.action_outside()
-        if not self._is_as_written:
+        if has_source:
             await self._compare(said)
 
     def action_outside(self) -> None:
@@ -167,16 +166,13 @@ class EditorPage(Page):
             self.action_order("plan")
 
     async def _compare(self, said: Lines) -> None:
-        """Find out whether the unchanged text is the job."""
-        printed = [
-            line async for lines in self._command(self._written, "plan", "-json-output") for line in lines
-        ]
-        # warnings come before the document, and there is none if the text was refused
-        with suppress(ValueError):
-            plan = json.loads("\n".join(printed[printed.index("{") : printed.index("}") + 1]))
-            self._is_as_written = plan["Diff"]["Type"] == "None"
-        if not self._is_as_written and not said.plain:
-            said.show(f"\x1b[33m{_DIFFERS} F3 shows what running it would change.\x1b[0m")
+        namespace, job = self.subject.get("namespace", ""), self.subject["job"]
+        try:
+            self._difference = (await self.app.runner.ask(JOB_COMPARE_SOURCE, namespace, id=job)).warning
+        except EncampError as error:
+            self._difference = f"The job may differ from its source: {error}."
+        if self._difference and not said.plain:
+            said.show(f"\x1b[33m{clean(self._difference)} F3 shows what running it would change.\x1b[0m")
 
     def action_order(self, command: str) -> None:
         """Check, plan or run what is written at this moment."""
@@ -193,11 +189,13 @@ class EditorPage(Page):
         except EncampError as error:
             self._result.show(f"The job was not run: {error}")
             return
-        if warning := conflict or ("" if self._is_as_written else _DIFFERS):
-            question = f"{warning} Run job {self.subject['job']} as it is written here?"
+        if warning := conflict or self._difference:
+            namespace = self.subject.get("namespace") or "default"
+            name = job_name(self.subject["job"], namespace, is_qualified=namespace != "default")
+            question = f"{warning} Run job {name} as it is written here?"
             if not await self.app.push_screen_wait(Confirm(question)):
                 return
-        self._base, self._submitted, self._is_as_written = current, text, True
+        self._base, self._submitted, self._difference = current, text, ""
         await self._order(text, "run", f"-check-index={current.job_modify_index if current else 0}")
 
     async def _conflict(self, current: Job | None) -> str:
@@ -232,8 +230,14 @@ class EditorPage(Page):
     async def _command(self, text: str, *args: str) -> AsyncIterator[list[str]]:
         """What `encamp job ...` prints about this text."""
         flags = ("-json",) if text.lstrip().startswith("{") else self._flags
-        with tempfile.NamedTemporaryFile(prefix="encamp-", suffix=".hcl", buffering=0) as file:
+        with (
+            tempfile.NamedTemporaryFile(prefix="encamp-", suffix=".hcl", buffering=0) as file,
+            tempfile.NamedTemporaryFile(prefix="encamp-", suffix=".hcl", buffering=0) as variables,
+        ):
             file.write(text.encode())
+            if self._variables_text:
+                variables.write(self._variables_text.encode())
+                flags += (f"-var-file={variables.name}",)
             command = ("job", *args, *flags, file.name)
             async for lines in self.app.runner.follow(command, self.subject.get("namespace", "")):
                 yield [line.replace(file.name, "the text") for line in lines]

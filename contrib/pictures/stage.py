@@ -15,7 +15,7 @@ from contrib.pictures.texts import SOURCE, WHY, status_of
 from daemon.api.alerts import ALERT_LIST
 from daemon.api.allocs import ALLOC_GET
 from daemon.api.autopilot import SERVER_MEMBERS, MembersResponse
-from daemon.api.jobs import JOB_GET, JOB_SOURCE
+from daemon.api.jobs import JOB_COMPARE_SOURCE, JOB_GET, JOB_SOURCE
 from daemon.api.operation import Operation
 from daemon.api.regions import REGION_LIST, Region
 from daemon.api.views import Capacity, KnownServer, Overview, RecentEvent, ViewFrame, ViewSpec
@@ -286,8 +286,7 @@ class StageRunner:
             id="billing", version=4, job_modify_index=4700, task_groups=(TaskGroup(name="group", count=6),)
         )
         self.answers = Answers(NOW_NS)
-        #: what a plan of that text finds.
-        self.diff = "None"
+        self.source_warning = ""
 
     def command(self, words: Sequence[str], namespace: str = "") -> list[str]:
         """The arguments of a command."""
@@ -335,6 +334,7 @@ class StageRunner:
             ),
             JOB_GET.name: JOB_GET.response(job=self.job),
             JOB_SOURCE.name: JOB_SOURCE.response(submission=self.source),
+            JOB_COMPARE_SOURCE.name: JOB_COMPARE_SOURCE.response(warning=self.source_warning),
             ALLOC_GET.name: ALLOC_GET.response(allocation=alloc),
         }
         if method.name not in known and method.name.endswith("List"):
@@ -348,11 +348,8 @@ class StageRunner:
     async def follow(
         self, words: Sequence[str], namespace: str = "", check: bool = False
     ) -> AsyncIterator[list[str]]:
-        """A plan, or a log."""
+        """A log."""
         self.ran.append(tuple(words))
-        if "-json-output" in words:
-            yield json.dumps({"Diff": {"Type": self.diff}}, indent=2).splitlines()
-            return
         yield [
             paint(f"2027-01-15T08:{number:02}:00.000Z", "yellow", number % 7 == 3)
             + f" GET /cart/{number * 17} {200 + 300 * (number % 7 == 3)}"

@@ -195,6 +195,15 @@ class JobSourceResponse(Answer, frozen=True, kw_only=True):
     version: int = 0
 
 
+class SourceComparison(Answer, frozen=True, kw_only=True):
+    """Whether a job differs from the text that the servers keep of it."""
+
+    #: for people; "": it does not.
+    warning: str = ""
+    #: what running the text would change, if it can be evaluated.
+    fields: tuple[str, ...] = ()
+
+
 class JobDeregisterRequest(Write, frozen=True, kw_only=True):
     """Stop a job. `purge` also removes it from the state."""
 
@@ -376,6 +385,9 @@ JOB_VERSIONS = Operation(
 JOB_SOURCE = Operation(
     "Job.GetJobSubmission", JobSourceRequest, JobSourceResponse, Kind.READ,
     needs=InNamespace("read-job", of=Target("job")), http="GET /v1/job/{id}/submission")
+JOB_COMPARE_SOURCE = Operation(
+    "Job.CompareSource", IdQuery, SourceComparison, Kind.READ,
+    needs=InNamespace("read-job", of=Target("job")), http="GET /v1/encamp/job/{id}/source-comparison")
 JOB_FILES = Operation(
     "Job.RevealFiles", JobFilesRequest, JobFilesResponse, Kind.IDEMPOTENT,
     needs=OnVariable("read-variables"), http="PUT /v1/job/{id}/files/reveal")

@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any
 
 import click
 
 from daemon.api.deployments import JOB_DEPLOYMENTS
-from daemon.api.jobs import JOB_GET, JOB_SOURCE, JOB_VERSIONS
+from daemon.api.jobs import JOB_COMPARE_SOURCE, JOB_GET, JOB_SOURCE, JOB_VERSIONS
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.text import Pairs, Styled, clean, iso, pairs
 from daemon.cli.with_session import with_session
 from daemon.model.enums import DeploymentStatus
-from daemon.model.errors import NotFound
+from daemon.model.errors import NotFound, Unavailable
 from daemon.model.job import Job
 from daemon.model.pins import ImagePin
 
@@ -38,9 +39,20 @@ def inspect(session: Session, job: str, version: int | None, as_source: bool, as
                 f'Group "{clean(group)}" was scaled, and no longer has the count {count} of this text. '
                 "`encamp job run -preserve-counts` keeps the current count."
             )
+        if version is None:
+            _warn_of_differences(session, at)
         return
     found = session.call(JOB_GET, **at).job if version is None else _version(session, at, version)
     session.console.json({"Job": found})
+
+
+def _warn_of_differences(session: Session, at: dict[str, Any]) -> None:
+    # older servers cannot tell
+    with suppress(Unavailable):
+        comparison = session.call(JOB_COMPARE_SOURCE, **at)
+        # a changed count has its own note, with the option that keeps it
+        if comparison.warning and comparison.fields != ("Count",):
+            session.console.warn(clean(comparison.warning))
 
 
 def _version(session: Session, at: dict[str, Any], version: int) -> Job:

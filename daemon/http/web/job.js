@@ -5,6 +5,7 @@ import { h } from "./dom.js";
 import { bytes, megahertz, MIB, number, plural, sentence, short, sum, tone } from "./format.js";
 import { deploymentActions, jobActions, revert, scale } from "./job_actions.js";
 import { failureCards, readFailures, recentFailures } from "./failures.js";
+import { definition, sourceWarning } from "./job_source.js";
 import { jobLogs } from "./logs.js";
 import { deploymentBadge, listing } from "./lists.js";
 import { to } from "./page.js";
@@ -16,17 +17,6 @@ import { ago, badge, card, diff, empty, facts, heading, link, meter, mono, muted
 const TABS = ["", "logs", "failures", "usage", "versions", "definition", "deployments", "evaluations", "services"];
 const TABLES = { "": "allocs", deployments: "deployments", evaluations: "evals" };
 const GROUPS_MAX = 100;
-
-/** The text that the job was submitted with, or else its JSON. `Version` says which version the text is of. */
-export async function definition(page, job) {
-  const found = await optional(page.get(path`job/${job.ID}/submission`, { namespace: job.Namespace, version: job.Version }));
-  return found?.Source ? found : { Source: JSON.stringify(job, (_, value) => value ?? undefined, 2), Version: job.Version };
-}
-
-export function outdated(job, text) {
-  return text.Version !== job.Version && notice("warn",
-    `This is the file of version ${text.Version}. The job has changed since, for example by scaling, and has version ${job.Version}.`);
-}
 
 export async function job(page, name, tab) {
   const [id, namespace] = page.scoped(name);
@@ -70,7 +60,7 @@ export async function job(page, name, tab) {
     failures: () => failureCards(more),
     usage: tab === "usage" && usageCard(page, path`job/${id}/usage`, { namespace }),
     versions: () => more.Versions.map((each, at) => versionCard(page, job, each, more.Diffs?.[at])),
-    definition: () => [outdated(job, more), card(`Version ${more.Version}`, source(more.Source))],
+    definition: () => [sourceWarning(more), card(`Version ${more.Version}`, source(more.Source))],
     deployments: () => [deploymentCard(page, deployment), rows()],
     evaluations: () => rows(),
     services: () => card("Service instances", instances(more ?? [])),

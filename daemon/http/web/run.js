@@ -1,10 +1,10 @@
 // Writes or edits a job file, shows its plan, and runs exactly what was planned.
 
 import { path, put } from "./api.js";
-import { toast } from "./dialog.js";
+import { ask, toast } from "./dialog.js";
 import { h } from "./dom.js";
 import { number } from "./format.js";
-import { definition, outdated } from "./job.js";
+import { definition, sourceWarning } from "./job_source.js";
 import { namespaceChoice } from "./lists.js";
 import { go, session, to, usualNamespace } from "./page.js";
 import { button, card, diff, heading, link, muted, notice } from "./widgets.js";
@@ -59,13 +59,20 @@ export async function run(page, name) {
     if (source === texts.source && variables === texts.variables) planned = { Job, Submission, query, answer };
   });
 
-  const submit = attempt(async () => {
+  async function register() {
+    if (!planned) throw new Error("Plan the job again first.");
     const { Job, Submission, query, answer } = planned;
     planned = null;
     // the servers refuse the job if somebody has changed it since the plan
     await put("jobs", query, { Job, Submission, EnforceIndex: true, JobModifyIndex: answer.JobModifyIndex });
-    toast(`${Job.ID} was submitted.`);
     go(to.job(Job.ID, query.namespace));
+    return `${Job.ID} was submitted.`;
+  }
+
+  const submit = attempt(async () => toast(await register()));
+  const submitIfSure = () => ask(page, {
+    title: "Run the job as it is written here?", verb: "Run", danger: true, work: register,
+    body: [sourceWarning(original), planned.answer.Diff && diff(planned.answer.Diff)],
   });
 
   const editor = (key, label, rows, placeholder) => h("textarea.code", {
@@ -81,7 +88,7 @@ export async function run(page, name) {
 
   return () => [
     heading(page.title, { crumbs: [link(to.page("jobs"), "Jobs"), job && link(to.job(id, namespace), id)].filter(Boolean) }),
-    job && outdated(job, original),
+    sourceWarning(original),
     h(".columns.even",
       card("Job file", [
         editor("source", "Job file", 24, EXAMPLE),
@@ -94,7 +101,7 @@ export async function run(page, name) {
       card("Plan", h(".padded.stack", { "aria-live": "polite" },
         problem && notice("bad mono", problem),
         planned ? planView(planned.answer) : !problem && muted(isBusy ? "Planning…" : "A plan shows what would change. Nothing changes until you run it.")),
-      planned && button("Run", submit, { kind: "primary" }))),
+      planned && button("Run", original.Warning ? submitIfSure : submit, { kind: "primary" }))),
   ];
 }
 

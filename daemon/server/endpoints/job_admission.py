@@ -152,6 +152,14 @@ class JobAdmission:
         self._context = context
         self._parts = parts
 
+    def as_stored(self, request: JobRequest, call: Call) -> Job:
+        """What a registration would make of the job, without any check. Raises: InvalidInput."""
+        submission = Submission(Purpose.DIFF, request, call, self._context, self._parts, request.job)
+        for step in ADMISSION_STEPS:
+            if isinstance(step, Change) and Purpose.DIFF in step.purposes:
+                submission.job = step.run(submission)
+        return submission.job
+
     def admit(self, purpose: Purpose, request: JobRequest, call: Call) -> Admitted:
         """Raises: InvalidInput, PermissionDenied."""
         submission = Submission(purpose, request, call, self._context, self._parts, request.job)

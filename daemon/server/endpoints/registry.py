@@ -39,6 +39,7 @@ from daemon.server.endpoints.ingress import IngressEndpoints
 from daemon.server.endpoints.instances import InstanceEndpoints
 from daemon.server.endpoints.job_admission import JobAdmission
 from daemon.server.endpoints.job_list import JobListEndpoints
+from daemon.server.endpoints.job_sources import JobSourceEndpoints
 from daemon.server.endpoints.jobs import JobEndpoints
 from daemon.server.endpoints.keys import KeyEndpoints
 from daemon.server.endpoints.launch_list import LaunchListEndpoints
@@ -151,6 +152,7 @@ def endpoints(parts: Parts) -> list[object]:
         jobs,
         jobs.rollouts,
         JobListEndpoints(context),
+        JobSourceEndpoints(context, admission),
         KeyEndpoints(context, parts.keyring, parts.leader),
         LaunchEndpoints(context, leader),
         LaunchListEndpoints(context, leader),

@@ -209,6 +209,7 @@ Allocations.Attach                  alloc-exec                   operator
 Job.Evaluate                        evaluate-job                 operator
 Job.Failures                        read-job                     operator reader
 Job.GetJob                          read-job                     operator reader
+Job.CompareSource                   read-job                     operator reader
 Job.GetJobSubmission                read-job                     operator reader
 Job.RevealFiles                     read-variables               operator
 Job.GetJobSummary                   read-job                     operator reader

@@ -433,14 +433,14 @@ async def test_the_editor_runs_a_job_with_the_values_that_it_was_given():
         assert hands.app.runner.ran[-1][:4] == ("job", "run", "-check-index=4700", "-var=image=web:2")
 
 
-@pytest.mark.parametrize(("answer", "command"), [("y", "run"), ("n", "plan")])
-async def test_the_editor_asks_before_it_undoes_what_the_text_does_not_say(answer, command):
+@pytest.mark.parametrize("answer", "yn")
+async def test_the_editor_asks_before_it_undoes_what_the_text_does_not_say(answer):
     async with stage(first="jobs") as hands:
-        hands.app.runner.diff = "Edited"
+        hands.app.runner.source_warning = "The job differs from its source in Count."
         await hands.press("e")
         assert "differs from its source" in seen(hands.app)
         await hands.answer("f4", answer)
-        assert hands.app.runner.ran[-1][1] == command
+        assert (("job", "run") in [words[:2] for words in hands.app.runner.ran]) == (answer == "y")
 
 
 async def test_the_editor_keeps_a_text_that_the_servers_have_not_taken():

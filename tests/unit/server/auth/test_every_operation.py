@@ -60,7 +60,7 @@ LEAST = {
         Job.Usage Job.FailureUsage Job.Recommend Route.List Route.Usage Ingress.Root Rebalance.UnmetSpreads
         Alloc.GetAlloc Alloc.List Allocations.Checks Allocations.Stats Deployment.Allocations
         Deployment.GetDeployment Deployment.List Eval.GetEval Eval.List Event.Stream Job.Deployments Job.GetJob
-        Image.Check Job.Failures Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
+        Image.Check Job.CompareSource Job.Failures Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
         Upload.Get Upload.List Env.List Batch.Status
         Job.LatestDeployment Job.Launches Job.Validate Job.Why Service.Get Service.List
         Rollout.Get Allocations.Traffic Connect.Status Vault.GetAuthority Vault.ListGrants""",
