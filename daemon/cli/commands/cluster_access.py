@@ -27,7 +27,7 @@ from daemon.model.acl import MANAGEMENT, Link, ParsedPolicy, Policy, Token
 from daemon.model.addresses import is_loopback, is_public
 from daemon.model.armor import armor, unarmor
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
+from daemon.model.errors import EncampError, InvalidInput, NotFound, PermissionDenied
 from daemon.model.join_token import PREFIX, JoinTicket
 from daemon.model.route import CLUSTER, Route
 from daemon.rpc.address import parse_address
@@ -144,6 +144,7 @@ def _ns(seconds: float) -> int:
 )
 @option("-role", "roles", multiple=True, metavar="NAME", help="An ACL role of the user. Can be repeated.")
 @option("-login", is_flag=True, help="Create no token: the user gets one with `encamp login -save`.")
+@option("-link", is_flag=True, help="Print a link that signs in to the web UI once, within ten minutes.")
 @option("-management", is_flag=True, help="Give the user all rights.")
 @option("-ttl", "ttl_s", type=DURATION, help="Lifetime of the user's token. Default: unlimited.")
 @option(
@@ -161,6 +162,7 @@ def invite(
     policies: tuple[str, ...],
     roles: tuple[str, ...],
     login: bool,
+    link: bool,
     management: bool,
     ttl_s: float | None,
     urls: tuple[str, ...],
@@ -176,6 +178,8 @@ def invite(
         raise InvalidInput(
             "say what the user may do: give -policy or -role; or -management; or -login, which takes no -ttl"
         )
+    if link and login:
+        raise InvalidInput("-link needs a token: give -policy, -role or -management in place of -login")
     granted = [session.call(acl.POLICY_GET, name=policy).policy for policy in policies]
     if session.namespace:
         session.call(NAMESPACE_GET, name=session.namespace)
@@ -203,8 +207,10 @@ def invite(
         contexts.Invitation(urls, made.secret_id, ca, server_name, namespace, made.expiration_time_ns),
     )
     if not (as_json or login):
+        what = "link" if link else "line"
+        terms = " It works once, within ten minutes." if link else ""
         session.console.note(
-            f"Send this line to {clean(name)} as you would a password. `encamp acl token delete "
+            f"Send this {what} to {clean(name)} as you would a password.{terms} `encamp acl token delete "
             f"{made.accessor_id}` revokes it."
         )
     if has_own_urls and not as_json and not any(map(is_public, _hosts(urls))):
@@ -212,9 +218,22 @@ def invite(
             f"It works only where {', '.join(_hosts(urls))} can be reached. For a user outside that network, run "
             "`encamp ingress ui HOST`, and invite with `-url https://HOST`."
         )
-    session.show(
-        {"AccessorID": made.accessor_id, "Text": text}, f"encamp context import {text}", as_json=as_json
-    )
+    if link:
+        url = _sign_in_link(session, made, urls[0])
+        session.show({"AccessorID": made.accessor_id, "Link": url}, url, as_json=as_json)
+    else:
+        line = f"encamp context import {text}"
+        session.show({"AccessorID": made.accessor_id, "Text": text}, line, as_json=as_json)
+
+
+def _sign_in_link(session: Session, invited: Token, base_url: str) -> str:
+    """A token for which there is no link is deleted, because nobody would know its secret."""
+    try:
+        secret = session.call(acl.ONE_TIME_CREATE, token=invited.secret_id).one_time_secret_id
+    except EncampError:
+        session.call(acl.TOKEN_DELETE, id=invited.accessor_id)
+        raise
+    return f"{base_url.rstrip('/')}/ui/#ott={secret}"
 
 
 def _policies_of(session: Session, roles: tuple[str, ...]) -> Iterator[Policy]:
