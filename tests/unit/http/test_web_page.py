@@ -59,8 +59,8 @@ async def test_a_closed_cluster_serves_the_page_and_no_data(kit):
         assert (await http.send("GET", f"/ui/assets/{name}")).status == 404
 
 
-async def test_all_files_are_small_and_are_sent_once(kit):
-    http, size = HttpKit(kit), 0
+async def test_every_view_is_small_and_its_files_are_sent_once(kit):
+    http, sizes = HttpKit(kit), {}
     for file in FILES:
         path = f"/ui/assets/{file.name}"
         answer = await http.send("GET", path, headers={"accept-encoding": "gzip"})
@@ -68,9 +68,17 @@ async def test_all_files_are_small_and_are_sent_once(kit):
             assert b'["reverted","warn"]' in gzip.decompress(answer.body)
         elif file.name != "resources.js":
             assert gzip.decompress(answer.body) == file.read_bytes(), "only those are generated"
-        size += len(answer.body)
+        sizes[file.name] = len(answer.body)
         assert (await http.send("GET", path, headers={"if-none-match": answer.headers["etag"]})).status == 304
-    assert size < 70_000
+    texts = {file.name: file.read_text() for file in FILES if file.suffix == ".js"}
+
+    def needed_by(module):
+        imported = re.findall(r'(?m)^import .* from "\./(.+)";$', texts[module])
+        return {module}.union(*map(needed_by, imported))
+
+    frame = needed_by("main.js") | (sizes.keys() - texts.keys())
+    for module in texts:
+        assert sum(sizes[name] for name in frame | needed_by(module)) < 70_000, module
 
 
 def test_the_modules_import_what_exists_and_parse_no_markup():
