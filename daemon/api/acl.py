@@ -133,6 +133,8 @@ class Verdict(Wire, frozen=True, kw_only=True):
     allowed: bool = False
     needs: str = ""
     reason: str = ""
+    #: it is not allowed for any other namespace or name either.
+    is_denied_everywhere: bool = False
 
 
 class CheckResponse(Answer, frozen=True, kw_only=True):

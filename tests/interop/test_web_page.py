@@ -322,9 +322,8 @@ def test_a_one_time_token_signs_in_once_and_rights_disable_buttons(agent, page):
     assert "ott" not in page.url
     for name in ("Stop", "Restart", "Scale"):
         page.expect(page.get_by_role("button", name=name, exact=True)).to_be_disabled()
-    for section in ("Overview", "Nodes", "Topology"):
-        follow(page, section)
-        shows(page, section, "h1")
+    for path in ("clients", "topology"):
+        page.goto(f"http://{agent.http}/ui/{path}")
         shows(page, "Your token may not see this")
     page.evaluate("localStorage.clear()")
     page.goto(url)

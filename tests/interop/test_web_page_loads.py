@@ -14,5 +14,6 @@ def test_every_module_loads_and_a_running_job_is_shown(agent, page):
     page.get_by_role("link", name="shop", exact=True).first.click()
     page.expect(page.locator("main")).to_contain_text(alloc["ID"][:8])
 
-    loaded = {each.url.rpartition("/")[2] for each in responses if each.ok and each.url.endswith(".js")}
-    assert loaded == {path.name for path in ROOT.glob("daemon/http/web/*.js")}
+    assert all(response.ok for response in responses if response.url.endswith(".js"))
+    for path in ROOT.glob("daemon/http/web/*.js"):
+        page.evaluate("name => import(`/ui/assets/${name}`).then(() => true)", path.name)

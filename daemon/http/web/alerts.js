@@ -1,16 +1,22 @@
 // The current alerts, their silences, and the notifiers.
 
+import { ALERTS_MAX, noteAlerts } from "./alert_count.js";
 import { optional, path, put } from "./api.js";
 import { action } from "./dialog.js";
 import { h } from "./dom.js";
 import { number, plural, sentence } from "./format.js";
 import { to } from "./page.js";
+import { may } from "./rights.js";
 import { ago, badge, card, field, heading, link, mono, muted, table, tags } from "./widgets.js";
 
-const SHOWN_MAX = 500;
 const HOUR_NS = 3600e9;
 
-const silence = (page, text, pattern) => action(page, text, "Alert.Silence", {
+/** A member of a team may silence alerts only within a namespace. */
+const silencesAll = () => may("Alert.Silence");
+const maySilence = (namespace) => silencesAll() || (Boolean(namespace) && may("Alert.SilenceInNamespace"));
+const silenceRoute = () => (silencesAll() ? "alerts/silence" : "alerts/namespace-silence");
+
+const silence = (page, text, pattern, namespace) => maySilence(namespace) && action(page, text, "", {
   title: "Silence alerts",
   verb: "Silence",
   body: [
@@ -19,12 +25,12 @@ const silence = (page, text, pattern) => action(page, text, "Alert.Silence", {
     field("Comment", h("input", { name: "comment" })),
   ],
   work: async (form) => {
-    await put("alerts/silence", {}, { Pattern: form.pattern, Duration: Math.round(form.hours * HOUR_NS), Comment: form.comment });
+    await put(silenceRoute(), silencesAll() ? {} : { namespace }, { Pattern: form.pattern, Duration: Math.round(form.hours * HOUR_NS), Comment: form.comment });
     return `Silenced ${form.pattern}.`;
   },
 });
 
-const dismiss = (page, alert) => action(page, "Dismiss", "Alert.Dismiss", {
+const dismiss = (page, alert) => may("Alert.Dismiss") && action(page, "Dismiss", "Alert.Dismiss", {
   title: "Is this node gone for good?",
   work: () => put("alerts/dismiss", {}, { Node: alert.NodeID }).then(() => "The alert has ended."),
 });
@@ -36,12 +42,20 @@ function summary(alert) {
   return alert.Cause ? h(".effect", { title: `Follows from ${alert.Cause}` }, text) : text;
 }
 
+/** Critical alerts first, and silenced ones last. A cause keeps its effects below it, and ranks as the worst of them. */
+function bySeverity(alerts) {
+  const rank = (alert) => (alert.SilencedUntil ? 2 : alert.Critical ? 0 : 1);
+  const groups = [...Map.groupBy(alerts, (alert) => alert.Cause || alert.ID).values()];
+  const worst = (group) => Math.min(...group.map(rank));
+  return groups.sort((a, b) => worst(a) - worst(b)).flat();
+}
+
 const alertTable = (page, rows) => table([
   { title: "Status", cell: (each) => (each.SilencedUntil ? badge("silenced") : each.Critical ? badge("failed", "critical") : badge("warning")) },
   { title: "Summary", class: "text", cell: summary },
   { title: "ID", class: "wide", cell: (each) => mono(each.ID) },
   { title: "Since", class: "wide", cell: (each) => (each.Since ? ago(each.Since) : "") },
-  { title: "Action", cell: (each) => [!each.SilencedUntil && silence(page, "Silence", each.ID), /^node\/.*\/down\//.test(each.ID) && dismiss(page, each)] },
+  { title: "Action", cell: (each) => [!each.SilencedUntil && silence(page, "Silence", each.ID, each.Namespace), /^node\/.*\/down\//.test(each.ID) && dismiss(page, each)] },
 ], rows, "There are no alerts.");
 
 const silenceTable = (page, rows) => table([
@@ -50,9 +64,9 @@ const silenceTable = (page, rows) => table([
   { title: "Ends", cell: (each) => ago(each.Until) },
   { title: "By", class: "wide", cell: (each) => each.Author },
   { title: "Comment", class: "wide text", cell: (each) => each.Comment },
-  { title: "Action", cell: ({ Pattern, Namespace, JobID, Node }) => action(page, "End", "Alert.Silence", {
+  { title: "Action", cell: ({ Pattern, Namespace, JobID, Node }) => maySilence(Namespace) && action(page, "End", "", {
     title: `End the silence of ${Pattern}?`,
-    work: () => put("alerts/silence", Namespace ? { namespace: Namespace } : {}, { Pattern, JobID, Node, InNamespace: Boolean(Namespace) }).then(() => "The silence has ended."),
+    work: () => put(silenceRoute(), Namespace ? { namespace: Namespace } : {}, { Pattern, JobID, Node, InNamespace: Boolean(Namespace) }).then(() => "The silence has ended."),
   }) },
 ], rows);
 
@@ -63,7 +77,7 @@ const notifierTable = (page, rows) => table([
   { title: "Namespaces", class: "wide text", cell: (each) => tags(each.Namespaces?.length ? each.Namespaces : ["all"]) },
   { title: "Queued", class: "wide", cell: (each) => number(each.Queued) },
   { title: "Last message", class: "wide", cell: (each) => (each.Delivered ? ago(each.Delivered) : "never") },
-  { title: "Action", cell: ({ Name }) => action(page, "Test", "Notifier.Test", {
+  { title: "Action", cell: ({ Name }) => may("Notifier.Test") && action(page, "Test", "Notifier.Test", {
     title: `Send a test message with ${Name}?`,
     work: () => put(path`notifier/${Name}/test`).then(() => "The test message was delivered."),
   }) },
@@ -72,15 +86,15 @@ const notifierTable = (page, rows) => table([
 export async function alerts(page) {
   page.title = "Alerts";
   let found, notifiers;
-  await page.askRights();
   await page.watch([], "", async () => {
-    [found, notifiers] = await Promise.all([page.get("alerts", { namespace: "*", per_page: SHOWN_MAX }), optional(page.get("notifiers"))]);
+    [found, notifiers] = await Promise.all([page.get("alerts", { namespace: "*", per_page: ALERTS_MAX }), optional(page.get("notifiers"))]);
+    noteAlerts(found.Alerts ?? []);
   });
   return () => {
-    const rows = found.Alerts ?? [];
+    const rows = bySeverity(found.Alerts ?? []);
     return [
       heading("Alerts", { actions: silence(page, "New silence", "") }),
-      card((rows.length < SHOWN_MAX ? "" : "The first ") + plural(rows.length, "alert"), alertTable(page, rows)),
+      card((rows.length < ALERTS_MAX ? "" : "The first ") + plural(rows.length, "alert"), alertTable(page, rows)),
       found.Silences?.length > 0 && card("Silences", silenceTable(page, found.Silences)),
       notifiers && card("Notifiers", notifierTable(page, notifiers)),
     ];

@@ -3,6 +3,7 @@
 import { h } from "./dom.js";
 import { number, short, tone } from "./format.js";
 import { session, to } from "./page.js";
+import { may } from "./rights.js";
 import { ago, badge, button, card, empty, heading, link, meter, mono, muted, searchBox, select, table, tags } from "./widgets.js";
 
 const PAGE_ROWS = 50;
@@ -20,21 +21,25 @@ function progress(title, part, whole) {
 
 export const deploymentBadge = (word) => (word === "running" ? badge("deploying", word) : badge(word));
 
+/** What follows a name in a list that may have several namespaces. */
+export const atNamespace = (name) => session.namespaces.length > 1 && muted(`@${name}`);
+export const jobLink = (id, name) => [link(to.job(id, name), id), atNamespace(name)];
+export const runButton = () => may("Job.Register") && h("a.button.primary", { href: to.page("jobs/run") }, "Run a job");
+
 const status = column("Status", "status", (row) => badge(row.status));
-const namespace = wide("Namespace", "namespace");
-const job = column("Job", "job", (row) => link(to.job(row.job, row.namespace), row.job));
+const job = column("Job", "job", (row) => jobLink(row.job, row.namespace));
 const created = wide("Created", "created", (row) => ago(row.created));
 
 export const COLUMNS = {
   jobs: [
-    column("Job", "id", (row) => link(to.job(row.id, row.namespace), row.id)), status,
-    progress("Running", "running", "wanted"), namespace, wide("Type", "type"), count("Queued", "queued"),
+    column("Job", "id", (row) => jobLink(row.id, row.namespace)), status,
+    progress("Running", "running", "wanted"), wide("Type", "type"), count("Queued", "queued"),
     count("Failed", "failed"), count("Version", "version"), wide("Submitted", "submitted", (row) => ago(row.submitted)),
   ],
   allocs: [
-    column("ID", "id", (row) => link(to.alloc(row.id), mono(short(row.id)))), column("Name", "name"), status,
+    column("ID", "id", (row) => link(to.alloc(row.id), mono(short(row.id)))), column("Name", "name", (row) => [row.name, atNamespace(row.namespace)]), status,
     wide("Health", "health", (row) => (row.desired === "run" || ["failed", "lost", "complete"].includes(row.status) ? row.health : muted(`desired: ${row.desired}`))),
-    wide("Node", "node", (row) => link(to.node(row.node_id), row.node)), namespace,
+    wide("Node", "node", (row) => (may("Node.List") ? link(to.node(row.node_id), row.node) : row.node)),
     count("Restarts", "restarts"), count("Version", "version"), created,
   ],
   nodes: [
@@ -43,16 +48,16 @@ export const COLUMNS = {
     wide("Pool", "pool"), wide("Class", "class"), wide("Version", "version"),
   ],
   evals: [
-    column("ID", "id", (row) => link(to.evaluation(row.id), mono(short(row.id)))), job, status, namespace,
+    column("ID", "id", (row) => link(to.evaluation(row.id), mono(short(row.id)))), job, status,
     wide("Trigger", "trigger"), wide("Not placed", "not_placed"), count("Priority", "priority"), created,
   ],
   deployments: [
-    job, column("Status", "status", (row) => deploymentBadge(row.status)), progress("Healthy", "healthy", "wanted"), namespace, count("Version", "version"),
+    job, column("Status", "status", (row) => deploymentBadge(row.status)), progress("Healthy", "healthy", "wanted"), count("Version", "version"),
     column("Description", "description", undefined, "wide text"), created,
   ],
   services: [
-    column("Service", "name", (row) => link(to.service(row.name, row.namespace), row.name)), status,
-    progress("Working", "working", "instances"), namespace, wide("Jobs", "job"),
+    column("Service", "name", (row) => [link(to.service(row.name, row.namespace), row.name), atNamespace(row.namespace)]), status,
+    progress("Working", "working", "instances"), wide("Jobs", "job"),
     column("Tags", "tags", (row) => tags(row.tags.split(", ").filter(Boolean)), "wide text"),
   ],
 };
@@ -100,7 +105,7 @@ export async function listing(page, name, scope = {}, title = "") {
   return () => {
     const [sort, reverse] = [page.query("sort"), page.query("reverse") === "true"];
     const by = (next) => change({ sort: next, reverse: next === sort && !reverse ? true : "" });
-    const isKnown = (each) => each.sort in scope || (each === namespace && session.namespaces.length < 2);
+    const isKnown = (each) => each.sort in scope;
     const nothing = page.query("search") ? `No ${noun} match this search.` : `There are no ${noun}.`;
     const tools = [
       searchBox(`Search ${noun}`, page.query("search"), (search) => change({ search }, TYPING_MS)),
@@ -119,6 +124,6 @@ export async function listing(page, name, scope = {}, title = "") {
 export const list = (name, title) => async (page) => {
   page.title = title;
   const rows = await listing(page, name);
-  const actions = name === "jobs" && h("a.button.primary", { href: to.page("jobs/run") }, "Run a job");
+  const actions = name === "jobs" && runButton();
   return () => [heading(title, { actions }), rows()];
 };

@@ -1,8 +1,9 @@
-// Who the user is: a token, an invitation, a one-time token from `encamp ui`, or a login with OIDC.
+// Who the user is: a token, an invitation, a one-time token in a link, or a login with OIDC.
 
 import { get, optional, put, token } from "./api.js";
 import { h } from "./dom.js";
 import { session, to } from "./page.js";
+import { learnRights } from "./rights.js";
 import { ago, button, card, facts, field, heading, mono, notice } from "./widgets.js";
 
 const PENDING = "encamp.login";
@@ -22,7 +23,7 @@ const notAccepted = (error) => `The token is not accepted: ${error?.message.spli
 export async function identify() {
   await finishLogin().catch((error) => (problem = `The login has failed: ${error.message}`));
   const asked = token.get();
-  const [self, namespaces, regions] = await Promise.allSettled([get("acl/token/self"), get("namespaces"), get("regions")]);
+  const [self, namespaces, regions] = await Promise.allSettled([get("acl/token/self"), get("namespaces"), get("regions"), learnRights()]);
   // the user may have signed in or out in another tab meanwhile
   if (token.get() !== asked) return identify();
   // where everything else needs a token, the ways to sign in are still public
@@ -62,10 +63,13 @@ async function finishLogin() {
   const url = new URL(location);
   const said = Object.fromEntries(url.searchParams);
   const anonymously = (route, body, query) => get(route, query, { method: "PUT", body, secret: "" });
-  if (said.ott) {
+  // an invitation's secret is in the fragment, which reaches no proxy's log
+  const oneTimeSecret = said.ott ?? new URLSearchParams(url.hash.slice(1)).get("ott");
+  if (oneTimeSecret) {
     url.searchParams.delete("ott");
+    url.hash = "";
     history.replaceState(null, "", url);
-    token.set((await anonymously("acl/token/onetime/exchange", { OneTimeSecretID: said.ott })).Token.SecretID);
+    token.set((await anonymously("acl/token/onetime/exchange", { OneTimeSecretID: oneTimeSecret })).Token.SecretID);
   } else if (url.pathname === RETURN_PATH && said.state) {
     const pending = JSON.parse(sessionStorage.getItem(PENDING));
     sessionStorage.removeItem(PENDING);

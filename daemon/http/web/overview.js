@@ -1,11 +1,13 @@
 // The overview, and the servers.
 
+import { alertCount, countText } from "./alert_count.js";
 import { withRows } from "./api.js";
 import { h } from "./dom.js";
 import { number, plural, sum, tone } from "./format.js";
-import { COLUMNS } from "./lists.js";
+import { COLUMNS, runButton } from "./lists.js";
 import { to } from "./page.js";
-import { ago, badge, card, empty, heading, link, mono, muted, stacked, table } from "./widgets.js";
+import { may } from "./rights.js";
+import { ago, badge, card, empty, heading, link, mono, muted, notice, stacked, table } from "./widgets.js";
 
 const ROWS = 8;
 // a server without gossip has the status "unknown"
@@ -35,10 +37,17 @@ function tile(title, list, counts, main) {
     stacked(counts, href, (status) => tone(list === "deployments" && status === "running" ? "deploying" : status)));
 }
 
+function alertNotice() {
+  const { open, critical } = alertCount;
+  const text = `${countText()} ${open === 1 ? "alert" : "alerts"}${critical ? `, ${critical} critical` : ""}`;
+  return open > 0 && notice(critical ? "bad" : "warn", link(to.page("alerts"), text));
+}
+
 const pick = (name, ...wanted) => COLUMNS[name].filter((each) => wanted.includes(each.sort));
 
 export async function overview(page) {
   page.title = "Overview";
+  const seesNodes = may("Node.List");
   let jobs, nodes, deployments;
   const read = async (query) => withRows(await page.get("encamp/view", { namespace: "*", count: ROWS, ...query }));
   // the stream of the jobs also says when the others have changed
@@ -48,7 +57,7 @@ export async function overview(page) {
   });
   page.watch([], "", async () => {
     [nodes, deployments] = await Promise.all([
-      read({ table: "nodes", sort: "memory", reverse: true }),
+      seesNodes && read({ table: "nodes", sort: "memory", reverse: true }),
       read({ table: "deployments", search: "^(running|promotable|paused|pending|blocked)$" }),
     ]);
   }, SHARE).then(page.draw, () => {});
@@ -62,17 +71,18 @@ export async function overview(page) {
     return [
       heading("Overview", {
         status: leader ? quorumBadge(servers) : badge("failed", "no leader"),
-        note: [`Region ${jobs.Region} · `, link(to.page("servers"), aliveOf(servers)), leader && ` · leader: ${leader}`],
-        actions: h("a.button.primary", { href: to.page("jobs/run") }, "Run a job"),
+        note: [`Region ${jobs.Region}`, seesNodes && [" · ", link(to.page("servers"), aliveOf(servers)), leader && ` · leader: ${leader}`]],
+        actions: runButton(),
       }),
+      alertNotice(),
       h(".tiles",
         tile("Jobs", "jobs", counts.Jobs, ["healthy"]), tile("Allocations", "allocations", counts.Allocs, ["running"]),
-        tile("Nodes", "clients", counts.Nodes, ["ready"]), tile("Deployments", "deployments", counts.Deployments, ["running"])),
+        seesNodes && tile("Nodes", "clients", counts.Nodes, ["ready"]), tile("Deployments", "deployments", counts.Deployments, ["running"])),
       h(".columns",
         h(".stack",
           card(needsAttention ? "Jobs (problems first)" : "Jobs",
             rows(jobs, pick("jobs", "id", "status", "running", "submitted"), "There are no jobs yet."), link(to.page("jobs"), "All jobs")),
-          card("Fullest nodes", rows(nodes, pick("nodes", "name", "status", "cpu", "memory"), "No node has joined yet."),
+          seesNodes && card("Fullest nodes", rows(nodes, pick("nodes", "name", "status", "cpu", "memory"), "No node has joined yet."),
             link(to.page("topology"), "Topology"))),
         h(".stack",
           card("Deployments in progress", rows(deployments, pick("deployments", "job", "status", "healthy"), "None.")),

@@ -3,11 +3,12 @@
 import { optional } from "./api.js";
 import { h } from "./dom.js";
 import { number, plural, sentence } from "./format.js";
+import { jobLink } from "./lists.js";
 import { to } from "./page.js";
 import { requestsCard } from "./usage.js";
 import { ago, badge, card, empty, facts, heading, link, mono, notice, outside, table } from "./widgets.js";
 
-const owner = (each) => (each.JobID ? link(to.job(each.JobID, each.Namespace), each.JobID) : "web UI");
+const owner = (each) => (each.JobID ? jobLink(each.JobID, each.Namespace) : "web UI");
 const certificate = ({ Certificate: own }) => (own?.Source ? [`${own.Source}, ${own.Expires * 1000 < Date.now() ? "expired" : "expires"} `, ago(own.Expires * 1e9)] : "none");
 const COLUMNS = [
   { title: "Job", class: "wide", cell: owner },

@@ -3,8 +3,9 @@
 import { path, put, remove, request } from "./api.js";
 import { action, toast } from "./dialog.js";
 import { h } from "./dom.js";
-import { namespaceChoice } from "./lists.js";
+import { atNamespace, namespaceChoice } from "./lists.js";
 import { go, session, to, usualNamespace } from "./page.js";
+import { may } from "./rights.js";
 import { ago, badge, button, card, facts, field, heading, link, mono, muted, notice, searchBox, table } from "./widgets.js";
 
 const PAGE_ROWS = 100;
@@ -20,12 +21,11 @@ export async function variables(page, folder) {
   });
   const change = (name) => (value) => (page.setQuery({ from: "", [name]: value }), page.refresh());
   const columns = [
-    { title: "Path", class: "text", cell: (each) => link(to.variable(each.Path, each.Namespace), each.Path) },
-    { title: "Namespace", class: "wide", cell: (each) => each.Namespace },
+    { title: "Path", class: "text", cell: (each) => [link(to.variable(each.Path, each.Namespace), each.Path), atNamespace(each.Namespace)] },
     { title: "Modified", cell: (each) => ago(each.ModifyTime) },
   ];
   return () => [
-    heading("Variables", { actions: h("a.button.primary", { href: to.page("variables/new") }, "New variable") }),
+    heading("Variables", { actions: may("Variables.Apply") && h("a.button.primary", { href: to.page("variables/new") }, "New variable") }),
     card("", [
       h("header", h(".actions", searchBox("Path begins with", page.query("prefix"), change("prefix")), namespaceChoice(page.query("namespace"), change("namespace")))),
       table(columns, found, page.query("prefix") ? "No variables match this prefix." : "There are no variables."),
@@ -54,9 +54,9 @@ export async function variable(page, scoped) {
   ];
   const edit = () => ((editor = form(page, found, () => ((editor = null), page.draw()))), page.draw());
   const actions = () => [
-    button("Edit", edit, { refusal: page.refusal("Variables.Apply") }),
+    !page.refusal("Variables.Apply") && button("Edit", edit),
     action(page, "Delete", "Variables.Delete", {
-      title: `Delete ${name}?`, body: h("p", "This cannot be undone."), danger: true,
+      title: `Delete ${name} in ${namespace}?`, body: h("p", "This cannot be undone."), danger: true,
       async work() {
         await unchanged(remove(path`var/${name}`, { namespace, cas: found.ModifyIndex }));
         go(to.page("variables"));
@@ -73,7 +73,8 @@ export async function variable(page, scoped) {
 
 export function newVariable(page) {
   page.title = "New variable";
-  const editor = form(page, { Path: "", Namespace: usualNamespace(), ModifyIndex: 0, Items: { "": "" } }, () => go(to.page("variables")));
+  const blank = { Path: page.query("path"), Namespace: page.query("namespace") || usualNamespace(), ModifyIndex: 0, Items: { "": "" } };
+  const editor = form(page, blank, () => go(to.page("variables")));
   return () => [heading(page.title, { crumbs: crumbs() }), editor()];
 }
 
@@ -84,14 +85,15 @@ function unchanged(writing) {
   });
 }
 
-function form(page, { Path, Namespace, ModifyIndex, Items }, cancel) {
+function form(page, { Path, Namespace, ModifyIndex, Items, Jobs }, cancel) {
   const items = Object.entries(Items ?? {});
+  let readers = (Jobs ?? []).join("\n");
   let problem;
 
   async function onsubmit(event) {
     event.preventDefault();
     try {
-      const body = { Path, Namespace, Items: Object.fromEntries(items) };
+      const body = { Path, Namespace, Items: Object.fromEntries(items), Jobs: readers.split("\n").map((id) => id.trim()).filter(Boolean) };
       if (Object.keys(body.Items).length < items.length) throw new Error("Two items have the same key.");
       await unchanged(put(path`var/${Path}`, { namespace: Namespace, cas: ModifyIndex }, body));
       toast(`${Path} was saved.`);
@@ -110,10 +112,12 @@ function form(page, { Path, Namespace, ModifyIndex, Items }, cancel) {
     button("Remove", () => (items.splice(at, 1), page.draw())));
   return () => card("Items", h("form.padded.stack", { onsubmit },
     !ModifyIndex && [
-      field("Path", h("input.mono", { required: true, placeholder: "nomad/jobs/web", oninput: (event) => void (Path = event.target.value) })),
+      field("Path", h("input.mono", { required: true, placeholder: "nomad/jobs/web", value: Path, oninput: (event) => void (Path = event.target.value) })),
       session.namespaces.length > 1 && field("Namespace", namespaceChoice(Namespace, (next) => (Namespace = next), [])),
     ],
     problem && notice("bad", problem),
     items.map(row),
+    field("Jobs that may read it", h("textarea.mono", { rows: 2, spellcheck: "false", value: readers, oninput: (event) => void (readers = event.target.value) }),
+      "One on each line. Without being listed, a job can read nomad/jobs and nomad/jobs/JOB."),
     h(".actions", button("Add an item", () => (items.push(["", ""]), page.draw())), button("Cancel", cancel), h("button.primary", "Save"))));
 }

@@ -75,7 +75,8 @@ class PolicyEndpoints(ResourceEndpoints):
         """Whether the caller may call an operation or has a capability, and by which rule."""
         verdicts = []
         for asked, capability in _capabilities(request.operation):
-            if request.enforce and not call.rights.has_somewhere(capability):
+            is_denied_everywhere = not call.rights.has_somewhere(capability)
+            if request.enforce and is_denied_everywhere:
                 why = f"it needs {needed(capability, '*')}, which {self._context.who(call)} lacks"
                 refuse(asked, why, capability=capability)
             name = _object_name(capability, request)
@@ -86,6 +87,7 @@ class PolicyEndpoints(ResourceEndpoints):
                     allowed=call.rights.has(capability, name),
                     needs=needed(capability, name),
                     reason=call.rights.reason(capability, name),
+                    is_denied_everywhere=is_denied_everywhere,
                 )
             )
         return api.CheckResponse(index=self._index, caller=self._context.who(call), verdicts=tuple(verdicts))

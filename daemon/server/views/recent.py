@@ -41,7 +41,10 @@ class RecentEvents:
             ):
                 what = "was stopped" if job.stop else f"was submitted as version {job.version}"
                 self._note(
-                    changes, job.namespace, "stopped" if job.stop else "pending", f"job {job.id} {what}"
+                    changes,
+                    job.namespace,
+                    "stopped" if job.stop else "pending",
+                    f"job {_named(job.id, job.namespace)} {what}",
                 )
         for old, deployment in changes.deployments:
             if (
@@ -50,11 +53,12 @@ class RecentEvents:
                 and (old is None or old.status != deployment.status)
             ):
                 status = deployment.status.value
+                name = _named(deployment.job_id, deployment.namespace)
                 self._note(
                     changes,
                     deployment.namespace,
                     status,
-                    f"deployment of {deployment.job_id} {status}: {deployment.status_description}",
+                    f"deployment of {name} {status}: {deployment.status_description}",
                 )
 
     def _note(self, changes: Changes, namespace: str, status: str, text: str) -> None:
@@ -82,9 +86,14 @@ class RecentEvents:
             (each for each in self._failed[1] if rights.has("read-job", each.namespace)), _FAILED_SHOWN
         ):
             last = row.failures[0]
-            text = f"job {row.job_id}, {last.subject}: {last.message}" + (
+            text = f"job {_named(row.job_id, row.namespace)}, {last.subject}: {last.message}" + (
                 f" ({last.count} times)" if last.count > 1 else ""
             )
             found.append(RecentEvent(time_ns=last.last_ns - ahead_ns, status="failed", text=text))
         notes = (note for capability, namespace, note in self._notes if rights.has(capability, namespace))
         return (*found, *islice(notes, SHOWN - len(found)))
+
+
+def _named(job_id: str, namespace: str) -> str:
+    """The events of all namespaces are in one list."""
+    return job_id if namespace == "default" else f"{job_id}@{namespace}"
