@@ -152,7 +152,6 @@ def endpoints(parts: Parts) -> list[object]:
         jobs,
         jobs.rollouts,
         JobListEndpoints(context),
-        JobSourceEndpoints(context, admission),
         KeyEndpoints(context, parts.keyring, parts.leader),
         LaunchEndpoints(context, leader),
         LaunchListEndpoints(context, leader),
@@ -194,6 +193,7 @@ def endpoints(parts: Parts) -> list[object]:
 def _version_endpoints(parts: Parts, admission: JobAdmission) -> list[object]:
     context = parts.context
     return [
+        JobSourceEndpoints(parts.context, admission),
         VersionEndpoints(context, parts.leader, admission),
         BatchEndpoints(context, parts.leader, admission, parts.blobs),
         DataRollbackEndpoints(context, parts.leader, admission),
