@@ -33,6 +33,7 @@ from daemon.api.joining import *
 from daemon.api.keys import *
 from daemon.api.launches import *
 from daemon.api.log_archive import *
+from daemon.api.log_search import *
 from daemon.api.login import *
 from daemon.api.namespaces import *
 from daemon.api.node_list import *

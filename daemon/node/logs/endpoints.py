@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 from daemon.api import catalog as api
 from daemon.model.errors import NotFound
 from daemon.node.logs.retention import LogRetention
@@ -57,6 +59,11 @@ class ArchiveEndpoints:
             return False
         await self._send(request, call)
         return True
+
+    async def root_of(self, alloc_id: str) -> Path | None:
+        """The archive's directory, if it has a folder for this allocation."""
+        await self._retention.archive_ended()
+        return None if self._archive.get(alloc_id) is None else self._archive.root
 
     def require_kept(self, alloc_id: str) -> None:
         """Raises: NotFound."""

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import msgspec
 
+from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
 from daemon.api.allocs import CheckResult
 from daemon.model.base import NS_PER_S, encode
@@ -25,6 +26,7 @@ from daemon.node.meta import NodeMeta
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.serve.command import run_command
 from daemon.node.serve.files import describe, stream_file
+from daemon.node.serve.log_scan import LogScanner
 from daemon.node.serve.logs import LogReader, stream_logs
 from daemon.node.serve.stats import host_usage, task_usage, with_devices
 from daemon.node.services.checks import Checks
@@ -34,6 +36,8 @@ from plugins.driver import ConfigError, DriverError
 #: how long the client of a run waits for the node to get its allocation.
 _ARRIVAL_S = 30.0
 _ARRIVAL_POLL_S = 0.01
+#: searches of logs take no more of the agent's threads.
+_SCANS_MAX = 2
 
 
 class NodeEndpoints:
@@ -63,6 +67,7 @@ class NodeEndpoints:
         self._meta = meta
         self._collect_all = collect_all
         self._traffic = traffic
+        self._scans = asyncio.Semaphore(_SCANS_MAX)
 
     def _runner(self, alloc_id: str) -> AllocRunner:
         """The runner of an allocation, by id or unique prefix. Raises NotFound, InvalidInput."""
@@ -205,6 +210,18 @@ class NodeEndpoints:
             )
         reader = LogReader(runner.layout.root, request.task, request.type)
         await stream_logs(reader, call.stream, request, runner.done.is_set)
+
+    @handles(api.NODE_LOG_SCAN)
+    async def scan_log(self, request: api.LogScanRequest, call: Call) -> api.ScanPage:
+        """ClientLogs.Scan. Raises: NotFound, InvalidInput."""
+        if request.alloc_id not in self._runners and (root := await self._archived.root_of(request.alloc_id)):
+            scanner = LogScanner(root, request.task, request.type, folder=request.alloc_id)
+        else:
+            runner = self._runner(request.alloc_id)
+            self._archived.require_kept(runner.alloc_id)
+            scanner = LogScanner(runner.layout.root, request.task, request.type)
+        async with self._scans:
+            return await in_thread(scanner.scan, request)
 
     @handles(api.ALLOC_EXEC)
     async def exec(self, request: api.ExecRequest, call: Call) -> None:

@@ -15,8 +15,19 @@ from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
 from daemon.server.queries import namespace_of
 from daemon.server.routing.to_node import NodeRouter, is_below_level
+from daemon.state.state import State
 
 _NODE_S = 5.0
+_NODES_AT_ONCE = 32
+
+
+def with_launches(state: State, namespace: str, job_id: str) -> list[str]:
+    """The ids of a job, of its launches and of the runs of its schedules."""
+    job_ids = [job_id]
+    job_ids += [run.id for run in state.runs_of(namespace, job_id)]
+    if state.children(namespace, job_id) is not None:
+        job_ids += [job.id for job in state.jobs() if (job.namespace, job.parent_id) == (namespace, job_id)]
+    return job_ids
 
 
 class LogArchiveEndpoints:
@@ -49,12 +60,7 @@ class LogArchiveEndpoints:
         if (recovery := state.table("job_logs").get(AFTER_SNAPSHOT)) is not None:
             # after a restore, any node may have logs of allocations that the snapshot does not know
             times += [(node.id, recovery.modify_time_ns) for node in state.nodes()]
-        job_ids = [request.job_id]
-        job_ids += [run.id for run in state.runs_of(owner.namespace, request.job_id)]
-        if state.children(owner.namespace, request.job_id) is not None:
-            parent = owner.namespace, request.job_id
-            job_ids += [job.id for job in state.jobs() if (job.namespace, job.parent_id) == parent]
-        for job_id in job_ids:
+        for job_id in with_launches(state, owner.namespace, request.job_id):
             allocs = state.allocs_by_job(owner.namespace, job_id, brief=True)
             times += [(alloc.node_id, alloc.modify_time_ns) for alloc in allocs if alloc.client_terminal]
         return {node_id for node_id, at_ns in times if state.calendar.day_ns(at_ns) >= request.since_ns}
@@ -68,20 +74,46 @@ class LogArchiveEndpoints:
         if not node_ids:
             return api.ArchiveListResponse()
         node_id, *later = node_ids
+        page = await self._page_of(node_id, owner, request, first_alloc if node_id == first_id else "", call)
+        if page.next_token:
+            token = f"{node_id}/{page.next_token}"
+        else:
+            token = later[0] if later else ""
+        return replace(page, next_token=token)
+
+    async def all_pages(self, request: api.ArchiveListRequest, call: Call) -> list[api.ArchiveListResponse]:
+        """The pages of all nodes, which are asked at the same time."""
+        owner = self._context.state.logs_of(request.namespace, request.job_id)
+        if owner is None:
+            return []
+        pages: list[api.ArchiveListResponse] = []
+        turns = asyncio.Semaphore(_NODES_AT_ONCE)
+
+        async def add_pages(node_id: str) -> None:
+            first_alloc = ""
+            async with turns:
+                while True:
+                    pages.append(page := await self._page_of(node_id, owner, request, first_alloc, call))
+                    if page.next_token <= first_alloc:
+                        return
+                    first_alloc = page.next_token
+
+        await asyncio.gather(*map(add_pages, self._node_ids(owner, request)))
+        return pages
+
+    async def _page_of(
+        self, node_id: str, owner: JobLogs, request: api.ArchiveListRequest, first_alloc: str, call: Call
+    ) -> api.ArchiveListResponse:
         asked = api.NodeArchiveListRequest(
             id=node_id,
             owner=replace(owner, nodes={}),
             job_id=request.job_id,
             since_ns=request.since_ns,
-            next_token=first_alloc if node_id == first_id else "",
+            next_token=first_alloc,
         )
         page = await self._page(asked, call)
-        if page.next_token:
-            token = f"{node_id}/{page.next_token}"
-        else:
-            token = later[0] if later else ""
         node = self._context.state.node(node_id)
-        return replace(page, node_id=node_id, node_name=node.name if node else node_id[:8], next_token=token)
+        return replace(page, node_id=node_id, node_name=node.name if node else node_id[:8])
 
     async def _page(self, asked: api.NodeArchiveListRequest, call: Call) -> api.ArchiveListResponse:
         try:

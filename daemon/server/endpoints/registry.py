@@ -45,6 +45,7 @@ from daemon.server.endpoints.keys import KeyEndpoints
 from daemon.server.endpoints.launch_list import LaunchListEndpoints
 from daemon.server.endpoints.launches import LaunchEndpoints
 from daemon.server.endpoints.log_archive import LogArchiveEndpoints
+from daemon.server.endpoints.log_search.endpoints import LogSearchEndpoints
 from daemon.server.endpoints.login import LoginEndpoints
 from daemon.server.endpoints.namespaces import NamespaceEndpoints
 from daemon.server.endpoints.node_pools import NodePoolEndpoints
@@ -180,7 +181,7 @@ def endpoints(parts: Parts) -> list[object]:
         UsageEndpoints(context, parts.to_node, leader),
         VariableEndpoints(context, parts.encrypter, leader),
         VaultEndpoints(context, parts.authorities),
-        LogArchiveEndpoints(context, parts.to_node),
+        *_log_endpoints(parts),
         RemovalPreflightEndpoints(context, leader, parts.to_node, parts.registry_logins),
         *_version_endpoints(parts, admission),
         *_network_endpoints(parts),
@@ -200,6 +201,11 @@ def _version_endpoints(parts: Parts, admission: JobAdmission) -> list[object]:
         EnvEndpoints(context, admission, parts.tokens),
         ProjectFileEndpoints(context, parts.tokens),
     ]
+
+
+def _log_endpoints(parts: Parts) -> list[object]:
+    archive = LogArchiveEndpoints(parts.context, parts.to_node)
+    return [archive, LogSearchEndpoints(parts.context, parts.to_node, archive)]
 
 
 def _network_endpoints(parts: Parts) -> list[object]:

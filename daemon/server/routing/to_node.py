@@ -24,6 +24,7 @@ from daemon.api.catalog import (
     TASK_ACCESS_SINCE,
 )
 from daemon.api.operation import Operation
+from daemon.model.alloc import Allocation
 from daemon.model.errors import InvalidInput, NotFound, Unavailable
 from daemon.model.levels import ATTRIBUTE
 from daemon.model.node import Node
@@ -95,8 +96,8 @@ class NodeRouter:
             return await self._local[call.operation.name](request, call)
         return await call.forward(await self._connection(node_id, call), request, TO_NODE_CALL_S)
 
-    async def ask(self, operation: Operation[Q, A], request: Q, node: Node, call: Call) -> A:
-        """Ask a node in this server's name, for a call that this server has authorized."""
+    async def ask(self, operation: Operation[Q, A], request: Q, node: Node | Allocation, call: Call) -> A:
+        """Ask a node, or that of an allocation, in this server's name, for a call that this server has authorized."""
         server = Caller(Role.LOCAL, is_forwarded=call.caller.is_from_server)
         answer: A = await self.forward(
             request, dataclasses.replace(call, operation=operation, caller=server, target=node)

@@ -146,6 +146,7 @@ Node.KeptImages                     -                            node
 ClientIngress.Logs                  -
 ClientLogArchive.List               -
 ClientLogArchive.Read               -
+ClientLogs.Scan                     -
 ClientTasks.Preflight               -
 ClientVolume.CheckSeed              -
 ClientVolume.Export                 -
@@ -263,6 +264,7 @@ HostVolume.PlanPurge                host-volume-delete           operator
 Node.Evaluate                       node:write                   operator
 LogArchive.List                     read-logs                    operator reader
 LogArchive.Read                     read-logs                    operator reader
+Logs.Search                         read-logs                    operator reader
 Machine.PlanRemoval                 cluster:manage               operator
 Machine.PreflightRemoval            cluster:manage               operator
 Machine.WasRemoved                  -                            operator node stranger

@@ -41,6 +41,7 @@ LEAST = {
     "no token": """Alloc.GetAllocs Allocations.ReadDisk Key.Enrol Key.Revoked Node.FetchDisk Node.GetClientAllocs
         Node.ReadCatalog Agent.Diagnose HTTPS.Sign HTTPS.Watch JoinToken.Check JoinToken.Redeem ClientStats.ReadUsage
         Machine.WasRemoved ClientImage.Check ClientImage.Prepare Node.KeptImages
+        ClientLogs.Scan
         ClientLogArchive.List ClientLogArchive.Read ClientTasks.Preflight Node.LogOwners ClientIngress.Logs
         Node.CSIVolume Node.ReportCSI ClientVolume.Export ClientVolume.Import ClientVolume.CheckSeed ClientVolume.Read
         Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
@@ -67,7 +68,7 @@ LEAST = {
     "read-job-scaling": "Job.ScaleStatus",
     "list-scaling-policies": "Scaling.ListPolicies",
     "read-scaling-policy": "Scaling.GetPolicy",
-    "read-logs": "FileSystem.Logs LogArchive.List LogArchive.Read Route.Logs",
+    "read-logs": "FileSystem.Logs LogArchive.List LogArchive.Read Logs.Search Route.Logs",
     "read-fs": "Batch.ReadResult FileSystem.List FileSystem.Stat FileSystem.Stream",
     "plan-job": "Job.Plan",
     "read-job revert-job": "Job.PlanRollback",

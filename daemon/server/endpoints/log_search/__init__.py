@@ -1,0 +1,1 @@
+"""Searches the logs of a job on their nodes, for `job grep` and both UIs."""
