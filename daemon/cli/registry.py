@@ -77,6 +77,7 @@ TABLE: tuple[Entry, ...] = (
     Entry("job status", "job_status:status", "List jobs, or show one job."),
     Entry("job why", "job_why:why", "Explain why a job is not running."),
     Entry("job failures", "job_failures:failures", "Show the failures of a job in the last seven days."),
+    Entry("job grep", "job_grep:grep", "Search the output of a job on its nodes."),
     Entry("job logs", "job_logs:logs", "Show the output of all tasks of a job."),
     Entry("job usage", "usage:job_usage", "Chart the CPU and memory usage of a job."),
     Entry("job recommend", "usage:recommend", "Recommend cpu and memory from the usage history."),

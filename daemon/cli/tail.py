@@ -11,20 +11,6 @@ from msgspec import Struct, field
 LINE_BYTES_MAX = 1024 * 1024
 #: bytes to fetch first when looking for the last lines; four times as many in each further attempt.
 WINDOW_BYTES = 64 * 1024
-#: a colour; any other control sequence; a command such as that for the title; any other control character.
-_CONTROLS = re.compile(
-    r"(?P<colour>\x1b\[[0-9;:]{0,64}m)|\x1b\[[0-?]{0,64}[ -/]{0,4}[@-~]|\x1b\][^\x07\x1b\n]*(?:\x07|\x1b\\)"
-    r"|[\x00-\x08\x0b-\x1f\x7f-\x9f]"
-)
-_RESET = "\x1b[0m"
-
-
-def only_colours(lines: bytes) -> bytes:
-    """A task's lines for a terminal: they keep their colours, which end with the line, and no other control."""
-    text = _CONTROLS.sub(lambda control: control["colour"] or "", lines.decode(errors="replace"))
-    *whole, rest = text.split("\n")
-    ended = [line + _RESET if "\x1b" in line else line for line in whole]
-    return "\n".join([*ended, rest]).encode()
 
 
 def last_lines(data: bytes, count: int) -> bytes:

@@ -19,7 +19,7 @@ from daemon.cli import alloc_choice, complete
 from daemon.cli.framework import command, option
 from daemon.cli.logs import archived
 from daemon.cli.logs.archived import Source
-from daemon.cli.logs.merged import Output, merge
+from daemon.cli.logs.merged import TASK_COLORS, Output, merge
 from daemon.cli.logs.options import (
     LINE_COUNT,
     TAIL_LINES,
@@ -30,7 +30,6 @@ from daemon.cli.logs.options import (
     timestamps_option,
 )
 from daemon.cli.session import Session
-from daemon.cli.tail import only_colours
 from daemon.cli.text import clean, paint
 from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
@@ -45,12 +44,11 @@ from daemon.model.errors import (
 )
 from daemon.model.job_kinds import is_parent
 from daemon.model.launch import Run
+from daemon.model.log_lines import LineFilter, only_colours
 
 #: streams that are open at the same time; a connection over HTTP allows 256 calls. More outputs take turns.
 STREAMS_MAX = 200
 LOOK_AGAIN_S = 2.0
-#: of the tasks, in turn. Yellow is for stderr.
-_COLORS = ("cyan", "green", "magenta", "blue")
 
 
 @command(
@@ -161,6 +159,8 @@ class _Logs:
         """Print all output that matches the options."""
         if self._follow:
             self._prepare_to_follow()
+        elif self._pattern and self._wishes["lines"] is None and self._search_on_nodes(self._pattern):
+            return
         started = self._first_targets()
         if not started and not self._follows_launches:
             self._explain_absence()
@@ -174,6 +174,28 @@ class _Logs:
             raise Unavailable(
                 f"the logs are incomplete: {self._missing} of {len(self._seen)} could not be read"
             )
+
+    def _search_on_nodes(self, pattern: re.Pattern[bytes]) -> bool:
+        """False: the logs must be fetched, for servers or an expression that do not allow it, or to say why none is."""
+        from daemon.cli.logs import searched
+
+        wanted = LineFilter(text=pattern.pattern.decode(), is_exact=True, since_ns=self._wishes["since_ns"])
+        frames = searched.frames(
+            self._session,
+            job_id=self._job_id,
+            namespace=self._namespace,
+            group=self._group,
+            task=self._task,
+            type=self._kinds[0] if len(self._kinds) == 1 else "",
+            only_running=not self._wants_history,
+            wanted=wanted,
+        )
+        try:
+            # a search that is accepted begins with an empty frame
+            next(frames)
+        except (InvalidInput, NotFound):
+            return False
+        return searched.show(self._session, frames, timestamps=self._wishes["timestamps"]) > 0
 
     @property
     def _wants_history(self) -> bool:
@@ -370,7 +392,7 @@ class _Logs:
                 at["since_ns"] = self._lost.pop(source.key)
                 self._missing -= 1
             label = f"{source.alloc_id[:8]}/{source.task}"
-            color = self._colors.setdefault(label, _COLORS[len(self._colors) % len(_COLORS)])
+            color = self._colors.setdefault(label, TASK_COLORS[len(self._colors) % len(TASK_COLORS)])
             shown = paint(label, color, self._session.console.color)
             self._sources.append(Output(self._session, self._write, label=shown, pattern=self._pattern, **at))
             self._paused += self._sources[-1:] if self._follow else []

@@ -20,6 +20,8 @@ from daemon.cli.text import paint
 from daemon.model.base import decode
 from daemon.model.errors import EncampError
 
+#: of the tasks, in turn. Yellow is for stderr.
+TASK_COLORS = ("cyan", "green", "magenta", "blue")
 #: a followed log whose node has not answered for this long does not hold the others back.
 _SILENT_S = 2.0
 #: how far a node's clock may be behind, for a log that is resumed before any of its lines has told the time.

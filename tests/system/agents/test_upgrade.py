@@ -334,6 +334,37 @@ def test_an_alert_outlasts_the_upgrade_and_no_old_server_widens_a_silence(
 
 @pytest.mark.long
 @pytest.mark.parametrize("level", [5])
+def test_logs_are_searched_in_every_mixture(upgrade: Upgrade) -> None:
+    cluster = upgrade.cluster
+    script = '["-c", "echo needle; seq 400000; exec sleep 300"]'
+    upgrade.accepted("access", "server1", upgrade.old, args=script, type_="system")
+
+    def matches(*words: str) -> int:
+        return len(cluster.run("job", *words, environment=upgrade.new).stdout.splitlines())
+
+    wait_for("all output", lambda: matches("logs", "-grep", "^400000", "access") == 2, 60)
+    assert "finish the upgrade" in cluster.run("job", "grep", "access", environment=upgrade.new).stderr
+    for name in ("server1", "server2", "server3", "node1"):
+        upgrade.upgrade(cluster.members[name])
+    wait_for("both nodes", lambda: matches("grep", "access", "needle") == 2, 60)
+    assert matches("grep", "access", "^[0-9]+$") == 800_000
+    newest = cluster.run("job", "grep", "-n", "10", "access", "needle")
+    assert newest.stdout.count("needle") == 1 and "must be upgraded" in newest.stderr
+
+    cluster.run("job", "stop", "-yes", "access")
+    wait_for(
+        "the collection",
+        lambda: cluster.run("system", "gc") and not cluster.read("job", "status", "-json", "access"),
+    )
+    assert matches("grep", "access", "needle") == 2
+    cluster.members["node2"].stop()
+    wait_for(
+        "the gap", lambda: "node2 cannot be read" in cluster.run("job", "grep", "-n", "1", "access").stderr
+    )
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("level", [5])
 def test_fail_on_oom_is_never_dropped_by_an_old_server_or_node(upgrade: Upgrade) -> None:
     cluster = upgrade.cluster
     strict = {"task": "fail_on_oom = true", "count": 2}

@@ -8,7 +8,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from daemon.cli.tail import LINE_BYTES_MAX, Escape, Lines, enough_lines, last_lines, only_colours
+from daemon.cli.tail import LINE_BYTES_MAX, Escape, Lines, enough_lines, last_lines
+from daemon.model.log_lines import only_colours
 from tests.support.banks import examples
 
 
