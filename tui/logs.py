@@ -1,39 +1,54 @@
 """The page with the output of tasks, in the order of time.
 
-Theory: `job logs` and `alloc logs` merge the streams, and always print timestamps here. The page keeps their lines, so
-that the filter and the timestamps change at once, without reading the logs again.
+Theory: `job grep` has the nodes search, and prints the result with its gaps as JSON. Each change of the text, the
+period or the output runs it again. A line above the result says what it covers.
 """
 
 from __future__ import annotations
 
-import re
+import json
+import os
 from collections import deque
 from collections.abc import Mapping
-from datetime import UTC, datetime
-from typing import ClassVar
+from contextlib import aclosing
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from pathlib import Path
+from typing import Any, ClassVar, NamedTuple
 
+import click
+from rich.text import Text
 from textual.binding import BindingType
+from textual.message import Message
 from textual.widget import Widget
+from textual.widgets import Static
 
 from daemon.api.allocs import ALLOC_GET
+from daemon.api.log_search import GapCause
 from daemon.api.views import ViewSpec
+from daemon.cli.durations import SINCE
+from daemon.cli.text import clean
 from daemon.model.errors import EncampError
+from daemon.model.log_lines import without_controls
 from daemon.model.tasks import TaskState
 from tui.actions import bindings_of
-from tui.dialogs import Menu
-from tui.formatting import pattern_of
-from tui.lines import KEPT, styled_line
+from tui.dialogs import Ask, Menu
+from tui.lines import KEPT
 from tui.output import Output, Pane
 from tui.page import Page
 from tui.page_view import NO_ROWS
 
-#: the commands colour the time of a line of stderr.
-_STAMP = re.compile(
-    r"(?P<stderr>\x1b\[33m)?"
-    r"(?P<whole>\d{4}-\d\d-\d\dT(?P<clock>\d\d:\d\d:\d\d\.\d{3})(?:Z|[+-]\d\d:\d\d))"
-    r"(?:\x1b\[0m)? "
-)
-_SINCE = ("1m", "5m", "15m", "1h", "6h", "24h")
+#: the newest lines that a search asks for.
+LAST_LINES = 2000
+_AGES = ("1m", "5m", "15m", "1h", "6h", "24h")
+
+
+class Period(NamedTuple):
+    """0 is an open end."""
+
+    name: str = ""
+    since_ns: int = 0
+    until_ns: int = 0
 
 
 def previous_attempt(state: TaskState) -> tuple[int, int] | None:
@@ -52,75 +67,140 @@ def previous_attempt(state: TaskState) -> tuple[int, int] | None:
 
 
 class Log(Output):
-    """The lines that match the filter."""
+    """The result of a search."""
 
-    def __init__(self, pane: Pane, namespace: str) -> None:
+    class Changed(Message):
+        """`coverage` may say something else."""
+
+    def __init__(self, pane: Pane, namespace: str, *, has_labels: bool) -> None:
         super().__init__(pane, namespace)
         self.has_times = True
-        #: later lines are left out; 0: none are.
-        self.until_ns = 0
-        self._kept: deque[str] = deque(maxlen=KEPT)
-        self._filter = ViewSpec()
+        #: what is said when everything was searched, and nothing found.
+        self.nothing = ""
+        self._has_labels = has_labels
+        self._kept: deque[dict[str, Any]] = deque(maxlen=KEPT)
+        self._gaps: list[dict[str, Any]] = []
+        #: what the command has printed besides its result.
+        self._errors: list[str] = []
+        self._is_loaded = self._has_dropped = False
 
-    def restart(self) -> None:
-        """Read from the beginning."""
+    async def _follow(self) -> None:
         self._kept.clear()
-        super().restart()
+        self._gaps, self._errors = [], []
+        self._is_loaded = self._has_dropped = False
+        self.placeholder = "loading…"
+        self.redraw()
+        async with aclosing(self.app.runner.follow(self.pane.command, self._namespace)) as batches:
+            async for lines in batches:
+                self.take(lines)
+        if not self._is_loaded:
+            self._errors, self.placeholder = self._errors or ["The search has ended early."], ""
+            self.redraw()
+            await self._follow_unsearched()
+
+    async def _follow_unsearched(self) -> None:
+        """Servers of version 0.5 cannot search."""
+        if not self.pane.fallback:
+            return
+        self._errors.append("These are only the last lines of each task.")
+        self.post_message(self.Changed())
+        async with aclosing(self.app.runner.follow(self.pane.fallback, self._namespace)) as batches:
+            async for lines in batches:
+                self.add([without_controls(line.encode()).decode() for line in lines])
 
     def take(self, lines: list[str]) -> bool:
-        """Keep the lines, and show those that match."""
-        wanted = [line for line in lines if not self.until_ns or _time_ns(line) < self.until_ns]
-        self._kept.extend(wanted)
-        self.add(self._shown(wanted))
-        return len(wanted) == len(lines)
-
-    def filter(self, spec: ViewSpec) -> None:
-        """Show the kept lines again, with this search."""
-        self._filter, self.placeholder = spec, "no line matches" if spec.search else "no output yet"
-        self.show("")
-        self.add(self._shown([*self._kept]))
-        self.mark("" if spec.invert else spec.search)
-
-    def _shown(self, lines: list[str]) -> list[str]:
-        pattern, found = pattern_of(self._filter.search), []
+        """Keep the frames. The past is drawn once it is complete."""
+        fresh = []
         for line in lines:
-            stamp = _STAMP.match(line)
-            text = line[stamp.end() :] if stamp else line
-            plain = styled_line(text).plain if self._filter.search and "\x1b" in text else text
-            if not self._filter.search or bool(pattern.search(plain)) != self._filter.invert:
-                if stamp and stamp["stderr"]:
-                    text = "\x1b[33m" + text.replace("\x1b[0m", "\x1b[0;33m")
-                found.append(f"\x1b[2m{stamp['clock']}\x1b[0m {text}" if stamp and self.has_times else text)
-        return found
+            try:
+                frame = json.loads(line)
+            except ValueError:
+                self._errors = [*self._errors[-2:], click.unstyle(line)[:300]]
+                continue
+            fresh += frame["Lines"]
+            self._gaps += frame["Gaps"]
+            self._has_dropped |= len(self._kept) + len(frame["Lines"]) > KEPT
+            self._kept += frame["Lines"]
+            if frame["SearchedLogs"] is not None:
+                self._is_loaded, fresh = True, list(self._kept)
+        if self._is_loaded:
+            is_partial = self._gaps or self._errors
+            self.placeholder = "nothing in the part that was searched" if is_partial else self.nothing
+            if fresh or not self._kept:
+                self.add(list(map(self._shown, fresh)))
+        self.post_message(self.Changed())
+        return True
 
+    def redraw(self) -> None:
+        """Show the kept lines again."""
+        self.show("")
+        self.add(list(map(self._shown, self._kept)))
+        self.post_message(self.Changed())
 
-def _time_ns(line: str) -> int:
-    stamp = _STAMP.match(line)
-    try:
-        return round(datetime.fromisoformat(stamp["whole"]).timestamp() * 1000) * 10**6 if stamp else 0
-    except ValueError:
-        return 0
+    @property
+    def coverage(self) -> list[str]:
+        """Why the result is partial; nothing if it is whole."""
+        gaps = [gap for gap in self._gaps if gap["Cause"] != GapCause.LINE_LIMIT]
+        reasons = [
+            gap["Message"] + (f" from before {self.moment(gap['Before'])}" if gap["Before"] else "")
+            for gap in gaps
+        ]
+        if self._kept and (self._has_dropped or len(gaps) < len(self._gaps)):
+            reasons.insert(
+                0, f"the newest {len(self._kept):,} lines, since {self.moment(self._kept[0]['Time'])}"
+            )
+        summary = [f"Partial: {'; '.join(reasons)}"] if reasons else []
+        return [*self._errors, *summary]
+
+    def moment(self, time_ns: int, timespec: str = "seconds") -> str:
+        """The time of day, after its date unless that is today."""
+        moment = datetime.fromtimestamp(time_ns // 10**6 / 1000, self.app.zone)
+        today = datetime.fromtimestamp(self.app.now_ns() // 10**9, self.app.zone).date()
+        clock = moment.time().isoformat(timespec)
+        return clock if moment.date() == today else f"{moment:%m-%d} {clock}"
+
+    def _shown(self, line: dict[str, Any]) -> str:
+        text: str = line["Text"]
+        if line["Type"] == "stderr":
+            text = "\x1b[33m" + text.replace("\x1b[0m", "\x1b[0;33m")
+        if self._has_labels:
+            text = f"\x1b[36m{line['AllocID'][:8]}/{clean(line['Task'])}\x1b[0m {text}"
+        if self.has_times:
+            text = f"\x1b[2m{self.moment(line['Time'], 'milliseconds')}\x1b[0m {text}"
+        return text
 
 
 class LogsPage(Page):
-    """Of one task, or of all tasks of a job."""
+    """Of one task, or of all tasks of a job or a group."""
 
     BINDINGS: ClassVar[list[BindingType]] = bindings_of("logs")
+    DEFAULT_CSS = "LogsPage #coverage { height: auto; max-height: 5; display: none; }"
     place = "logs"
 
     def __init__(self, title: str, target: Mapping[str, str], task: str = "") -> None:
-        """`task`: of the target's allocation; "": the whole job."""
-        self._task_name, self._about = task, target
-        self._output = self._since = ""
-        #: while the previous attempt is shown: its allocation, and its start and end.
-        self._previous: tuple[str, int, int] | None = None
-        pane = Pane(title, command=self._command(), again="never", follows=True)
-        super().__init__(title, [pane], target)
-        self._lines = Log(pane, target.get("namespace", ""))
-        self._note = "stdout and stderr"
+        """`task`: of the target's allocation; "": the whole job, or the target's group."""
+        super().__init__(title, [Pane(title, again="never", follows=True)], target)
+        self._task_name = task
+        self._group = target.get("group", "") if target.get("kind") in ("job", "group") else ""
+        self._output = ""
+        self._period = Period()
+        #: while the previous attempt is shown: its allocation.
+        self._previous = ""
+        self._coverage = Static(id="coverage")
+        self._lines = Log(self.panes[0], target.get("namespace", ""), has_labels=not task)
+        self._prepare()
 
     def body(self) -> Widget:
         return self._lines
+
+    def on_mount(self) -> None:
+        self.query_one("#main").mount(self._coverage, before=self._body)
+
+    def on_log_changed(self) -> None:
+        """Say above the lines why they are not all."""
+        said = self._lines.coverage
+        self._coverage.display = bool(said)
+        self._coverage.update(Text("\n".join(map(clean, said)), "yellow"))
 
     def begin(self) -> None:
         """The stream gives the frame only."""
@@ -128,31 +208,44 @@ class LogsPage(Page):
         self.draw()
 
     def subscribe(self, spec: ViewSpec) -> None:
-        """A search filters the lines."""
+        """The nodes search again."""
         self.spec = spec
-        self._lines.filter(spec)
-        self.draw()
+        self._lines.mark("" if spec.invert else spec.search)
+        self._read_again()
 
-    def _command(self) -> tuple[str, ...]:
-        options = [*filter(None, [self._output]), "-f", "-timestamps"]
-        alloc, begin_ns, end_ns = self._previous or (self._about.get("alloc", ""), 0, 0)
-        since = datetime.fromtimestamp(begin_ns / 1e9, UTC).isoformat() if begin_ns else self._since
-        options += ["-since", since] if since else []
-        # the lines of the current attempt must not use up the limit
-        options += [] if end_ns else ["-n", "5000" if since else "1000" if self._task_name else "200"]
+    def _search(self, *options: str) -> tuple[str, ...]:
+        """The command for what the user has chosen."""
+        chosen = {
+            "-group": self._group,
+            "-alloc": self._task_name and (self._previous or self.subject["alloc"]),
+            "-task": self._task_name,
+            "-since": _iso(self._period.since_ns),
+            "-until": _iso(self._period.until_ns),
+        }
+        words = [word for name, value in chosen.items() if value for word in (name, value)]
+        words += filter(None, [self._output, "-invert" if self.spec.invert else ""])
+        return ("job", "grep", *options, *words, "--", self.subject["job"], clean(self.spec.search))
+
+    def _unsearched(self) -> tuple[str, ...]:
+        """The command for the last lines, if no more is asked for."""
+        if self.spec.search or self._period.name:
+            return ()
+        options = [*filter(None, [self._output]), "-f", "-timestamps", "-n", "200"]
         if self._task_name:
-            return ("alloc", "logs", *options, "-task", self._task_name, alloc)
-        return ("job", "logs", *options, *(["-all"] if self._previous else []), "--", self._about["job"])
+            return ("alloc", "logs", *options, "-task", self._task_name, self.subject["alloc"])
+        return ("job", "logs", *options, "-group", self._group, "--", self.subject["job"])
+
+    def _prepare(self) -> None:
+        log, command = self._lines, self._search("-json", "-f", "-n", str(LAST_LINES))
+        log.pane, log.follows = log.pane._replace(command=command, fallback=self._unsearched()), True
+        absent = "no output in this period" if self._period.name else "no output yet"
+        log.nothing = "no line matches" if self.spec.search else absent
+        notes = [self._group and f"group {self._group}", self._period.name, self._output.removeprefix("-")]
+        self._note = clean(", ".join(filter(None, notes))) or "stdout and stderr"
 
     def _read_again(self) -> None:
-        log = self._lines
-        log.pane, log.follows = log.pane._replace(command=self._command()), True
-        log.until_ns = self._previous[2] if self._previous else 0
-        log.restart()
-        notes = [self._output.removeprefix("-") or "stdout and stderr", self._since and f"last {self._since}"]
-        if self._previous:
-            notes.append("previous attempt" if self._task_name else "with terminated allocations")
-        self._note = ", ".join(filter(None, notes))
+        self._prepare()
+        self._lines.restart()
         self.draw()
 
     def action_output(self) -> None:
@@ -163,41 +256,108 @@ class LogsPage(Page):
     def action_timestamps(self) -> None:
         """Show or hide the times."""
         self._lines.has_times = not self._lines.has_times
-        self.subscribe(self.spec)
+        self._lines.redraw()
 
     def action_since(self) -> None:
-        """Choose how far back the lines go."""
+        """Choose the period."""
+        choices = [(age, f"the last {age}") for age in _AGES]
+        choices += [("today", "today"), ("yesterday", "yesterday"), ("other", "another period…")]
+        self.app.push_screen(
+            Menu("Show", [*choices, ("all", "all that the nodes have kept")]), self._choose_period
+        )
 
-        def chosen(since: str | None) -> None:
-            if since:
-                self._since, self._previous = since if since in _SINCE else "", None
-                self._read_again()
+    def _choose_period(self, choice: str | None) -> None:
+        now = datetime.fromtimestamp(self.app.now_ns() // 10**9, self.app.zone)
+        today = now.replace(hour=0, minute=0, second=0)
+        yesterday = today - timedelta(days=1)
+        if choice == "other":
+            example = f"{yesterday:%Y-%m-%d} 14:00 to {yesterday:%Y-%m-%d} 15:00"
+            self.app.push_screen(
+                Ask("Period", "Times, or ages as in: 3h to 2h", example, select=False), self._type_period
+            )
+        elif choice == "yesterday":
+            self._show_period(Period(choice, _ns(yesterday), _ns(today)))
+        elif choice == "today":
+            self._show_period(Period(choice, _ns(today)))
+        elif choice == "all":
+            self._show_period(Period())
+        elif choice:
+            self._type_period(choice)
 
-        choices = [*((each, f"the last {each}") for each in _SINCE), ("tail", "the last lines, of any age")]
-        self.app.push_screen(Menu("Show", choices), chosen)
+    def _type_period(self, typed: str | None) -> None:
+        if not typed:
+            return
+        since, _, until = typed.partition(" to ")
+        try:
+            since_ns, until_ns = (SINCE.convert(end.strip() or 0, None, None) for end in (since, until))
+        except click.BadParameter as error:
+            self.app.toast(error.message, is_error=True)
+            return
+        begin = self._lines.moment(since_ns)
+        name = f"{begin} to {self._lines.moment(until_ns)}" if until_ns else f"since {begin}"
+        self._show_period(Period(name, since_ns, until_ns))
+
+    def _show_period(self, period: Period, previous: str = "") -> None:
+        self._period, self._previous = period, previous
+        if self.is_open:
+            self._read_again()
+
+    def action_save_logs(self) -> None:
+        """Write all lines of the search to a file, also those beyond the limit of this page."""
+
+        def chosen(name: str | None) -> None:
+            if name:
+                self.run_worker(partial(self._save, name), group="save")  # type: ignore[arg-type]
+
+        usual = self.subject["job"].replace("/", "-") + ".log"
+        self.app.push_screen(Ask("Save", "A new file for all lines of this search and period", usual), chosen)
+
+    async def _save(self, name: str) -> None:
+        lines = self.app.runner.follow(
+            self._search("-timestamps"), self.subject.get("namespace", ""), check=True
+        )
+        outcome, is_saved = f"{name} is incomplete, because its page was closed", False
+        self.app.toast(f"saving {name}; keep this page open")
+        try:
+            with open(Path(name).expanduser(), "xb", opener=partial(os.open, mode=0o600)) as file:
+                async with aclosing(lines):
+                    async for batch in lines:
+                        file.write(without_controls("\n".join([*batch, ""]).encode()))
+            outcome, is_saved = f"saved {name}; a warning in it names any gap", True
+        except (OSError, RuntimeError, ValueError) as error:
+            outcome = f"cannot write {name}: {getattr(error, 'strerror', error)}; choose another name"
+        except EncampError as error:
+            outcome = f"{name} is incomplete: {error}"
+        finally:
+            self.app.toast(outcome, is_error=not is_saved)
 
     def action_previous(self) -> None:
         """The attempt before the last restart or rescheduling, or the current one again."""
-        self._since = ""
-        if self._previous or not self._task_name:
-            self._previous = None if self._previous else ("", 0, 0)
-            self._read_again()
+        if not self._task_name:
+            self.app.toast("the logs of a job include its earlier attempts")
+        elif self._previous:
+            self._show_period(Period())
         else:
             self.run_worker(self._find_previous, group="previous", exclusive=True)  # type: ignore[arg-type]
 
     async def _find_previous(self) -> None:
         try:
-            found = await self.app.runner.ask(ALLOC_GET, self._about["namespace"], id=self._about["alloc"])
+            found = await self.app.runner.ask(ALLOC_GET, self.subject["namespace"], id=self.subject["alloc"])
         except EncampError as error:
             self.app.toast(str(error), is_error=True)
             return
         alloc = found.allocation
         if times := previous_attempt(alloc.task_states.get(self._task_name, TaskState())):
-            self._previous = (alloc.id, *times)
+            self._show_period(Period("previous attempt", *times), alloc.id)
         elif alloc.previous_allocation:
-            self._previous = (alloc.previous_allocation, 0, 0)
+            self._show_period(Period("previous attempt"), alloc.previous_allocation)
         else:
             self.app.toast("this is the first attempt")
-            return
-        if self.is_open:
-            self._read_again()
+
+
+def _ns(moment: datetime) -> int:
+    return int(moment.timestamp()) * 10**9
+
+
+def _iso(time_ns: int) -> str:
+    return datetime.fromtimestamp(time_ns / 1e9, UTC).isoformat() if time_ns else ""

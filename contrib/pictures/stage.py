@@ -16,11 +16,12 @@ from daemon.api.alerts import ALERT_LIST
 from daemon.api.allocs import ALLOC_GET
 from daemon.api.autopilot import SERVER_MEMBERS, MembersResponse
 from daemon.api.jobs import JOB_COMPARE_SOURCE, JOB_GET, JOB_SOURCE
+from daemon.api.log_search import LogFrame, LogLine
 from daemon.api.operation import Operation
 from daemon.api.regions import REGION_LIST, Region
 from daemon.api.views import Capacity, KnownServer, Overview, RecentEvent, ViewFrame, ViewSpec
 from daemon.cli.settings import Settings
-from daemon.cli.text import Report, paint, render
+from daemon.cli.text import Report, render
 from daemon.model.alert import Alert
 from daemon.model.alloc import Allocation
 from daemon.model.enums import TaskStateName
@@ -161,6 +162,20 @@ def _events() -> bytes:
         for at, (topic, type_, key, payload) in enumerate(named)
     ]  # fmt: skip
     return "\n".join(map(json.dumps, batches)).encode()
+
+
+_LOG = [b"GET /cart/%d %d" % (number * 17, 500 if number % 7 == 3 else 200) for number in range(50)]
+
+
+def _searched_logs(words: Sequence[str]) -> str:
+    lines = [
+        LogLine(
+            NOW_NS + at * _MINUTE, _id(1000), "server", "stderr" if line.endswith(b"500") else "stdout", line
+        )
+        for at, line in enumerate(_LOG)
+        if (words[-1].encode() in line) != ("-invert" in words)
+    ]
+    return json.dumps(LogFrame(lines=tuple(lines), searched_logs=2).for_display())
 
 
 _KNOWN = tuple(
@@ -350,11 +365,7 @@ class StageRunner:
     ) -> AsyncIterator[list[str]]:
         """A log."""
         self.ran.append(tuple(words))
-        yield [
-            paint(f"2027-01-15T08:{number:02}:00.000Z", "yellow", number % 7 == 3)
-            + f" GET /cart/{number * 17} {200 + 300 * (number % 7 == 3)}"
-            for number in range(50)
-        ]
+        yield [_searched_logs(words)] if "-json" in words else [line.decode() for line in _LOG]
 
     def close(self) -> None:
         """Nothing to end."""

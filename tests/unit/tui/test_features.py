@@ -151,18 +151,31 @@ async def test_logs_are_filtered_and_limited_in_age():
     async with stage(first="jobs") as hands:
         await slowly(hands, "l", "slash", *" 500", "enter")
         log = hands.app.page.content
-        assert len(log.plain.splitlines()) == 7 and log.plain.startswith("08:03:00.000 GET /cart/51 500")
+        assert len(log.plain.splitlines()) == 7
+        assert log.plain.startswith("08:03:00.000 a6eaf461/server GET /cart/51 500")
         await slowly(hands, "t", "exclamation_mark")
-        assert len(log.plain.splitlines()) == 43 and log.plain.startswith("GET /cart/0 200")
-        await slowly(hands, "a", "j", "enter")
-        assert "-since 5m" in " ".join(hands.app.runner.ran[-1])
+        assert len(log.plain.splitlines()) == 43 and log.plain.startswith("a6eaf461/server GET /cart/0 200")
+        await slowly(hands, "a", *7 * "j", "enter")
+        assert "-since 2027-01-14T00:00:00+00:00 -until 2027-01-15T00:00:00+00:00" in " ".join(
+            hands.app.runner.ran[-1]
+        )
+
+
+async def test_logs_are_saved_without_overwriting_a_file(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    async with stage(first="jobs") as hands:
+        await slowly(hands, "l", "ctrl+s", "enter")
+        assert len((tmp_path / "billing.log").read_text().splitlines()) == 50
+        (tmp_path / "billing.log").write_text("mine")
+        await slowly(hands, "ctrl+s", "enter")
+        assert (tmp_path / "billing.log").read_text() == "mine"
 
 
 async def test_lines_of_stderr_have_another_colour():
     async with stage(first="jobs") as hands:
         await slowly(hands, "l", "t")
         colours = {each.plain[-3:]: len(each.spans) for each in hands.app.page.content._texts}
-        assert colours == {"200": 0, "500": 1}
+        assert colours == {"200": 1, "500": 2}
 
 
 @pytest.mark.parametrize("first", ["jobs", "allocs", "nodes"])

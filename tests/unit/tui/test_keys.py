@@ -254,9 +254,9 @@ async def test_an_action_on_several_marked_rows():
 async def test_one_output_or_both_and_the_load_of_nodes():
     async with stage(first="allocs") as hands:
         await hands.press("l")
-        for kind in ("-stdout", "-stderr", "-f"):
+        for kind in ({"-stdout"}, {"-stderr"}, set()):
             await hands.press("o")
-            assert hands.app.runner.ran[-1][2] == kind
+            assert {"-stdout", "-stderr"}.intersection(hands.app.runner.ran[-1]) == kind
         await hands.press("escape", "5", "M")
         assert hands.app.page._map.source == "memory"
 
@@ -382,7 +382,7 @@ async def test_logs_ask_which_task_when_there_are_several():
         await hands.press("l")
         assert "Which task?" in seen(hands.app)
         await hands.press("j", "enter")
-        assert hands.app.runner.ran[-1][-3:-1] == ("-task", "server")
+        assert "-task server" in " ".join(hands.app.runner.ran[-1])
 
 
 async def test_the_map_has_a_cursor_that_stays_on_its_node():
