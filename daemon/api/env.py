@@ -58,6 +58,8 @@ class EnvEntry(Wire, frozen=True, kw_only=True):
     #: False: it comes from the job's file.
     is_override: bool = False
     hides_file: bool = False
+    #: it is an override of this group alone, and not of the whole job.
+    is_for_group: bool = False
     #: None: it was not asked for.
     value: str | None = None
 

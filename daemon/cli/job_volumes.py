@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 
+from daemon.api.consequences import purge_obstacle, purge_steps
 from daemon.api.volumes import VOLUME_DELETE, VOLUME_PLAN_PURGE, JobVolume
 from daemon.cli.confirm import confirm_plan
 from daemon.cli.following.volume_follow import await_node
 from daemon.cli.session import Session
-from daemon.cli.text import clean, short
+from daemon.cli.text import clean
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.volume import DELETING
 
@@ -23,33 +24,11 @@ def confirm_deletion(session: Session, job_id: str, *, yes: bool) -> tuple[list[
     doomed = [row for row in plan.volumes if not row.why_kept]
     if not (plan.job_exists or doomed):
         raise NotFound(f'no job has the id "{job_id}", nor has it left volumes; -volumes takes no prefix')
-    for row in doomed:
-        if row.obstacle:
-            raise Conflict(
-                clean(
-                    f'nothing was changed, because the volume "{row.volume.name}" cannot be deleted: {row.obstacle}. '
-                    f"Try again later, or see `encamp volume status {short(row.volume.id)}`"
-                )
-            )
-    steps = _steps(job_id, plan.volumes, job_exists=plan.job_exists)
+    if obstacle := purge_obstacle(plan):
+        raise Conflict(clean(obstacle))
+    steps = purge_steps(job_id, plan)
     confirm_plan(session.console, "This", steps, yes=yes, dry_run=False)
     return doomed, plan.job_exists
-
-
-def _steps(job_id: str, rows: Sequence[JobVolume], *, job_exists: bool) -> Iterator[str]:
-    if job_exists:
-        yield f'stop the job "{job_id}", and delete it with its versions, logs and encrypted values'
-    for row in sorted(rows, key=lambda row: bool(row.why_kept)):
-        volume = row.volume
-        what = f'an earlier copy of "{volume.copy_of}"' if volume.copy_of else f'the volume "{volume.name}"'
-        if row.why_kept:
-            yield f"keep {what} ({short(volume.id)}), because {row.why_kept}"
-        elif volume.plugin_id:
-            yield f"delete {what} on {row.node_name}, with its data"
-        else:
-            yield f"deregister {what}, and leave {volume.host_path} on {row.node_name}"
-    if any(row.volume.backup for row in rows):
-        yield "keep the snapshots in the backup target"
 
 
 def delete(session: Session, job_id: str, doomed: Sequence[JobVolume]) -> None:

@@ -23,6 +23,13 @@ def same_spec(one: Job, other: Job) -> bool:
     return _bare(one) == _bare(other) and {one.restricted, other.restricted} != {True, False}
 
 
+def version_to_start(versions: tuple[Job, ...]) -> int:
+    """The version to which a stopped job reverts in order to start. `versions`: newest first."""
+    # a job that was registered as stopped has no such version, or only one that differs from it
+    is_as_before = len(versions) > 1 and same_spec(versions[1], replace(versions[0], stop=False))
+    return versions[1 if is_as_before else 0].version
+
+
 def same_release(one: Job, other: Job) -> bool:
     """True when both ask for the same but for their counts, repeated migrations, and where they get their images."""
     pairs = ((task, other.task(group.name, task.name)) for group in one.task_groups for task in group.tasks)

@@ -169,24 +169,12 @@ def _change(
 
 
 def _fate(follower: Follower, job_id: str, version: int, names: Container[str]) -> str:
-    """Says whether the job has the change that made this version, after its rollout has not succeeded."""
+    from daemon.api.consequences import fate_of_values
     from daemon.api.deployments import JOB_DEPLOYMENTS
 
-    # read first: a revert comes in the same entry as the end of the deployment
     deployments = follower.fetch(JOB_DEPLOYMENTS, id=job_id).deployments
     versions = follower.fetch(JOB_VERSIONS, id=job_id).versions
-    overrides = {
-        job.version: {override for override in job.env_overrides if override.name in names}
-        for job in versions
-    }
-    latest = max(versions, key=lambda job: job.version)
-    if overrides[latest.version] != overrides.get(version):
-        if latest.reverts_to >= 0:
-            return f"The change was undone: the job has returned to version {latest.reverts_to}, with its values."
-        return "The change was not kept: a later one has replaced it."
-    if any(deployment.active for deployment in deployments):
-        return "The change is kept for now: the rollout goes on, and may undo it if it fails."
-    return "The change is kept, although its rollout has not succeeded."
+    return fate_of_values(deployments, versions, version, names)
 
 
 def _warn_of_failing(session: Session, follower: Follower, job: Job) -> None:

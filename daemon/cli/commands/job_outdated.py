@@ -8,35 +8,15 @@ import click
 
 from daemon.api.job_list import JOB_LIST
 from daemon.api.jobs import JOB_GET
-from daemon.api.pins import IMAGE_CHECK, ImageCheckResponse
+from daemon.api.outdated import CHECK_S, ImageStatus, advice_for, image_status, tasks_to_check, unanswered
+from daemon.api.pins import IMAGE_CHECK
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, json_option
 from daemon.cli.session import Session
 from daemon.cli.text import Report, clean, table
 from daemon.cli.with_session import with_session
-from daemon.model.base import Wire
 from daemon.model.errors import DeadlineExceeded, Unavailable
-from daemon.model.job import Job, Task
-from plugins.images import UPLOAD_SCHEME, RegistryAnswer
-
-_CHECK_S = 60.0
-_ADVICE = {
-    "moved": "`encamp deploy -pull` or `encamp job run -pull` takes the new images.",
-    "removed": "A node that lacks a removed image cannot start its task; take a newer one with -pull.",
-    "denied": "`encamp registry login HOST` stores new credentials.",
-}
-
-
-class ImageStatus(Wire, frozen=True, kw_only=True):
-    """`status`: current, moved, removed, denied or unknown."""
-
-    namespace: str
-    job_id: str
-    image: str
-    status: str
-    digest: str
-    newest_digest: str
-    problem: str
+from daemon.model.job import Job
 
 
 @command("outdated", example="encamp job outdated\nencamp job outdated shop")
@@ -63,13 +43,7 @@ def outdated(session: Session, job: str | None, as_json: bool) -> int:
 
 
 def _statuses(session: Session, job: Job) -> Iterator[ImageStatus]:
-    users = {
-        (task.pinnable_image, task.image_pin and task.image_pin.digest): (group.name, task)
-        for group in job.task_groups
-        for task in group.tasks
-        if _is_from_registry(task)
-    }
-    for (image, _), (group_name, task) in users.items():
+    for group_name, task in tasks_to_check(job):
         try:
             answer = session.call(
                 IMAGE_CHECK,
@@ -77,39 +51,11 @@ def _statuses(session: Session, job: Job) -> Iterator[ImageStatus]:
                 namespace=job.namespace,
                 group=group_name,
                 task=task.name,
-                timeout_s=_CHECK_S,
+                timeout_s=CHECK_S,
             )
         except (Unavailable, DeadlineExceeded) as error:
-            if error.details.get("too_old"):
-                raise
-            answer = ImageCheckResponse(newest=RegistryAnswer(problem=error.message))
-        yield ImageStatus(
-            namespace=job.namespace,
-            job_id=job.id,
-            image=image,
-            status=_judge(answer, is_built=task.image_pin is not None and task.image_pin.is_built),
-            digest=answer.digest,
-            newest_digest=answer.newest.digest,
-            problem=answer.newest.problem,
-        )
-
-
-def _is_from_registry(task: Task) -> bool:
-    if task.image_pin is not None and not task.image_pin.digest:
-        return False
-    is_pulled = task.config.get("pull_policy") != "never"
-    return is_pulled and bool(task.pinnable_image) and not task.pinnable_image.startswith(UPLOAD_SCHEME)
-
-
-def _judge(answer: ImageCheckResponse, *, is_built: bool) -> str:
-    if answer.newest.is_denied:
-        return "denied"
-    if answer.newest.is_missing or (answer.own is not None and answer.own.is_missing):
-        return "removed"
-    if not answer.newest.digest:
-        return "unknown"
-    # without a pin or a container, the next start takes what the registry has
-    return "current" if is_built or answer.digest in ("", answer.newest.digest) else "moved"
+            answer = unanswered(error)
+        yield image_status(job, task, answer)
 
 
 def _view(statuses: list[ImageStatus]) -> Report:
@@ -126,7 +72,7 @@ def _view(statuses: list[ImageStatus]) -> Report:
         )
         for image in listed
     ]
-    advice = [text for status, text in _ADVICE.items() if any(image.status == status for image in listed)]
+    advice = advice_for(listed)
     return [*table(("Job", "Image", "Status", "Details"), rows), *([""] if advice else []), *advice]
 
 

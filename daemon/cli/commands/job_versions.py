@@ -7,7 +7,6 @@ from contextlib import suppress
 from typing import Any
 
 import click
-from msgspec.structs import replace
 
 from daemon.api.deployments import JOB_DEPLOYMENTS, JOB_LATEST_DEPLOYMENT, JOB_REVERT, JOB_TAG
 from daemon.api.job_list import JobStub
@@ -135,11 +134,9 @@ def start(session: Session, job: str, detach: bool, verbose: bool, as_json: bool
             f'job "{stub.id}" is not stopped; `encamp job restart {shlex.quote(stub.id)}` restarts its tasks'
         )
     versions = session.call(JOB_VERSIONS, id=stub.id, namespace=stub.namespace).versions
-    from daemon.state.job_versions import same_spec
+    from daemon.state.job_versions import version_to_start
 
-    # a job that was registered as stopped has no such version, or only one that differs from it
-    is_as_before = len(versions) > 1 and same_spec(versions[1], replace(versions[0], stop=False))
-    last = versions[1].version if is_as_before else stub.version
+    last = version_to_start(versions)
     return _bring_back(session, stub, last, stub.version, detach=detach, verbose=verbose, as_json=as_json)
 
 

@@ -6,9 +6,9 @@ import time
 from typing import Any
 
 import click
-from msgspec.structs import replace
 
 from daemon.api.allocs import EVAL_LIST
+from daemon.api.consequences import data_warnings, rollback_warnings
 from daemon.api.deployments import (
     JOB_PLAN_DATA_REVERT,
     JOB_REVERT,
@@ -31,8 +31,6 @@ from daemon.compose.hidden import hidden_in_history
 from daemon.model.enums import JobType, Trigger
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job
-from daemon.model.kept_data import risk
-from daemon.model.wording import some_names
 
 
 @command(
@@ -78,9 +76,7 @@ def rollback(
     console.progress_to_stderr = as_json
     plan = session.call(JOB_ROLLBACK_PLAN, id=stub.id, namespace=stub.namespace)
     target = plan.job
-    _show_plan(
-        session, replace(plan, data_at_risk=()) if with_data else plan, "would go" if dry_run else "goes"
-    )
+    _show_plan(session, plan, "would go" if dry_run else "goes", with_data=with_data)
     fields: dict[str, Any] = {
         "job_id": stub.id,
         "job_version": target.version,
@@ -125,12 +121,8 @@ def _show_data_plan(session: Session, data: DataRevertPlan) -> None:
         f"    All writes since {since} are given up; they stay as a superseded copy",
     ]
     session.console.progress(list(map(clean, lines)))
-    if data.kept:
-        session.console.warn(
-            clean(f"these volumes have no backup, and keep their data: {', '.join(data.kept)}")
-        )
-    if data.other_jobs:
-        session.console.warn(clean(f"these jobs lose their writes there too: {', '.join(data.other_jobs)}"))
+    for warning in data_warnings(data):
+        session.console.warn(clean(warning))
 
 
 def _revert_with_data(session: Session, data: DataRevertPlan, fields: dict[str, Any]) -> JobRegisterResponse:
@@ -155,21 +147,14 @@ def _revert_with_data(session: Session, data: DataRevertPlan, fields: dict[str, 
     )
 
 
-def _show_plan(session: Session, plan: RollbackPlan, verb: str) -> None:
+def _show_plan(session: Session, plan: RollbackPlan, verb: str, *, with_data: bool) -> None:
     console, target = session.console, plan.job
     current = session.call(JOB_GET, id=target.id, namespace=target.namespace).job
     origin, goal = _version(current, current.submit_time_ns), _version(target, plan.submit_time_ns)
     console.progress([clean(f'==> Job "{target.id}" {verb} from {origin} back to {goal}')])
     console.progress(diff_lines(hidden_in_history(plan.diff, current, target), brief=True))
-    if plan.kept_values:
-        names = some_names(plan.kept_values)
-        console.warn(clean(f"these values were different in that version, and stay as they are now: {names}"))
-    if plan.failed_version >= 0:
-        console.warn(
-            f"the failed version {plan.failed_version} was rolled back already; this goes back one more release"
-        )
-    if plan.data_at_risk:
-        console.warn(clean(f"{risk(plan.data_at_risk)}; go on only if the old image can read that"))
+    for warning in rollback_warnings(plan, with_data=with_data):
+        console.warn(clean(warning))
 
 
 def _version(job: Job, submit_time_ns: int) -> str:

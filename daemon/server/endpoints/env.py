@@ -280,7 +280,9 @@ def _entries(state: State, key: JobKey, group_name: str) -> list[tuple[api.EnvEn
     for override in overrides:
         if override.value_id not in used_ids:
             place = (override.name, override.group, override.value_id)
-            rows[place] = api.EnvEntry(name=override.name, group=override.group, is_override=True)
+            rows[place] = api.EnvEntry(
+                name=override.name, group=override.group, is_override=True, is_for_group=bool(override.group)
+            )
     if job is not None and all(override.group != group_name for override in overrides):
         _require_group(job, group_name)
     shown = (place for place in sorted(rows) if not group_name or place[1] in ("", group_name))
@@ -289,6 +291,7 @@ def _entries(state: State, key: JobKey, group_name: str) -> list[tuple[api.EnvEn
 
 def _entries_of_tasks(job: Job) -> Iterator[tuple[tuple[str, str, str], api.EnvEntry]]:
     """The entries of a job's tasks, each after its name, its group and the id of its value."""
+    set_for = {(override.name, override.group) for override in job.env_overrides}
     for group in job.task_groups:
         for task in group.tasks:
             for name, value_id in task.encrypted_ids.items():
@@ -297,5 +300,6 @@ def _entries_of_tasks(job: Job) -> Iterator[tuple[tuple[str, str, str], api.EnvE
                     group=group.name,
                     is_override=name in task.overridden_ids,
                     hides_file=hides_file(task, name),
+                    is_for_group=(name, group.name) in set_for,
                 )
                 yield (name, group.name, value_id), entry

@@ -1,0 +1,83 @@
+"""What a rollback or a purge will do, and what has become of a change of the environment. Pure.
+
+The command and the UIs show these same sentences.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator, Sequence
+from typing import TYPE_CHECKING
+
+from daemon.model.kept_data import risk
+from daemon.model.wording import some_names
+
+if TYPE_CHECKING:
+    from daemon.api.deployments import DataRevertPlan, RollbackPlan
+    from daemon.api.volumes import JobVolumesResponse
+    from daemon.model.deployment import Deployment
+    from daemon.model.job import Job
+
+
+def rollback_warnings(plan: RollbackPlan, *, with_data: bool) -> Iterator[str]:
+    if plan.kept_values:
+        names = some_names(plan.kept_values)
+        yield f"these values were different in that version, and stay as they are now: {names}"
+    if plan.failed_version >= 0:
+        yield f"the failed version {plan.failed_version} was rolled back already; this goes back one more release"
+    if plan.data_at_risk and not with_data:
+        yield f"{risk(plan.data_at_risk)}; go on only if the old image can read that"
+
+
+def data_warnings(data: DataRevertPlan) -> Iterator[str]:
+    if data.kept:
+        yield f"these volumes have no backup, and keep their data: {', '.join(data.kept)}"
+    if data.other_jobs:
+        yield f"these jobs lose their writes there too: {', '.join(data.other_jobs)}"
+
+
+def purge_obstacle(plan: JobVolumesResponse) -> str:
+    """Why a purge with volumes must not begin; "" if it may."""
+    for row in plan.volumes:
+        if row.obstacle and not row.why_kept:
+            return (
+                f'nothing was changed, because the volume "{row.volume.name}" cannot be deleted: {row.obstacle}. '
+                f"Try again later, or see `encamp volume status {row.volume.id[:8]}`"
+            )
+    return ""
+
+
+def purge_steps(job_name: str, plan: JobVolumesResponse) -> Iterator[str]:
+    if plan.job_exists:
+        yield f'stop the job "{job_name}", and delete it with its versions, logs and encrypted values'
+    for row in sorted(plan.volumes, key=lambda row: bool(row.why_kept)):
+        volume = row.volume
+        what = f'an earlier copy of "{volume.copy_of}"' if volume.copy_of else f'the volume "{volume.name}"'
+        if row.why_kept:
+            yield f"keep {what} ({volume.id[:8]}), because {row.why_kept}"
+        elif volume.plugin_id:
+            yield f"delete {what} on {row.node_name}, with its data"
+        else:
+            yield f"deregister {what}, and leave {volume.host_path} on {row.node_name}"
+    if any(row.volume.backup for row in plan.volumes):
+        yield "keep the snapshots in the backup target"
+
+
+def fate_of_values(
+    deployments: Sequence[Deployment], versions: Sequence[Job], version: int, names: Container[str]
+) -> str:
+    """Says whether the job has the change that made this version, after its rollout has not succeeded.
+
+    Read the deployments first: a revert comes in the same entry as the end of the deployment.
+    """
+    overrides = {
+        job.version: {override for override in job.env_overrides if override.name in names}
+        for job in versions
+    }
+    latest = max(versions, key=lambda job: job.version)
+    if overrides[latest.version] != overrides.get(version):
+        if latest.reverts_to >= 0:
+            return f"The change was undone: the job has returned to version {latest.reverts_to}, with its values."
+        return "The change was not kept: a later one has replaced it."
+    if any(deployment.active for deployment in deployments):
+        return "The change is kept for now: the rollout goes on, and may undo it if it fails."
+    return "The change is kept, although its rollout has not succeeded."
