@@ -121,7 +121,8 @@ class Api:
                 exchange.body = json_of(await read_body(exchange))
             value = await (route.handler or translate)(exchange)
         except EncampError as error:
-            raise http_error(error, PARAMETER.sub(lambda found: path[found[1]], route.missing)) from error
+            failure = http_error(error, PARAMETER.sub(lambda found: path[found[1]], route.missing))
+            raise failure.in_namespace(connection.query_params.get("namespace", "")) from error
         if isinstance(connection, WebSocket):
             return None
         if isinstance(value, list) and len(value) > _LONG and type(value[0]) is not msgspec.Raw:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from daemon.model import suggestions
 from daemon.model.errors import (
     Conflict,
     EncampError,
@@ -64,6 +65,14 @@ class HttpError(Exception):
         self.text = text
         self.reason = reason
         self.cause = cause
+
+    def in_namespace(self, namespace: str) -> HttpError:
+        """The same error, whose suggested commands work in the namespace of the request."""
+        if namespace == "*":
+            return self
+        text = suggestions.in_namespace(self.text, namespace)
+        reason = suggestions.in_namespace(self.reason, namespace)
+        return HttpError(self.status, text, reason, cause=self.cause)
 
     @property
     def headers(self) -> dict[str, str]:

@@ -93,7 +93,7 @@ def with_deployment(
         then = "will update no more nodes" if is_system(job) else "will place no more allocations"
         line = (
             f"The deployment failed with {group.healthy_allocs} of {group.desired_total} healthy, and {then}. "
-            "Run the job again to retry, change it, or use `encamp job revert`."
+            f"Run the job again to retry, change it, or use `encamp job revert {shlex.quote(job.id)}`."
         )
         return replace(found, lines=(*found.lines, line))
     if job.has_migrations:
