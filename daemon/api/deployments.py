@@ -157,13 +157,13 @@ JOB_REVERT = Operation(
 #: these two also need `host-volume-restore`.
 JOB_PLAN_DATA_REVERT = Operation(
     "Job.PlanDataRevert", DataRevertRequest, DataRevertPlan, Kind.LEADER_READ,
-    needs=InNamespace("revert-job", of=Target("job", "job_id")), http=None)
+    needs=InNamespace("revert-job", of=Target("job", "job_id")), http="GET /v1/encamp/job/{job_id}/revert-with-data")
 JOB_REVERT_WITH_DATA = Operation(
     "Job.RevertWithData", DataRevertRequest, Empty, Kind.WRITE,
-    needs=InNamespace("revert-job", of=Target("job", "job_id")), http=None)
+    needs=InNamespace("revert-job", of=Target("job", "job_id")), http="PUT /v1/encamp/job/{job_id}/revert-with-data")
 JOB_ROLLBACK_PLAN = Operation(
     "Job.PlanRollback", IdQuery, RollbackPlan, Kind.LEADER_READ,
-    needs=InNamespace("read-job", of=Target("job")), http=None)
+    needs=InNamespace("read-job", of=Target("job")), http="GET /v1/encamp/job/{id}/rollback-plan")
 JOB_STABLE = Operation(
     "Job.Stable", JobStableRequest, Empty, Kind.WRITE,
     needs=InNamespace("stable-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/stable")

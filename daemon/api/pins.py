@@ -130,7 +130,7 @@ IMAGE_PREPARE = Operation(
     needs=InNamespace("register-job", of=Target("submitted job", "job")), http=None)
 IMAGE_CHECK = Operation(
     "Image.Check", ImageCheckRequest, ImageCheckResponse, Kind.LEADER_READ,
-    needs=InNamespace("read-job", of=Target("job")), http=None)
+    needs=InNamespace("read-job", of=Target("job")), http="GET /v1/encamp/job/{id}/outdated")
 NODE_IMAGE_PREPARE = Operation(
     "ClientImage.Prepare", NodeImageRequest, Empty, Kind.IDEMPOTENT, served_by="node", is_stream=True,
     needs=Servers(of=Target("node")), http=None)

@@ -61,7 +61,7 @@ REHEARSAL_CANCEL = Operation(
     needs=InNamespace("host-volume-restore"), http=None)
 REHEARSAL_LIST = Operation(
     "Job.Rehearsals", RehearsalListRequest, RehearsalListResponse, Kind.READ,
-    needs=InNamespace("host-volume-read"), http=None)
+    needs=InNamespace("host-volume-read"), http="GET /v1/encamp/rehearsals")
 #: the first call starts the action that the copy names. Of the request, only `id` counts.
 ALLOC_REHEARSE_ACTION = Operation(
     "Allocations.RehearseAction", ExecRequest, ActionProgress, Kind.IDEMPOTENT, served_by="node",

@@ -53,11 +53,12 @@ class AttachRequest(Query, frozen=True, kw_only=True):
 #: both handlers also require what `exec` needs.
 RUN_ONCE = Operation(
     "Job.RunOnce", RunOnceRequest, RunOnceResponse, Kind.WRITE,
-    needs=InNamespace("dispatch-job", of=Target("job", "job_id")), http=None)
+    needs=InNamespace("dispatch-job", of=Target("job", "job_id")), http="PUT /v1/encamp/job/{job_id}/once")
 RUN_WITHDRAW = Operation(
     "Job.WithdrawRun", RunWithdrawRequest, Empty, Kind.WRITE,
-    needs=InNamespace("dispatch-job", of=Target("job", "job_id")), http=None)
+    needs=InNamespace("dispatch-job", of=Target("job", "job_id")), http="DELETE /v1/encamp/job/{job_id}/once")
 #: it also needs dispatch-job.
 ALLOC_ATTACH = Operation(
     "Allocations.Attach", AttachRequest, Empty, Kind.AT_MOST_ONCE, served_by="node", is_stream=True,
-    needs=InNamespace("alloc-exec", of=Target("allocation")), http=None, needs_heartbeats=True)
+    needs=InNamespace("alloc-exec", of=Target("allocation")),
+    http="GET /v1/encamp/allocation/{id}/attach", needs_heartbeats=True)

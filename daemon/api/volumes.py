@@ -161,7 +161,7 @@ VOLUME_DELETE = Operation(
     needs=InNamespace("host-volume-delete"), http="DELETE /v1/volume/host/{id}")
 VOLUME_PLAN_PURGE = Operation(
     "HostVolume.PlanPurge", IdQuery, JobVolumesResponse, Kind.LEADER_READ,
-    needs=InNamespace("host-volume-delete"), http=None)
+    needs=InNamespace("host-volume-delete"), http="GET /v1/encamp/job/{id}/purge-plan")
 VOLUME_LIST = Operation(
     "HostVolume.List", Query, VolumeListResponse, Kind.READ, needs=Filtered("host-volume-read"), http="GET /v1/volumes")
 VOLUME_SUMMARIES = Operation(

@@ -16,6 +16,7 @@ from starlette.websockets import WebSocket, WebSocketDisconnect, WebSocketState
 from daemon.api.alloc_files import ALLOC_EXEC, ExecInput, ExecOutput
 from daemon.api.allocs import ALLOC_GET
 from daemon.api.jobs import JOB_GET
+from daemon.api.runs import ALLOC_ATTACH
 from daemon.http.errors import UNKNOWN_ALLOCATION, HttpError, http_error
 from daemon.http.exchange import CALL_S, Exchange
 from daemon.http.route import route
@@ -61,7 +62,18 @@ async def execute(exchange: Exchange) -> None:
     """Run a `command`, a JSON list of words, in a `task`."""
 
     async def fields() -> dict[str, Any]:
-        return {"command": _read(exchange.query.get("command", ""), tuple[str, ...], "the parameter command")}
+        command = _read(exchange.query.get("command", ""), tuple[str, ...], "the parameter command")
+        return {"command": command, "tty": exchange.flag("tty")}
+
+    await _session(exchange, exchange.path["id"], fields)
+
+
+@route(ALLOC_ATTACH, "WEBSOCKET /v1/encamp/allocation/{id}/attach")
+async def attach(exchange: Exchange) -> None:
+    """Start the `task` of a one-off run, with a terminal of `rows` and `columns`. The messages are those of exec."""
+
+    async def fields() -> dict[str, Any]:
+        return {"rows": exchange.number("rows"), "columns": exchange.number("columns")}
 
     await _session(exchange, exchange.path["id"], fields)
 
@@ -77,7 +89,7 @@ async def action(exchange: Exchange) -> None:
         alloc = (await exchange.look_up(ALLOC_GET, id=alloc_id)).allocation
         if alloc.job_id != exchange.path["id"]:
             raise HttpError(400, f"job {exchange.path['id']} does not have allocation {alloc.id}")
-        return {"action": name}
+        return {"action": name, "tty": exchange.flag("tty")}
 
     await _session(exchange, alloc_id, fields)
 
@@ -106,14 +118,16 @@ async def _session(
     exchange: Exchange, alloc_id: str, fields: Callable[[], Awaitable[dict[str, Any]]]
 ) -> None:
     socket: WebSocket = exchange.connection
+    operation = exchange.route.operation
+    assert operation is not None
     failure = None
     with suppress(WebSocketDisconnect):
         await socket.accept()
         try:
             if exchange.flag("ws_handshake"):
                 exchange.token = await _token(socket) or exchange.token
-            asked = {"task": exchange.query.get("task", ""), "tty": exchange.flag("tty"), **await fields()}
-            async with exchange.stream(ALLOC_EXEC, id=alloc_id, **asked) as stream:
+            asked = {"task": exchange.query.get("task", ""), **await fields()}
+            async with exchange.stream(operation, id=alloc_id, **asked) as stream:
                 await until_one_ends(_pass_output(stream, socket), _pass_input(socket, stream))
         except HttpError as error:
             failure = error
