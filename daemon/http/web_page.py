@@ -19,6 +19,7 @@ from daemon.api.resource import label_of
 from daemon.api.resources import PLAIN_RESOURCES
 from daemon.http.errors import HttpError
 from daemon.model.base import to_json, wire_name
+from daemon.model.capabilities import ISOLATING_DRIVERS
 from daemon.model.severity import SEVERITY_OF
 
 _ASSETS = "/ui/assets/"
@@ -76,6 +77,9 @@ def _files() -> dict[str, _File]:
         if path.suffix in _TYPES:
             data = path.read_bytes().replace(b"const RESOURCES = []", b"const RESOURCES = " + _resources())
             data = data.replace(b"SEVERITY_OF = new Map([])", b"SEVERITY_OF = new Map(%b)" % severities)
+            data = data.replace(
+                b"ISOLATING_DRIVERS = []", b"ISOLATING_DRIVERS = " + to_json(ISOLATING_DRIVERS)
+            )
             etag = f'W/"{hashlib.sha256(data).hexdigest()[:20]}"'
             found[path.name] = _File(data, gzip.compress(data, 6, mtime=0), _TYPES[path.suffix], etag)
     return found

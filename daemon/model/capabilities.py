@@ -7,6 +7,9 @@ Nomad's. Those that nothing in encamp needs are accepted too, so that Nomad's po
 
 from typing import Literal, NamedTuple, get_args
 
+#: these keep a command of `alloc exec` away from the node's files. With any other, it needs `alloc-node-exec`.
+ISOLATING_DRIVERS = ("exec", "java", "docker", "podman")
+
 # fmt: off
 #: a read-only key has exactly these. Those with a colon concern the whole cluster.
 ReadCapability = Literal[

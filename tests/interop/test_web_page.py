@@ -94,6 +94,11 @@ def follow(page, name):
     page.get_by_role("link", name=name, exact=True).first.click()
 
 
+def open_tab(page, name):
+    wait_for_view(page)
+    page.get_by_label("Views").get_by_role("link", name=name, exact=True).click()
+
+
 def confirm(page, name, fill=None):
     press(page, name)
     dialog = page.get_by_role("dialog")
@@ -137,6 +142,7 @@ def test_a_team_member_finds_and_fixes_a_failing_job(agent, page):
 
     follow(page, "cart")
     shows(page, "Exit Code: 1", ".why")
+    open_tab(page, "Allocations")
     page.get_by_role("row").filter(has_text=re.compile("restarting|pending|failed")).get_by_role(
         "link"
     ).first.click()
@@ -312,7 +318,7 @@ def test_markup_stays_text(agent, page):
 
 
 @with_acls
-def test_a_one_time_token_signs_in_once_and_rights_disable_buttons(agent, page):
+def test_a_one_time_token_signs_in_once_and_rights_hide_buttons(agent, page):
     token = team_token(agent, 'namespace "shop" { policy = "read" }')
     admin(agent, "job", "run", "-namespace", "shop", agent.job(job("cart")))
     url = agent.run("ui", "-show-url", "-token", token, "-namespace", "shop", "cart").stdout.strip()
@@ -320,8 +326,8 @@ def test_a_one_time_token_signs_in_once_and_rights_disable_buttons(agent, page):
     page.goto(url)
     shows(page, "cart", "h1")
     assert "ott" not in page.url
-    for name in ("Stop", "Restart", "Scale"):
-        page.expect(page.get_by_role("button", name=name, exact=True)).to_be_disabled()
+    for name in ("Edit", "Stop", "Delete", "Restart", "Scale", "Shell", "Run once", "Logs"):
+        page.expect(page.locator("main").get_by_text(name, exact=True)).to_have_count(0)
     for path in ("clients", "topology"):
         page.goto(f"http://{agent.http}/ui/{path}")
         shows(page, "Your token may not see this")
@@ -330,7 +336,7 @@ def test_a_one_time_token_signs_in_once_and_rights_disable_buttons(agent, page):
     shows(page, "The login has failed")
     admin(agent, "acl", "policy", "apply", "anonymous", str(agent.directory / "team.hcl"))
     page.reload()
-    shows(page, "cart.app[0]")
+    shows(page, "cart", "h1")
     shows(page, "Sign in", "aside")
 
 
@@ -496,7 +502,7 @@ def test_the_logs_of_a_job_are_merged_and_a_shell_edits_a_file(agent, page):
     page.keyboard.type("seq 100 > f; busybox vi f; echo first=$(head -1 f); exit 4\n")
     shows(page, "1/100", ".terminal")
     page.keyboard.type("dd")
-    shows(page, "282930", ".terminal")
+    shows(page, "23456789101112", ".terminal")
     page.keyboard.type(":wq\n")
     shows(page, "first=2", ".terminal")
     shows(page, "exited with code 4")
@@ -504,11 +510,14 @@ def test_the_logs_of_a_job_are_merged_and_a_shell_edits_a_file(agent, page):
 
 FUZZ = r"""async () => {
   const { Screen } = await import("/ui/assets/terminal.js");
-  const parts = [..."\x1b\n\r\b\t\x07;?[]0123456789ABCDEGHJKLMP@hlmnré😀", ...Array(9).fill("\x1b["), "999999999999"];
+  const parts = [..."\x1b\n\r\b\t\x07;?[]0123456789ABCDEGHJKLMPSTX@bdhlmnré😀", ...Array(9).fill("\x1b[")];
+  parts.push("999999999999", "\x1b[?1049h", "\x1b[?1049l", "\x1b[38;");
   const screen = new Screen(9, 5, () => {});
   for (let seed = 1, step = 0; step < 300_000; step++) {
     screen.write(parts[(seed = (seed * 48271) % 2147483647) % parts.length]);
-    if (screen.lines.length !== 5 || screen.lines.some((line) => line.length !== 9)) return -step;
+    if (step % 100 === 0) screen.resize(2 + (seed % 11), 2 + (seed % 7));
+    const { lines, width, height } = screen;
+    if (lines.length !== height || lines.some((line) => line.length !== width)) return -step;
   }
   return screen.history.length;
 }"""

@@ -1,4 +1,4 @@
-"""The one test of the web UI in Chromium that CI runs. The others are in test_web_page.py."""
+"""The web UI in Chromium loads at all. CI runs this, but not test_web_page.py."""
 
 from tests import ROOT
 from tests.support.jobs import service
@@ -12,8 +12,13 @@ def test_every_module_loads_and_a_running_job_is_shown(agent, page):
 
     page.goto(f"http://{agent.http}/ui/jobs")
     page.get_by_role("link", name="shop", exact=True).first.click()
+    page.get_by_label("Views").get_by_role("link", name="Allocations").click()
     page.expect(page.locator("main")).to_contain_text(alloc["ID"][:8])
 
-    assert all(response.ok for response in responses if response.url.endswith(".js"))
-    for path in ROOT.glob("daemon/http/web/*.js"):
-        page.evaluate("name => import(`/ui/assets/${name}`).then(() => true)", path.name)
+    modules = {path.name for path in ROOT.glob("daemon/http/web/*.js")}
+    # the page loads some only when it needs them
+    page.evaluate(
+        "names => Promise.all(names.map((name) => import(`/ui/assets/${name}`))).then(() => {})", [*modules]
+    )
+    loaded = {each.url.rpartition("/")[2] for each in responses if each.ok and each.url.endswith(".js")}
+    assert loaded == modules

@@ -99,4 +99,4 @@ def test_a_reader_sees_a_failed_backup_and_can_change_nothing(agent, page, tmp_p
     follow(page, "pg")
     shows(page, "The backup failed")
     for name in ("Back up", "Move"):
-        page.expect(page.get_by_role("button", name=name, exact=True)).to_be_disabled()
+        page.expect(page.get_by_role("button", name=name, exact=True)).to_have_count(0)

@@ -6,13 +6,14 @@ import { h } from "./dom.js";
 import { files } from "./files.js";
 import { bytes, megahertz, MIB, plural, sentence, short } from "./format.js";
 import { logs } from "./logs.js";
-import { to } from "./page.js";
-import { shell } from "./shell.js";
+import { qualified, to } from "./page.js";
 import { usageCard } from "./usage.js";
 import { ago, badge, card, empty, facts, gauge, heading, link, mono, muted, table, tabs } from "./widgets.js";
 
 const TABS = [["Overview", ""], ["Logs", "logs"], ["Files", "fs"], ["Shell", "shell"]];
 const MEASURE_MS = 2000;
+
+const shell = async (page, current) => (await import("./shell.js")).shell(page, current);
 
 export async function allocation(page, prefix, tab = "") {
   let alloc = await page.get(path`allocation/${prefix}`);
@@ -22,18 +23,24 @@ export async function allocation(page, prefix, tab = "") {
     ({ logs, fs: files, shell }[tab] ?? tasks)(page, () => alloc),
     // the logs have two streams already
     page.watch(tab === "logs" ? [] : [`Allocation:${id}`], namespace, async () => (alloc = await page.get(path`allocation/${id}`))),
-    page.askRights(namespace),
+    page.askRights(namespace, "", ["alloc-node-exec"]),
   ]);
 
+  const name = `${alloc.Name} of ${qualified(alloc.JobID, namespace)}`;
+  const taskSpecs = alloc.Job?.TaskGroups.find((group) => group.Name === alloc.TaskGroup)?.Tasks ?? [];
+  const isAllowed = {
+    "": true, logs: page.may("FileSystem.Logs"), fs: page.may("FileSystem.List"),
+    shell: taskSpecs.some((task) => page.mayExec(task)),
+  };
   const other = (each) => each && link(to.alloc(each), mono(short(each)));
   const actions = () => alloc.DesiredStatus === "run" && ["running", "pending"].includes(alloc.ClientStatus) && [
     action(page, "Restart", "Allocations.Restart", {
-      title: `Restart ${alloc.Name}?`, body: h("p", "The allocation's running tasks are restarted on the same node."),
-      work: () => put(path`client/allocation/${id}/restart`, { namespace }).then(() => `${alloc.Name} was restarted.`),
+      title: `Restart ${name}?`, body: h("p", "The allocation's running tasks are restarted on the same node."),
+      work: () => put(path`client/allocation/${id}/restart`, { namespace }).then(() => `${name} was restarted.`),
     }),
     action(page, "Stop", "Alloc.Stop", {
-      title: `Stop ${alloc.Name}?`, body: h("p", "The scheduler replaces the allocation, possibly on another node."), danger: true,
-      work: () => put(path`allocation/${id}/stop`, { namespace }).then(() => `${alloc.Name} was stopped.`),
+      title: `Stop ${name}?`, body: h("p", "The scheduler replaces the allocation, possibly on another node."), danger: true,
+      work: () => put(path`allocation/${id}/stop`, { namespace }).then(() => `${name} was stopped.`),
     }),
   ];
   return () => [
@@ -49,7 +56,7 @@ export async function allocation(page, prefix, tab = "") {
       ["Replaces", other(alloc.PreviousAllocation)], ["Replaced by", other(alloc.NextAllocation)],
       ...(alloc.AllocatedResources?.Shared?.Ports ?? []).map((port) => [`Port ${port.Label}`, mono(`${port.HostIP}:${port.Value}`)]),
     ]),
-    tabs(TABS.map(([text, each]) => [text, to.alloc(id, each), each === tab])),
+    tabs(TABS.filter(([, view]) => isAllowed[view]).map(([text, each]) => [text, to.alloc(id, each), each === tab])),
     body(),
   ];
 }
@@ -89,7 +96,8 @@ function tasks(page, current) {
         gauge("CPU", cpu.get(name), reserved.Cpu.CpuShares, megahertz),
         gauge("Memory", memory.get(name), reserved.Memory.MemoryMB * MIB, bytes)),
       table(EVENT_COLUMNS, (state.Events ?? []).toReversed(), "No events."),
-    ], [state.Restarts > 0 && muted(plural(state.Restarts, "restart")), link(to.alloc(current().ID, "logs", { task: name }), "Output")]);
+    ], [state.Restarts > 0 && muted(plural(state.Restarts, "restart")),
+      page.may("FileSystem.Logs") && link(to.alloc(current().ID, "logs", { task: name }), "Output")]);
   };
   return () => {
     const states = Object.entries(current().TaskStates ?? {});

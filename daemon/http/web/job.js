@@ -1,39 +1,49 @@
 // One job: why it does not run, its deployment, groups, allocations, versions and definition.
 
 import { optional, path } from "./api.js";
+import { application, launches, releaseFacts } from "./application.js";
 import { h } from "./dom.js";
-import { bytes, megahertz, MIB, number, plural, sentence, short, sum, tone } from "./format.js";
-import { deploymentActions, jobActions, revert, scale } from "./job_actions.js";
+import { sentence, short, tone } from "./format.js";
+import { deploymentActions, jobActions, revert, runAgain } from "./job_actions.js";
 import { failureCards, readFailures, recentFailures } from "./failures.js";
 import { definition, sourceWarning } from "./job_source.js";
 import { jobLogs } from "./logs.js";
 import { deploymentBadge, listing } from "./lists.js";
-import { to } from "./page.js";
+import { qualified, to } from "./page.js";
 import { instances } from "./services.js";
-import { routeTable } from "./routes.js";
 import { usageCard } from "./usage.js";
 import { ago, badge, card, diff, empty, facts, heading, link, meter, mono, muted, notice, outside, pairs, source, table, tabs } from "./widgets.js";
 
-const TABS = ["", "logs", "failures", "usage", "versions", "definition", "deployments", "evaluations", "services"];
-const TABLES = { "": "allocs", deployments: "deployments", evaluations: "evals" };
+const TABS = [
+  "", "logs", "environment", "failures", "usage", "versions", "definition", "allocations", "deployments", "evaluations",
+  "services",
+];
+const TABLES = { allocations: "allocs", deployments: "deployments", evaluations: "evals" };
+/** Views whose modules are loaded when they are opened, so that the first page need not wait for them. */
+const LOADED_LATER = {
+  environment: async (...given) => (await import("./environment.js")).environment(...given),
+  once: async (...given) => (await import("./once.js")).once(...given),
+  requests: async (...given) => (await import("./requests.js")).requests(...given),
+};
 const GROUPS_MAX = 100;
 
 export async function job(page, name, tab) {
   const [id, namespace] = page.scoped(name);
-  tab = TABS.includes(tab) ? tab : "";
-  page.title = id;
+  tab = TABS.includes(tab) || Object.hasOwn(LOADED_LATER, tab) ? tab : "";
+  page.title = qualified(id, namespace);
   const read = (part, query) => page.get(path`job/${id}` + part, { namespace, ...query });
-  let job, why, deployment, more, routes;
+  let job, why, deployment, more;
   if (!(await optional(read("")))) {
     // the history outlasts its job; without one, this request shows why the job cannot be read
     more = await readFailures(page, namespace, id, more);
     return () => [heading(id, { crumbs: [link(to.page("jobs"), "Jobs")], note: "This job was garbage collected." }), failureCards(more)];
   }
 
+  const overview = !tab && application(page, id, namespace);
+
   async function load() {
     [job, why, deployment] = await Promise.all([read(""), read("/why"), read("/deployment")]);
-    const services = (job.TaskGroups ?? []).flatMap((group) => [group, ...(group.Tasks ?? [])]).flatMap((each) => each.Services ?? []);
-    routes = !tab && services.some((each) => each.Routes?.length) && (await page.get("routes", { namespace, job: id }));
+    if (overview) await overview.load(job);
     if (tab === "versions") more = await read("/versions", { diffs: true });
     if (tab === "definition") more = await definition(page, job);
     if (tab === "failures") more = await readFailures(page, namespace, id, more);
@@ -44,24 +54,30 @@ export async function job(page, name, tab) {
   // a topic cannot name a key with a colon
   const topics = ["Job", "Allocation", "Deployment", "Evaluation"].map((each) => `${each}:${id.includes(":") ? "*" : id}`);
   const [rows] = await Promise.all([
-    TABLES[tab] && listing(page, TABLES[tab], { namespace, job: id }, sentence(tab || "allocations")),
+    TABLES[tab] && listing(page, TABLES[tab], { namespace, job: id }, sentence(tab)),
     page.watch(topics, namespace, load),
-    page.askRights(namespace),
+    page.askRights(namespace, `nomad/jobs/${id}`, ["purge-job", "alloc-node-exec"]),
+    overview.placed,
   ]);
+  const loadedLater = await LOADED_LATER[tab]?.(page, () => job);
+  const shownTabs = TABS.filter((name) => name !== "logs" || page.may("FileSystem.Logs"));
 
   const bodies = {
     "": () => [
-      whyCard(why), recentFailures(job, why.Failures), deploymentCard(page, deployment), groupsCard(page, job, why),
-      routes?.length > 0 && card("Routes", routeTable(routes)),
-      launches(job) ? launchesCard(more) : rows(),
+      // the progress of a batch run has its failures, and what it waits for
+      overview.progress(job) || whyCard(why),
+      overview.alerts(), deploymentCard(page, job, deployment), overview.cards(job, why),
+      recentFailures(job, why.Failures),
+      launches(job) && launchesCard(more),
       job.Meta && Object.keys(job.Meta).length > 0 && card("Meta", pairs(job.Meta)),
     ],
-    logs: tab === "logs" && jobLogs(page, job, launches(job)),
+    logs: tab === "logs" && jobLogs(page, job),
     failures: () => failureCards(more),
     usage: tab === "usage" && usageCard(page, path`job/${id}/usage`, { namespace }),
     versions: () => more.Versions.map((each, at) => versionCard(page, job, each, more.Diffs?.[at])),
     definition: () => [sourceWarning(more), card(`Version ${more.Version}`, source(more.Source))],
-    deployments: () => [deploymentCard(page, deployment), rows()],
+    allocations: () => rows(),
+    deployments: () => [deploymentCard(page, job, deployment), rows()],
     evaluations: () => rows(),
     services: () => card("Service instances", instances(more ?? [])),
   };
@@ -78,12 +94,10 @@ export async function job(page, name, tab) {
       ["Launched by", job.ParentID && link(to.job(job.ParentID, namespace), job.ParentID)],
       ["Links", job.UI?.Links?.map((each) => [outside(each.URL, each.Label || each.URL), " "])],
     ]),
-    tabs(TABS.map((each) => [sentence(each || "overview"), to.job(id, namespace, each), each === tab])),
-    bodies[tab](),
+    tabs(shownTabs.map((each) => [sentence(each || "overview"), to.job(id, namespace, each), each === tab])),
+    (loadedLater ?? bodies[tab])(),
   ];
 }
-
-const launches = (job) => !job.ParentID && (job.Periodic || job.ParameterizedJob);
 
 /** A reason, with its commands set off and its allocation as a link. */
 function marked(line) {
@@ -111,11 +125,12 @@ function whyCard(why) {
     groups.slice(0, GROUPS_MAX).map(reasons));
 }
 
-function deploymentCard(page, deployment) {
+function deploymentCard(page, job, deployment) {
   if (!deployment || ["successful", "cancelled"].includes(deployment.Status)) return null;
   const canaries = ({ DesiredCanaries, PlacedCanaries, Promoted }) =>
     (DesiredCanaries ? `${PlacedCanaries?.length ?? 0} / ${DesiredCanaries}${Promoted ? ", promoted" : ""}` : muted("none"));
   const isActive = deployment.Status !== "failed";
+  const isCurrent = deployment.JobVersion === job.Version && !job.Stop;
   const columns = [
     { title: "Group", cell: (each) => each.name },
     { title: "Healthy", cell: (each) => meter(each.HealthyAllocs, each.DesiredTotal, `${each.HealthyAllocs} / ${each.DesiredTotal}`, "good") },
@@ -127,30 +142,7 @@ function deploymentCard(page, deployment) {
   const groups = Object.entries(deployment.TaskGroups ?? {}).map(([name, each]) => ({ name, ...each }));
   return card([`Deployment of version ${deployment.JobVersion} `, deploymentBadge(deployment.Status)],
     [h("p.note.muted", sentence(deployment.StatusDescription)), table(columns, groups.slice(0, GROUPS_MAX))],
-    isActive && deploymentActions(page, deployment));
-}
-
-function groupsCard(page, job, why) {
-  const states = new Map(why.Groups?.map((each) => [each.Group, each]));
-  const total = (group, name) => sum(group.Tasks.map((task) => task.Resources?.[name] ?? 0));
-  const running = (group) => {
-    if (launches(job)) return muted(`${number(group.Count)} in each launch`);
-    const { Running = 0, Canaries = 0, Desired = group.Count, Missing } = states.get(group.Name) ?? {};
-    return meter(Running - Canaries, Desired, `${number(Running - Canaries)} / ${number(Desired)}`, Missing ? "warn" : "good");
-  };
-  const columns = [
-    { title: "Group", cell: (group) => group.Name },
-    { title: "Running", cell: running },
-    { title: "Tasks", class: "wide text", cell: (group) => group.Tasks.map((task) => [task.Name, muted(` ${task.Driver} `)]) },
-    { title: "CPU", class: "number wide", cell: (group) => (total(group, "Cores") ? plural(total(group, "Cores"), "core") : megahertz(total(group, "CPU"))) },
-    { title: "Memory", class: "number wide", cell: (group) => bytes(total(group, "MemoryMB") * MIB) },
-    !job.Type.startsWith("sys") && !launches(job) && { title: "", class: "number", cell: (group) => scale(page, job, group) },
-  ];
-  const groups = job.TaskGroups;
-  const notes = (why.Groups ?? []).slice(0, GROUPS_MAX).filter((each) => each.Autoscaling)
-    .map((each) => h("p.note.muted", `Autoscaling of ${each.Group}: ${each.Autoscaling}.`));
-  notes.push(...[...why.Waits ?? [], ...why.Notes ?? []].map((text) => h("p.note", text)));
-  return card("Groups", [notes, table(columns, groups.slice(0, GROUPS_MAX))], groups.length > GROUPS_MAX && muted(`${GROUPS_MAX} of ${number(groups.length)}`));
+    isActive ? deploymentActions(page, deployment) : isCurrent && runAgain(page, job));
 }
 
 function launchesCard(jobs) {
@@ -167,7 +159,7 @@ function versionCard(page, job, version, change) {
     `Version ${version.Version} `, isCurrent && badge("pending", "current"), " ", version.Stable && badge("stable"), " ",
     version.VersionTag && h("span.tag", version.VersionTag.Name),
   ];
-  return card(title, change ? diff(change) : empty("This is the oldest version that is kept."),
+  return card(title, [releaseFacts(version), change ? diff(change) : empty("This is the oldest version that is kept.")],
     [muted([ago(version.SubmitTime), version.SubmittedBy && ` by ${version.SubmittedBy}`]), !isCurrent && revert(page, job, version)]);
 }
 

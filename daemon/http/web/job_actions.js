@@ -1,27 +1,27 @@
 // What can be done to a job and its deployment.
 
 import { path, put, remove } from "./api.js";
-import { action } from "./dialog.js";
+import { action, preparedAction } from "./dialog.js";
 import { h } from "./dom.js";
 import { plural, short } from "./format.js";
-import { go, to } from "./page.js";
-import { field } from "./widgets.js";
+import { go, jobName, qualified, to } from "./page.js";
+import { diff, field } from "./widgets.js";
 
 const RESTART_MS = 300_000;
+
+export const groupName = (job, group) => qualified(`${job.ID}/${group.Name}`, job.Namespace);
 
 const change = (job, part, body) => put(path`job/${job.ID}` + part, { namespace: job.Namespace }, body);
 
 export function jobActions(page, job, why) {
-  const stop = (text, purge, consequence) => action(page, text, "Job.Deregister", {
-    title: `${text} ${job.ID}?`, body: h("p", consequence), danger: true,
-    async work() {
-      await remove(path`job/${job.ID}`, { namespace: job.Namespace, purge });
-      if (purge) go(to.page("jobs"));
-      return `${job.ID} was ${purge ? "purged" : "stopped"}.`;
-    },
+  const stop = action(page, "Stop", "Job.Deregister", {
+    title: `Stop ${jobName(job)}?`, danger: true,
+    body: h("p", "All of the job's allocations are stopped. You can start the job again later."),
+    work: () => remove(path`job/${job.ID}`, { namespace: job.Namespace }).then(() => `${jobName(job)} was stopped.`),
   });
-  const edit = !job.ParentID && h("a.button", { href: to.job(job.ID, job.Namespace, "edit") }, "Edit");
-  if (job.Stop) return [edit, start(page, job), stop("Purge", true, "The job and its versions are deleted. This cannot be undone.")];
+  const mayEdit = !job.ParentID && page.may("Job.Register");
+  const edit = mayEdit && h("a.button", { href: to.job(job.ID, job.Namespace, "edit") }, "Edit");
+  if (job.Stop) return [edit, start(page, job), purge(page, job), deleteEverything(page, job)];
   const launches = job.Periodic || job.ParameterizedJob;
   const runs = job.Status === "running" && !["blocked", "pending"].includes(why.Health);
   const isOver = job.Status === "dead" && job.Type !== "service";
@@ -29,24 +29,61 @@ export function jobActions(page, job, why) {
   return [
     edit,
     job.Periodic && !job.ParameterizedJob && action(page, "Launch now", "Periodic.Force", {
-      title: `Launch ${job.ID} now?`, body: h("p", "The job is launched even if an earlier launch is still running. Its schedule stays the same."),
-      work: () => change(job, "/periodic/force").then(() => `${job.ID} was launched.`),
+      title: `Launch ${jobName(job)} now?`, body: h("p", "The job is launched even if an earlier launch is still running. Its schedule stays the same."),
+      work: () => change(job, "/periodic/force").then(() => `${jobName(job)} was launched.`),
     }, "primary"),
     job.ParameterizedJob && !job.Dispatched && dispatch(page, job),
     (runs || hasFailures) && !launches && action(page, "Restart", "Job.Restart", {
-      title: `Restart ${job.ID}?`, work: (_, dialog) => restart(job, dialog),
+      title: `Restart ${jobName(job)}?`, work: (_, dialog) => restart(job, dialog),
       body: h("p", "The job's allocations are restarted in place, one at a time, while the others are available. Failed ones are replaced without their delay. Closing this dialog cancels the remaining restarts."),
     }),
-    stop("Stop", false, "All of the job's allocations are stopped. You can start the job again later."),
+    stop,
+    deleteEverything(page, job),
   ];
 }
 
+const purge = (page, job) => action(page, "Purge", ["Job.Deregister", "purge-job"], {
+  title: `Purge ${jobName(job)}?`, danger: true,
+  body: h("p", "The job and its versions are deleted. Its volumes stay. This cannot be undone."),
+  async work() {
+    await remove(path`job/${job.ID}`, { namespace: job.Namespace, purge: true });
+    go(to.page("jobs"));
+    return `${jobName(job)} was purged.`;
+  },
+});
+
+function deleteEverything(page, job) {
+  const needs = ["HostVolume.PlanPurge", "HostVolume.Get", "Job.Deregister", "purge-job"];
+  const prepare = async () => (await import("./deletion.js")).deletion(page, job);
+  return !job.ParentID && preparedAction(page, "Delete", needs, prepare, "danger");
+}
+
+/** For a job whose deployment has failed. */
+export const runAgain = (page, job) => action(page, "Run again", "Job.Register", {
+  title: `Run ${jobName(job)} again?`,
+  body: h("p", `Version ${job.Version} gets a new deployment, without any change.`),
+  async work() {
+    const { ID, Namespace: namespace, JobModifyIndex } = job;
+    await put(path`encamp/job/${ID}/run-again`, { namespace }, { JobModifyIndex });
+    return `${jobName(job)} is being deployed again.`;
+  },
+}, "primary");
+
+export const launchNow = (page, job, group) => action(page, "Launch now", "Periodic.Force", {
+  title: `Launch ${groupName(job, group)} now?`,
+  body: h("p", "It runs with the current release. Its schedule stays the same."),
+  async work() {
+    await change(job, "/periodic/force", { Group: group.Name });
+    return `${groupName(job, group)} was launched.`;
+  },
+});
+
 function start(page, job) {
-  return action(page, "Start", "Job.Register", {
-    title: `Start ${job.ID}?`, body: h("p", "The job runs again as it was."),
+  return action(page, "Start", "Job.Revert", {
+    title: `Start ${jobName(job)}?`, body: h("p", "The job runs again as it was."),
     async work() {
-      await change(job, "", { Job: { ...job, Stop: false }, EnforceIndex: true, JobModifyIndex: job.JobModifyIndex });
-      return `${job.ID} was started.`;
+      await put(path`encamp/job/${job.ID}/start`, { namespace: job.Namespace });
+      return `${jobName(job)} was started.`;
     },
   }, "primary");
 }
@@ -55,7 +92,7 @@ function dispatch(page, job) {
   const { MetaRequired, MetaOptional, Payload } = job.ParameterizedJob;
   const keys = [...MetaRequired ?? [], ...MetaOptional ?? []];
   return action(page, "Dispatch", "Job.Dispatch", {
-    title: `Dispatch ${job.ID}`,
+    title: `Dispatch ${jobName(job)}`,
     body: [
       keys.map((key, at) => field(key, h("input", { name: `meta${at}`, required: MetaRequired?.includes(key) }))),
       Payload !== "forbidden" && field("Payload", h("textarea.mono", { name: "payload", rows: 4, required: Payload === "required" })),
@@ -64,7 +101,7 @@ function dispatch(page, job) {
       const Meta = Object.fromEntries(keys.map((key, at) => [key, values[`meta${at}`]]).filter(([, value]) => value));
       const bytes = Array.from(new TextEncoder().encode(values.payload ?? ""), (each) => String.fromCharCode(each));
       const { DispatchedJobID } = await change(job, "/dispatch", { JobID: job.ID, Meta, Payload: btoa(bytes.join("")) });
-      return `${DispatchedJobID} was dispatched.`;
+      return `${qualified(DispatchedJobID, job.Namespace)} was dispatched.`;
     },
   }, "primary");
 }
@@ -88,50 +125,58 @@ async function restart(job, { signal, report }) {
     }
     report(step.Waiting || `Restarting ${restarted} of ${step.Total}…`);
   } while (step.Cursor && !signal.aborted);
-  if (step.Cursor) return `${restarted} of ${plural(step.Total, "allocation")} were restarted.`;
-  return [`Restarted ${plural(restarted, "allocation")}.`, ...warnings].join(" ");
+  if (step.Cursor) return `${restarted} of ${plural(step.Total, "allocation")} of ${jobName(job)} were restarted.`;
+  return [`Restarted ${plural(restarted, "allocation")} of ${jobName(job)}.`, ...warnings].join(" ");
 }
 
 export function scale(page, job, group) {
   const limits = { min: group.Scaling?.Min ?? 0, max: group.Scaling?.Max };
   return action(page, "Scale", "Job.Scale", {
-    title: `Scale the group ${group.Name}`,
+    title: `Scale ${groupName(job, group)}`,
     body: field("Count", h("input", { type: "number", name: "count", required: true, value: group.Count, ...limits })),
     async work({ count }) {
       await change(job, "/scale", { Count: Number(count), Target: { Group: group.Name }, Message: "scaled on the web UI" });
-      return `${group.Name} was scaled to ${count}.`;
+      return `${groupName(job, group)} was scaled to ${count}.`;
     },
   });
 }
 
 export function revert(page, job, { Version }) {
-  return action(page, "Revert", "Job.Revert", {
-    title: `Revert ${job.ID} to version ${Version}?`, body: h("p", "That version is deployed again, as a new version."),
-    async work() {
-      await change(job, "/revert", { JobID: job.ID, JobVersion: Version, EnforcePriorVersion: job.Version });
-      go(to.job(job.ID, job.Namespace));
-      return `${job.ID} was reverted to version ${Version}.`;
-    },
+  return preparedAction(page, "Revert", "Job.Revert", async () => {
+    const query = { namespace: job.Namespace, diffs: true, diff_version: job.Version };
+    const { Versions, Diffs } = await page.get(path`job/${job.ID}/versions`, query);
+    const changes = Diffs[Versions.findIndex((version) => version.Version === Version)];
+    if (!changes) throw new Error(`Version ${Version} is no longer kept.`);
+    return {
+      title: `Revert ${jobName(job)} to version ${Version}?`, isWide: true,
+      body: [h("p", "That version is deployed again, as a new version."), diff(changes, { isBrief: true })],
+      async work() {
+        await change(job, "/revert", { JobID: job.ID, JobVersion: Version, EnforcePriorVersion: job.Version });
+        go(to.job(job.ID, job.Namespace));
+        return `${jobName(job)} was reverted to version ${Version}.`;
+      },
+    };
   });
 }
 
 export function deploymentActions(page, { ID, JobID, Namespace, TaskGroups, Status }) {
+  const name = qualified(JobID, Namespace);
   const work = (verb, body, done) => async () => {
     await put(path`deployment/${verb}/${ID}`, { namespace: Namespace }, { DeploymentID: ID, ...body });
-    return `The deployment was ${done}.`;
+    return `The deployment of ${name} was ${done}.`;
   };
   const isPaused = Status === "paused";
   return [
     Object.values(TaskGroups ?? {}).some((each) => each.DesiredCanaries && !each.Promoted) && action(page, "Promote", "Deployment.Promote", {
-      title: `Promote the canaries of ${JobID}?`, body: h("p", "The new version then replaces the remaining allocations."),
+      title: `Promote the canaries of ${name}?`, body: h("p", "The new version then replaces the remaining allocations."),
       work: work("promote", { All: true }, "promoted"),
     }, "primary"),
     action(page, isPaused ? "Resume" : "Pause", "Deployment.Pause", {
-      title: `${isPaused ? "Resume" : "Pause"} the deployment of ${JobID}?`,
+      title: `${isPaused ? "Resume" : "Pause"} the deployment of ${name}?`,
       work: work("pause", { Pause: !isPaused }, isPaused ? "resumed" : "paused"),
     }),
     action(page, "Fail", "Deployment.Fail", {
-      title: `Fail the deployment of ${JobID}?`, danger: true, work: work("fail", {}, "failed"),
+      title: `Fail the deployment of ${name}?`, danger: true, work: work("fail", {}, "failed"),
       body: h("p", "The deployment ends. With auto_revert, the job returns to its last stable version."),
     }),
   ];

@@ -8,9 +8,17 @@ export const session = { hasAcls: false, token: null, namespaces: [], regions: [
 /** The namespace of a form or URL that names none. */
 export const usualNamespace = () => (session.namespaces.includes("default") ? "default" : session.namespaces[0] ?? "default");
 
+/** A name as the command takes it, and as questions and messages show it: `web@shop`. */
+export const qualified = (name, namespace) => (namespace === "default" ? name : `${name}@${namespace}`);
+export const jobName = (job) => qualified(job.ID, job.Namespace);
+
+// the agent fills this in
+const ISOLATING_DRIVERS = [];
+
 /** Some answers change with the time alone, and some tokens may not read events. */
 const REFRESH_MS = 10_000;
 const PACE_MS = 300;
+const PROGRESS_MS = 1000;
 
 export function go(url, { replace = false } = {}) {
   history[replace ? "replaceState" : "pushState"](null, "", url);
@@ -76,9 +84,23 @@ export class Page {
     return get(route, query, { signal: this.signal });
   }
 
-  async askRights(namespace, name) {
-    const answer = session.hasAcls ? await optional(this.get("acl/check", { namespace, name })) : null;
-    this.#verdicts = new Map(answer?.Verdicts?.map((each) => [each.Operation, each]));
+  /** Asks about all operations, and about `capabilities` that some of them need in addition. */
+  async askRights(namespace, name, capabilities = []) {
+    if (!session.hasAcls) return;
+    const check = (operation) => optional(this.get("acl/check", { namespace, name, operation }));
+    const answers = await Promise.all(["", ...capabilities].map(check));
+    const verdicts = answers.flatMap((answer) => answer?.Verdicts ?? []);
+    this.#verdicts = new Map(verdicts.map((verdict) => [verdict.Operation, verdict]));
+  }
+
+  /** Whether the token may call all of these operations, or has these capabilities. */
+  may(...operations) {
+    return !operations.some((operation) => this.refusal(operation));
+  }
+
+  /** Whether it may run commands in a task. `askRights` must have asked about `alloc-node-exec`. */
+  mayExec(task) {
+    return this.may("Allocations.Exec") && (ISOLATING_DRIVERS.includes(task?.Driver) || this.may("alloc-node-exec"));
   }
 
   /** Why the token may not call an operation; "" if it may. The servers decide in any case. */
@@ -113,6 +135,12 @@ export class Page {
         await sleep(Math.min(Math.max(PACE_MS, (performance.now() - began) / share), REFRESH_MS), this.signal);
       }
     })();
+  }
+
+  /** For work that has no events: `watch` reads more often while `isBusy()`. */
+  followProgress(isBusy) {
+    const timer = setInterval(() => isBusy() && this.refresh(), PROGRESS_MS);
+    this.signal.addEventListener("abort", () => clearInterval(timer));
   }
 
   /** Calls `work` repeatedly, for measurements, of which there are no events. */

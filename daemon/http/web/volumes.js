@@ -4,11 +4,10 @@ import { path, put } from "./api.js";
 import { action } from "./dialog.js";
 import { h } from "./dom.js";
 import { bytes, date, number, plural, sentence, short } from "./format.js";
-import { to } from "./page.js";
+import { qualified, to } from "./page.js";
 import { ago, badge, card, facts, field, heading, link, mono, muted, notice, table } from "./widgets.js";
 
 const SHOWN_MAX = 1000;
-const PROGRESS_MS = 1000;
 const STEPS = {
   "copy": "copying the data",
   "sync": "copying the last changes",
@@ -29,7 +28,7 @@ const stepOf = (volume) => volume.Operation?.Steps?.[0];
 const nodeName = (summary) => summary.NodeName || short(summary.Volume.NodeID);
 const taken = (snapshot) => date(snapshot.Time).toLocaleString();
 
-function lastBackup(summary) {
+export function lastBackup(summary) {
   if (summary.LastBackup) return ago(summary.LastBackup);
   return summary.Volume.Backup ? "never" : muted("not set up");
 }
@@ -50,19 +49,13 @@ const COLUMNS = [
   { title: "Snapshots", class: "wide number", cell: (each) => number(each.Snapshots) },
 ];
 
-/** Volumes have no events, so the page reads more often while `isBusy()`. */
-function followProgress(page, isBusy) {
-  const timer = setInterval(() => isBusy() && page.refresh(), PROGRESS_MS);
-  page.signal.addEventListener("abort", () => clearInterval(timer));
-}
-
 export async function volumes(page) {
   page.title = "Volumes";
   let rows;
   await page.watch([], "", async () => {
     rows = (await page.get("volumes/summaries", { namespace: "*", per_page: SHOWN_MAX })).Summaries ?? [];
   });
-  followProgress(page, () => rows.some((each) => stepOf(each.Volume)));
+  page.followProgress(() => rows.some((each) => stepOf(each.Volume)));
   return () => [
     heading("Volumes"),
     card((rows.length < SHOWN_MAX ? "" : "The first ") + plural(rows.length, "dynamic host volume"), table([
@@ -80,7 +73,9 @@ async function change(volume, verb, body, message) {
   return message;
 }
 
-const withCompanions = (volume) => `${[volume.Name, ...volume.BackedUpWith].join(", ")} on node ${volume.NodeName}`;
+const volumeName = (volume) => qualified(volume.Name, volume.Namespace);
+const withCompanions = (volume) =>
+  `${[volumeName(volume), ...volume.BackedUpWith].join(", ")} on node ${volume.NodeName}`;
 
 const backUp = (page, volume) => action(page, "Back up", "HostVolume.Backup", {
   title: `Back up ${withCompanions(volume)}?`,
@@ -98,7 +93,7 @@ const restore = (page, volume, snapshot) => action(page, "Restore", "HostVolume.
 });
 
 const move = (page, volume) => action(page, "Move", "HostVolume.Move", {
-  title: `Move ${volume.Name} from node ${volume.NodeName}?`,
+  title: `Move ${volumeName(volume)} from node ${volume.NodeName}?`,
   body: [
     h("p", "Its jobs and their other volumes move with it. The tasks stop while the last changes are copied."),
     field("New node", h("input", { name: "node" }), "A name or an id. Leave it empty for any suitable node."),
@@ -109,7 +104,7 @@ const move = (page, volume) => action(page, "Move", "HostVolume.Move", {
 function cancel(page, volume) {
   const kind = volume.Operation.Kind;
   return action(page, `Stop ${kind}`, "HostVolume.Cancel", {
-    title: `Stop the ${kind} of ${volume.Name}?`,
+    title: `Stop the ${kind} of ${volumeName(volume)}?`,
     body: h("p", "The jobs continue with the data that they had."),
     work: () => change(volume, "cancel", {}, `The ${kind} was cancelled.`),
   });
@@ -178,7 +173,7 @@ export async function volume(page, scoped) {
     backups = repositories;
   });
   page.title = volume.Name;
-  followProgress(page, () => stepOf(volume));
+  page.followProgress(() => stepOf(volume));
   return () => [
     heading(volume.Name, {
       crumbs: [link(to.page("volumes"), "Volumes")], status: badge(volume.State), note: sentence(volume.StateDescription), actions: actions(page, volume),

@@ -11,6 +11,9 @@ export const badge = (status, text = status) => h("span.badge", { class: tone(st
 export const tags = (words) => words.map((each) => h("span.tag", each));
 export const notice = (kind, ...text) => h(".notice", { class: kind, role: kind.startsWith("bad") ? "alert" : null }, text);
 
+/** A message of the servers, with its commands set off. */
+export const marked = (text) => text.split(/`([^`]+)`/).map((part, at) => (at % 2 ? h("code", part) : part));
+
 export function ago(time) {
   return time ? h("time", { title: date(time).toLocaleString() }, relative(time)) : "";
 }
@@ -107,8 +110,8 @@ export function gauge(title, value, limit, format, noun = "reserved") {
     : [h("p", h("b", format(value)), muted(` of ${format(limit)} ${noun}`)), meter(value, limit)]);
 }
 
-/** A job's difference from another version, as the API gives it. */
-export function diff(job) {
+/** A job's difference from another version, as the API gives it. `isBrief` only names what comes or goes as a whole. */
+export function diff(job, { isBrief = false } = {}) {
   const lines = [];
   const add = (type, depth, text, notes) => lines.push(
     h("div", { class: type.toLowerCase() }, { Added: "+ ", Deleted: "- ", Edited: "~ " }[type], "  ".repeat(depth), text,
@@ -116,6 +119,7 @@ export function diff(job) {
   const walk = (part, label, depth) => {
     if (part.Type === "None") return;
     add(part.Type, depth, label, part.Annotations);
+    if (isBrief && part.Type !== "Edited") return;
     for (const { Type, Name, Old, New, Annotations } of part.Fields ?? []) {
       const value = { Added: New, Deleted: Old, Edited: [h("del", Old), " → ", h("ins", New)] }[Type];
       if (Type !== "None") add(Type, depth + 1, [`${Name}: `, value], Annotations);

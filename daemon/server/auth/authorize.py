@@ -8,13 +8,11 @@ from typing import Any
 from daemon.api.access import Capable, Filtered, InNamespace, OnNamed, OnVariable, Role, Target
 from daemon.api.rights import Rights, variable_name
 from daemon.api.runs import ALLOC_ATTACH
+from daemon.model.capabilities import ISOLATING_DRIVERS
 from daemon.model.job import Job, Task
 from daemon.rpc.dispatch import Call
 from daemon.server.queries import find, find_job, namespace_of
 from daemon.state.state import State
-
-#: drivers that keep a command of `alloc exec` away from the node's files.
-_ISOLATING = ("exec", "java", "docker", "podman")
 
 
 def find_and_authorize(state: State, request: Any, call: Call) -> None:
@@ -84,7 +82,7 @@ def _authorize_in_namespace(state: State, request: Any, call: Call, needs: InNam
 def require_exec(task: Task, namespace: str, call: Call) -> None:
     """Raises PermissionDenied, unless the caller may run commands in such a task."""
     call.require("alloc-exec", namespace)
-    if task.driver not in _ISOLATING:
+    if task.driver not in ISOLATING_DRIVERS:
         call.require("alloc-node-exec", namespace)
 
 
@@ -108,7 +106,7 @@ def _is_isolated(state: State, request: Any, call: Call) -> bool:
     job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
     group = job.group(alloc.task_group) if job is not None else None
     return group is not None and all(
-        task.driver in _ISOLATING for task in group.tasks if request.task in ("", task.name)
+        task.driver in ISOLATING_DRIVERS for task in group.tasks if request.task in ("", task.name)
     )
 
 

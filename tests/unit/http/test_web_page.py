@@ -66,6 +66,8 @@ async def test_every_view_is_small_and_its_files_are_sent_once(kit):
         answer = await http.send("GET", path, headers={"accept-encoding": "gzip"})
         if file.name == "format.js":
             assert b'["reverted","warn"]' in gzip.decompress(answer.body)
+        elif file.name == "page.js":
+            assert b'ISOLATING_DRIVERS = ["exec",' in gzip.decompress(answer.body)
         elif file.name != "resources.js":
             assert gzip.decompress(answer.body) == file.read_bytes(), "only those are generated"
         sizes[file.name] = len(answer.body)

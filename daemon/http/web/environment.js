@@ -1,0 +1,119 @@
+// The encrypted environment of a job, as with `encamp env`.
+
+import { path, put } from "./api.js";
+import { action, toast } from "./dialog.js";
+import { h } from "./dom.js";
+import { sentence } from "./format.js";
+import { groupName } from "./job_actions.js";
+import { jobName, to } from "./page.js";
+import { button, card, field, link, marked, mono, muted, notice, table } from "./widgets.js";
+
+const READ_MS = 1500;
+const VERBATIM = { autocapitalize: "off", spellcheck: "false" };
+
+function origin({ HidesFile, IsOverride }) {
+  if (HidesFile) return "set here, over the file";
+  return IsOverride ? "set here" : "file";
+}
+
+const ownGroup = (entry) => (entry.IsForGroup ? entry.Group : "");
+
+/** Groups with the same entry share a row. */
+function merged(entries) {
+  const key = (entry) => JSON.stringify([entry.Name, origin(entry), entry.Value, ownGroup(entry)]);
+  const alike = Map.groupBy(entries, key);
+  return [...alike.values()].map((same) => ({ ...same[0], groups: [...new Set(same.map((entry) => entry.Group))] }));
+}
+
+export async function environment(page, current) {
+  const { ID: id, Namespace: namespace } = current();
+  const route = path`job/${id}/env`;
+  const nameOf = (group) => (group ? groupName(current(), { Name: group }) : jobName(current()));
+  let entries, revealed, rollout;
+
+  /** The URL names the last change, so that its result survives a reload. */
+  async function readRollout() {
+    const [version, names] = [page.query("version"), page.query("changed")];
+    if (!version) return null;
+    const deployments = await page.get(path`job/${id}/deployments`, { namespace });
+    const deployment = deployments.find((candidate) => candidate.JobVersion === Number(version));
+    if (deployment?.Status === "successful") return notice("good", `The change of ${names} is rolled out.`);
+    if (!deployment) return notice("busy", `The change of ${names} is stored as version ${version}.`);
+    const description = marked(`${sentence(deployment.StatusDescription)}.`);
+    const isOver = ["failed", "cancelled"].includes(deployment.Status);
+    if (!isOver) return notice("busy", `The change of ${names} is being rolled out. `, description);
+    const { Fate } = await page.get(path`encamp/job/${id}/env-fate`, { namespace, version, names });
+    const failures = link(to.job(id, namespace, "failures"), "Failures");
+    return notice("bad", h("p", h("b", Fate)), h("p", description, " ", failures));
+  }
+
+  async function load() {
+    [entries, rollout] = await Promise.all([page.get(route, { namespace }), readRollout()]);
+    // each reveal is a line in the audit log, so it is never repeated unasked
+    if (current().Version > revealed?.version) revealed = null;
+  }
+
+  async function reveal() {
+    try {
+      const { Version: version } = await page.get(path`job/${id}`, { namespace });
+      revealed = { ...(await put(`${route}/reveal`, { namespace })), version };
+    } catch (error) {
+      toast(sentence(error.message));
+    }
+    page.draw();
+  }
+
+  async function change(name, Group, wish) {
+    const answer = await put(route, { namespace }, { Group, ...wish });
+    const target = nameOf(Group);
+    if (!answer.IsChanged) return `Nothing was changed: ${target} has this already.`;
+    [revealed, rollout] = [null, null];
+    page.setQuery({ version: answer.Version, changed: name });
+    return [`${name} was ${wish.Unset ? "unset" : "set"} for ${target}.`, ...answer.Warnings ?? []].join(" ");
+  }
+
+  function scope(row) {
+    const groups = current().TaskGroups.map((group) => group.Name);
+    const isOfOneFile = row && !row.IsOverride && row.groups.length === 1;
+    const usual = row?.IsForGroup || isOfOneFile ? row.Group : "";
+    const option = (value, text) => h("option", { value, selected: value === usual }, text);
+    const options = [option("", "The whole job"), groups.map((name) => option(name, name))];
+    return field("For", h("select", { name: "group" }, options),
+      "For the whole job, the services with an env_file get it; all, if none has one.");
+  }
+
+  const set = (text, row) => action(page, text, "Env.Change", {
+    title: `Set ${row?.Name ?? "a variable"} for ${jobName(current())}`, verb: "Set",
+    body: [
+      field("Name", h("input.mono", { name: "name", value: row?.Name, required: true, readonly: !!row, ...VERBATIM })),
+      field("Value", h("textarea.mono", { name: "value", rows: 3, autofocus: !!row, ...VERBATIM })),
+      scope(row),
+      h("p", "The services are replaced with the new value. If they fail with it, the old value returns."),
+    ],
+    work: ({ name, value, group }) => change(name.trim(), group, { Values: { [name.trim()]: value } }),
+  }, row ? null : "primary");
+
+  const unset = (row) => action(page, "Unset", "Env.Change", {
+    title: `Unset ${row.Name} for ${nameOf(ownGroup(row))}?`, danger: true,
+    body: h("p", "The services are replaced. Where the job's file has a value, that applies again."),
+    work: () => change(row.Name, ownGroup(row), { Unset: [row.Name] }),
+  });
+
+  await load();
+  page.every(READ_MS, load);
+  const hide = () => ((revealed = null), page.draw());
+  const toggle = () => (revealed ? button("Hide values", hide) : button("Show values", reveal));
+  const columns = [
+    { title: "Name", cell: (row) => mono(row.Name) },
+    { title: "Value", class: "text", cell: (row) => (row.Value == null ? muted("••••••") : mono(row.Value)) },
+    { title: "Services", class: "text", cell: (row) => row.groups.join(", ") },
+    { title: "From", class: "wide", cell: origin },
+    { title: "", cell: (row) => h(".actions", set("Change", row), row.IsOverride && unset(row)) },
+  ];
+  const nothing = "There are no encrypted values. Plain ones are in the job's definition.";
+  return () => {
+    const rows = merged((revealed ?? entries).Entries ?? []);
+    const buttons = [rows.length > 0 && page.may("Env.Reveal", "Variables.Read") && toggle(), set("Set a variable")];
+    return [rollout, card("Encrypted environment", h(".with-buttons", table(columns, rows, nothing)), buttons)];
+  };
+}
