@@ -1,4 +1,4 @@
-"""Takes pictures of the web page. `python -m contrib.pictures.web` takes that of the README."""
+"""Takes pictures of the web page. `python -m contrib.pictures.web` takes those of the documentation, as root."""
 
 from __future__ import annotations
 
@@ -11,7 +11,9 @@ from PIL import Image
 
 from contrib.pictures.small_cluster import Site, small_cluster
 from tests import ROOT
+from tests.support.blog import blog_site
 from tests.support.browser import chromium
+from tests.support.own_network import own_network
 
 #: name -> the width, and the colour scheme.
 STYLES = {"light": (1280, "light"), "dark": (1280, "dark"), "phone": (390, "light")}
@@ -28,7 +30,17 @@ VIEWS = {
     "job-parameterized": ("jobs/export@default",),
     **{
         f"job-{tab}": (f"{_JOB}/{tab}",)
-        for tab in ("usage", "versions", "definition", "deployments", "evaluations", "services")
+        for tab in (
+            "environment",
+            "once",
+            "allocations",
+            "usage",
+            "versions",
+            "definition",
+            "deployments",
+            "evaluations",
+            "services",
+        )
     },
     "run": ("jobs/run",),
     "plan": (f"{_JOB}/edit", "Plan"),
@@ -45,11 +57,11 @@ VIEWS = {
     "account": ("settings/tokens",),
     "not-found": ("nothing",),
     "dialog-keys": ("", "Keys"),
-    **{f"dialog-{verb.lower()}": (_JOB, verb) for verb in ("Stop", "Restart", "Scale", "Promote")},
+    **{f"dialog-{verb.lower()}": (_JOB, verb) for verb in ("Stop", "Restart", "Scale", "Promote", "Delete")},
     "dialog-dispatch": ("jobs/export@default", "Dispatch"),
     "dialog-revert": (f"{_JOB}/versions", "Revert"),
     "dialog-drain": ("clients/{NodeID}", "Drain"),
-    "dialog-delete": (_VARIABLE, "Delete"),
+    "dialog-delete-variable": (_VARIABLE, "Delete"),
 }
 
 
@@ -96,14 +108,35 @@ def _in_all_styles(page: Any, directory: Path, name: str) -> None:
     page.set_viewport_size({"width": 1280, "height": 800})
 
 
+def _take_application(directory: Path) -> Path:
+    """The page of a Compose project after two releases, a backup and a rehearsal."""
+    picture = directory / "application.png"
+    with own_network(), blog_site(directory) as blog, chromium() as browser:
+        agent = blog.agent
+        for greeting in ("hello", "howdy"):
+            blog.deploy(greeting)
+        where = ("-token", agent.token, "-namespace", "shop")
+        agent.run("volume", "backup", *where, "shop-blog-data")
+        agent.run("job", "rehearse", *where, "shop-blog", limit_s=180)
+        page = browser.new_page(viewport={"width": 1280, "height": 936})
+        page.goto(agent.run("ui", "-show-url", *where, "shop-blog").stdout.strip())
+        page.get_by_text("passed").wait_for()
+        page.screenshot(path=picture)
+    return picture
+
+
+def _publish(picture: Path, name: str) -> None:
+    """With few colours, to keep the file small."""
+    image = Image.open(picture).quantize(256, Image.Quantize.MAXCOVERAGE, kmeans=3)
+    image.save(ROOT / f"docs/images/web-{name}.png", optimize=True)
+
+
 def main() -> None:
-    """The overview, with few colours to keep the file small."""
-    with small_cluster() as site, tempfile.TemporaryDirectory() as top:
-        take(site, Path(top), "^overview$")
-        image = Image.open(Path(top, "light-overview.png")).quantize(
-            256, Image.Quantize.MAXCOVERAGE, kmeans=3
-        )
-        image.save(ROOT / "docs/images/web-overview.png", optimize=True)
+    with tempfile.TemporaryDirectory() as top:
+        with small_cluster() as site:
+            take(site, Path(top), "^overview$")
+        _publish(Path(top, "light-overview.png"), "overview")
+        _publish(_take_application(Path(top)), "application")
 
 
 if __name__ == "__main__":
