@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from daemon.api.rehearsals import REHEARSAL_CANCEL, REHEARSAL_LIST, REHEARSE
-from daemon.cli import complete, connect, job_file
+from daemon.cli import complete, connect, job_file, resolve
 from daemon.cli.console import Console
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, json_option, option, settings_of
@@ -78,7 +78,8 @@ def rehearse(
     if not file and (any(given.values()) or wishes["pull"]):
         raise InvalidInput("the options for files and images need -file")
     loaded = job_file.load(console, settings, file=file, **given) if file else None
-    with connect.session(settings, console) as session:
+    with connect.session(settings, console) as connected:
+        session, job_id = resolve.in_namespace(connected, job_id)
         upgrade = None
         if loaded is not None:
             from daemon.cli.rehearsed_upgrade import prepare_upgrade

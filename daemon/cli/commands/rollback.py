@@ -67,6 +67,7 @@ def rollback(
     """
     if (snapshot and not with_data) or (with_data and detach):
         raise InvalidInput("-snapshot needs -with-data, and that cannot be combined with -detach")
+    session, job = resolve.in_namespace(session, job)
     stub = resolve.job(session, job)
     if stub.id != job:
         raise NotFound(

@@ -16,7 +16,7 @@ from daemon.api import volume_data as api
 from daemon.api.backups import BACKUP_PASSWORD, REPOSITORY_LIST
 from daemon.api.private_network import ASKING_NODES_S, NETWORK_STATUS
 from daemon.api.volumes import VOLUME_GET, VOLUME_SUMMARIES, VolumeSummary
-from daemon.cli import complete
+from daemon.cli import complete, resolve
 from daemon.cli.following.volume_follow import follow
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.last_starts import rehearsed_starts
@@ -53,6 +53,7 @@ def backup(session: Session, volume: str, job: str, detach: bool) -> None:
     if bool(volume) == bool(job):
         raise InvalidInput("specify either a volume or -job")
     if job:
+        session, job = resolve.in_namespace(session, job)
         back_up_job(session, job, session.namespace, detach=detach)
         return
     session.call(api.VOLUME_BACKUP, id=volume)
@@ -184,6 +185,7 @@ def restore(
     """
     if [bool(volume), bool(job), lost].count(True) != 1:
         raise InvalidInput("specify either a volume, -job or -lost")
+    session, job = resolve.in_namespace(session, job)
     path, folder, yes = options.pop("path"), options.pop("folder"), options.pop("yes")
     if path or folder:
         _fetch_file(session, volume, path, folder or Path(), options)

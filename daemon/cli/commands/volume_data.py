@@ -8,7 +8,7 @@ import click
 
 from daemon.api import volume_data as api
 from daemon.api.volumes import VOLUME_GET
-from daemon.cli import complete
+from daemon.cli import complete, resolve
 from daemon.cli.following.volume_follow import await_node, follow
 from daemon.cli.framework import command, option
 from daemon.cli.session import Session
@@ -71,6 +71,7 @@ def release(session: Session, job: str, volume: str, host_paths: bool) -> None:
     node."""
     if bool(volume) == host_paths:
         raise InvalidInput("specify either the name of a volume or -host-paths")
+    session, job = resolve.in_namespace(session, job)
     session.call(api.VOLUME_RELEASE, job_id=job, volume=volume)
     what = f'volume "{volume}"' if volume else "its host paths"
     session.console.line(f'Job "{job}" may now start without the data in {what}. No data was deleted.')

@@ -15,7 +15,7 @@ from daemon.api.csi import CSI_GET, CSI_LIST, CSIVolumeResponse
 from daemon.api.nodes import NODE_GET
 from daemon.api.volume_data import VOLUME_RESTORE
 from daemon.api.volumes import VOLUME_DELETE, VOLUME_GET, VOLUME_LIST, VOLUME_PUT
-from daemon.cli import complete
+from daemon.cli import complete, resolve
 from daemon.cli.commands import csi
 from daemon.cli.following.volume_follow import await_node, follow
 from daemon.cli.framework import command, json_option, option, verbose_option
@@ -340,6 +340,7 @@ def delete(
     if superseded:
         from daemon.cli.superseded_volumes import delete_superseded
 
+        session, job = resolve.in_namespace(session, job)
         delete_superseded(session, volume, job, force=force, yes=yes)
         return
     if job or not volume:
