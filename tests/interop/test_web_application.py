@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+import subprocess
 
 import pytest
 
@@ -16,7 +17,7 @@ from tests.interop.test_web_page import (
     team_token,
     with_acls,
 )
-from tests.support.blog import DB_IMAGE, PROGRAMS, blog_site
+from tests.support.blog import APP_IMAGE, DB_IMAGE, PROGRAMS, blog_site
 from tests.support.harness import wait_for
 from tests.support.jobs import service
 
@@ -306,3 +307,24 @@ def test_the_first_week_of_a_compose_project(blog, page):
     follow(page, "Volumes")
     shows(page, "There are no dynamic host volumes")
     assert json.loads(admin(agent, "job", "inspect", "-namespace", "data", "-json", "shop-blog"))
+
+
+@pytest.mark.long
+@pytest.mark.root
+@pytest.mark.timeout(600)
+def test_a_rollback_to_an_image_that_is_gone_changes_nothing(blog, page, tmp_path):
+    page.expect.set_options(timeout=90_000)
+    agent, docker = blog.agent, ["docker", "-H", blog.endpoint]
+    blog.deploy("hello")
+    old_image = subprocess.check_output([*docker, "images", "-q", APP_IMAGE], text=True).strip()
+    blog.publish(APP_IMAGE, "two")
+    agent.run("deploy", "-token", agent.token, "-namespace", "shop", "-pull", str(blog.folder), limit_s=180)
+    remove = [*docker, "rmi", "-f", old_image]
+    wait_for("the old containers to end", lambda: subprocess.run(remove, check=False).returncode == 0, 60)
+    shutil.rmtree(tmp_path / "registry")
+    sign_in(agent, page, agent.token, "jobs/shop-blog@shop")
+    press(page, "Roll back")
+    page.get_by_role("dialog").get_by_role("button", name="Roll back").click()
+    shows(page, "was not updated, because the image of", "dialog [role=alert]")
+    assert json.loads(admin(agent, "job", "inspect", "shop-blog@shop"))["Job"]["Version"] == 1
+    assert blog.greeting() == "hello"

@@ -90,7 +90,7 @@ def test_the_editor_asks_before_it_drops_the_values_of_a_file(cluster, page):
     shows(page, "db.prod → localhost", "dialog")
     assert "db.prod" in cluster.admin("job inspect -namespace shop pay")
     page.get_by_role("dialog").get_by_role("button", name="Run").click()
-    shows(page, "pay was submitted", "#toasts")
+    shows(page, "pay@shop was submitted", "#toasts")
     assert "db.prod" not in cluster.admin("job inspect -namespace shop pay")
 
 

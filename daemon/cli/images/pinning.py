@@ -12,18 +12,18 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from daemon.api import prefetch
 from daemon.api.pins import IMAGE_PREPARE, ImageHost, ImageProgress, ImageWish, TaskImage
+from daemon.api.prefetch import AWAY
 from daemon.cli.meter import Meter
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.model.base import decode
-from daemon.model.errors import DeadlineExceeded, InvalidInput, NotFound, NotLeader, Unavailable
+from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.job import Job, Task
 from daemon.model.pins import ImagePin
 from plugins.docker_driver.units import DEFAULT_TAG, split_image
 from plugins.images import UPLOAD_SCHEME
-
-_AWAY = (Unavailable, NotFound, NotLeader, DeadlineExceeded)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -76,11 +76,7 @@ class Pinner:
         )
 
     def refusal(self, known: TaskImage, error: NoImage) -> InvalidInput:
-        outcome = "updated" if known.running_hosts else "submitted"
-        return InvalidInput(
-            f'the job "{self._job.id}" was not {outcome}, because the image of "{known.task}" is not available: '
-            f"{error}"
-        )
+        return prefetch.refusal(self._job, known, str(error))
 
     def _task(self, known: TaskImage) -> Task:
         task = self._job.task(known.group, known.task)
@@ -139,7 +135,7 @@ class Pinner:
                 self._ask(known, node_id, ImageWish(task=known.task, alloc_id=alloc_id))
                 for node_id, alloc_id in known.containers
             ]
-        except (NoImage, *_AWAY) as error:
+        except (NoImage, *AWAY) as error:
             self._warn(f'the image that "{known.task}" runs is unknown: {error}')
             return None
         if (pin := _common(pins)) is None:
@@ -156,7 +152,7 @@ class Pinner:
         host = known.hosts[0]
         try:
             local = self._look_up(known, host, "never")
-        except (NoImage, *_AWAY):
+        except (NoImage, *AWAY):
             return current
         if current.is_same_image(local):
             return current
@@ -183,7 +179,7 @@ class Pinner:
                 problem = problem or error
                 if known.running_hosts or policy == "always":
                     break
-            except _AWAY as error:
+            except AWAY as error:
                 why = error.message
             else:
                 return pin if pin.digest else self._confirmed(known, pin)
@@ -199,7 +195,7 @@ class Pinner:
         """An image from no registry was loaded or built on each node, so the nodes may have different ones."""
         pins = [pin]
         for host in known.hosts[: known.running_hosts or None]:
-            with suppress(NoImage, *_AWAY):
+            with suppress(NoImage, *AWAY):
                 pins.append(self._look_up(known, host, "never"))
         if (common := _common(pins)) is None:
             self._warn(
@@ -219,23 +215,16 @@ class Pinner:
 
         Raises: NoImage.
         """
-        # an image from the node's own engine must get encamp's tag before its name moves
-        is_local = not (pin.digest or pin.upload)
-        for host in known.hosts[: known.running_hosts or int(is_local and not pin.node_id)]:
-            if pin.was_running or any(
-                (host.id, content) in self._present for content in pin.contents.values()
-            ):
-                continue
-            if pin.upload and host.arch not in pin.contents:
+        for host in prefetch.hosts_to_fetch(known, pin):
+            if any((host.id, content) in self._present for content in pin.contents.values()):
                 continue
             try:
                 self._ask(known, host.id, ImageWish(task=known.task, pin=pin))
-            except _AWAY as error:
-                # an update must stay possible while a node is away
+            except AWAY as error:
                 self._warn(f"the image {pin.image} was not pulled ahead of the update: {error.message}")
 
     def _ask(self, known: TaskImage, node_id: str, wish: ImageWish) -> ImagePin:
-        """Raises: NoImage, and the errors of `_AWAY`."""
+        """Raises: NoImage, and the errors of `AWAY`."""
         session, name = self._session, self._task(known).pinnable_image
         request = {"job": self._job, "group": known.group, "node_id": node_id, "wish": wish}
         message = ""

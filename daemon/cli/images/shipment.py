@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from daemon.api.pins import IMAGE_HOSTS, ImageHostsResponse, TaskImage
+from daemon.api.prefetch import HOSTS_S, pins_of_revert
 from daemon.cli.images.pinning import NoImage, Pinner, PinRules
 from daemon.cli.session import Session
 from daemon.compose.build import Build, registry_of
@@ -23,8 +24,6 @@ from plugins.images import UPLOAD_SCHEME
 if TYPE_CHECKING:
     from daemon.cli.images.building import Built, UserEngine
     from daemon.compose.storage import Needs
-
-_HOSTS_S = 30.0
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -209,7 +208,7 @@ class Shipment:
 def ask_hosts(session: Session, job: Job, engine: str = "") -> ImageHostsResponse:
     """Servers that are too old cannot pin."""
     try:
-        return session.call(IMAGE_HOSTS, job=job, engine=engine, namespace=job.namespace, timeout_s=_HOSTS_S)
+        return session.call(IMAGE_HOSTS, job=job, engine=engine, namespace=job.namespace, timeout_s=HOSTS_S)
     except Unavailable as error:
         if not error.details.get("too_old"):
             raise
@@ -223,15 +222,11 @@ def fetch_for_revert(session: Session, earlier: Job) -> None:
     except PermissionDenied:
         return  # a token may have revert-job alone
     pinner = Pinner(session, earlier, PinRules())
-    for known in tasks:
-        task = earlier.task(known.group, known.task)
-        group = earlier.group(known.group)
-        pin = task.image_pin if task is not None and group is not None and group.is_wanted else None
-        if pin is not None and not (known.pin is not None and known.pin.is_same_image(pin)):
-            try:
-                pinner.fetch(known, replace(pin, was_running=False))
-            except NoImage as error:
-                raise pinner.refusal(known, error) from None
+    for known, pin in pins_of_revert(earlier, tasks):
+        try:
+            pinner.fetch(known, pin)
+        except NoImage as error:
+            raise pinner.refusal(known, error) from None
 
 
 def _needs_upload(task: TaskImage) -> bool:

@@ -16,7 +16,7 @@ const silencesAll = () => may("Alert.Silence");
 const maySilence = (namespace) => silencesAll() || (Boolean(namespace) && may("Alert.SilenceInNamespace"));
 const silenceRoute = () => (silencesAll() ? "alerts/silence" : "alerts/namespace-silence");
 
-const silence = (page, text, pattern, namespace) => maySilence(namespace) && action(page, text, "", {
+const silence = (page, text, pattern, namespace) => maySilence(namespace) && action(page, text, [], {
   title: "Silence alerts",
   verb: "Silence",
   body: [
@@ -64,7 +64,7 @@ const silenceTable = (page, rows) => table([
   { title: "Ends", cell: (each) => ago(each.Until) },
   { title: "By", class: "wide", cell: (each) => each.Author },
   { title: "Comment", class: "wide text", cell: (each) => each.Comment },
-  { title: "Action", cell: ({ Pattern, Namespace, JobID, Node }) => maySilence(Namespace) && action(page, "End", "", {
+  { title: "Action", cell: ({ Pattern, Namespace, JobID, Node }) => maySilence(Namespace) && action(page, "End", [], {
     title: `End the silence of ${Pattern}?`,
     work: () => put(silenceRoute(), Namespace ? { namespace: Namespace } : {}, { Pattern, JobID, Node, InNamespace: Boolean(Namespace) }).then(() => "The silence has ended."),
   }) },

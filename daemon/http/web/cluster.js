@@ -3,16 +3,14 @@
 import { h } from "./dom.js";
 import { number, sentence } from "./format.js";
 import { to } from "./page.js";
-import { ago, badge, button, card, empty, facts, heading, link, mono, muted, notice, table } from "./widgets.js";
+import { ago, badge, button, card, empty, facts, heading, link, marked, mono, muted, notice, table } from "./widgets.js";
 
 /** The levels of findings, the worst first, with the status whose colour each has. */
 const LEVELS = new Map([["critical", "failed"], ["warning", "warning"], ["note", "stopped"], ["ok", "healthy"]]);
 const PAIR_STATES = { connected: "healthy", broken: "failed" };
 const levelBadge = (level) => badge(LEVELS.get(level), level);
 
-/** What stands in backquotes is a command. */
-const prose = (text) => text.split("`").map((part, at) => (at % 2 ? h("code", part) : part));
-const advice = (lines) => lines.filter(Boolean).map((line) => h("div", muted(prose(line))));
+const advice = (lines) => lines.filter(Boolean).map((line) => h("div", muted(marked(line))));
 
 /** Both pages ask every node, which may take long. So they draw at once, and ask again only on request. */
 function examination(page, route) {
@@ -47,7 +45,7 @@ export function clusterStatus(page) {
   const columns = [
     { title: "Status", cell: (finding) => levelBadge(finding.Level) },
     { title: "Check", class: "wide", cell: (finding) => finding.Check },
-    { title: "Finding", class: "text", cell: (finding) => [prose(finding.Text), advice(finding.Advice.split("\n"))] },
+    { title: "Finding", class: "text", cell: (finding) => [marked(finding.Text), advice(finding.Advice.split("\n"))] },
   ];
   return () => show(({ Level }) => levelBadge(Level), ({ Findings }) => card("", table(columns, Findings.toSorted((a, b) => rank(a) - rank(b)))));
 }
@@ -65,7 +63,7 @@ const PAIR_COLUMNS = [
 
 function membership(node) {
   if (node.IsDown) return badge("down");
-  if (node.Problem) return prose(sentence(node.Problem));
+  if (node.Problem) return marked(sentence(node.Problem));
   return node.Subnet ? badge("ready", "member") : badge("pending", "not joined yet");
 }
 
@@ -82,7 +80,7 @@ export function privateNetwork(page) {
   page.title = "Private network";
   const show = examination(page, "network");
   return () => show(() => null, ({ IsEnabled, Subnet, Port, Nodes, Pairs, PairCount }) => {
-    if (!IsEnabled) return card("", empty(prose("The private network is off; `encamp cluster network enable` turns it on.")));
+    if (!IsEnabled) return card("", empty(marked("The private network is off; `encamp cluster network enable` turns it on.")));
     const title = PairCount > Pairs.length ? `${number(Pairs.length)} of ${number(PairCount)} pairs` : "Pairs";
     return [
       facts([["Subnet", mono(Subnet)], ["Port", `${Port}/udp`]]),

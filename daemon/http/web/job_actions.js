@@ -141,6 +141,13 @@ export function scale(page, job, group) {
   });
 }
 
+/** So that no container stops before its older image is there. Closing the dialog meanwhile changes nothing. */
+export async function fetchImages(job, JobVersion, { signal, report }) {
+  report("The nodes are getting the images…");
+  await put(path`encamp/job/${job.ID}/fetch-images`, { namespace: job.Namespace }, { JobVersion });
+  if (signal.aborted) throw new Error(`${jobName(job)} was not changed.`);
+}
+
 export function revert(page, job, { Version }) {
   return preparedAction(page, "Revert", "Job.Revert", async () => {
     const query = { namespace: job.Namespace, diffs: true, diff_version: job.Version };
@@ -150,7 +157,8 @@ export function revert(page, job, { Version }) {
     return {
       title: `Revert ${jobName(job)} to version ${Version}?`, isWide: true,
       body: [h("p", "That version is deployed again, as a new version."), diff(changes, { isBrief: true })],
-      async work() {
+      async work(_, dialog) {
+        await fetchImages(job, Version, dialog);
         await change(job, "/revert", { JobID: job.ID, JobVersion: Version, EnforcePriorVersion: job.Version });
         go(to.job(job.ID, job.Namespace));
         return `${jobName(job)} was reverted to version ${Version}.`;

@@ -3,6 +3,7 @@
 import { path, put } from "./api.js";
 import { h } from "./dom.js";
 import { date, sentence } from "./format.js";
+import { fetchImages } from "./job_actions.js";
 import { go, jobName, to } from "./page.js";
 import { ago, badge, diff, marked, mono, notice, table } from "./widgets.js";
 
@@ -32,7 +33,8 @@ export async function rollback(page, job, { withData = false } = {}) {
         warningsOf(data),
       ],
     ],
-    async work() {
+    async work(_, dialog) {
+      await fetchImages(job, version, dialog);
       if (!data) {
         await put(path`job/${job.ID}/revert`, { namespace }, wish);
         return `${jobName(job)} is going back to version ${version}.`;

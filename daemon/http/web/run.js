@@ -6,7 +6,7 @@ import { h } from "./dom.js";
 import { number } from "./format.js";
 import { definition, sourceWarning } from "./job_source.js";
 import { namespaceChoice } from "./lists.js";
-import { go, session, to, usualNamespace } from "./page.js";
+import { go, qualified, to, usualNamespace } from "./page.js";
 import { button, card, diff, heading, link, muted, notice } from "./widgets.js";
 
 const EXAMPLE = `job "hello" {
@@ -66,12 +66,12 @@ export async function run(page, name) {
     // the servers refuse the job if somebody has changed it since the plan
     await put("jobs", query, { Job, Submission, EnforceIndex: true, JobModifyIndex: answer.JobModifyIndex });
     go(to.job(Job.ID, query.namespace));
-    return `${Job.ID} was submitted.`;
+    return `${qualified(Job.ID, query.namespace)} was submitted.`;
   }
 
   const submit = attempt(async () => toast(await register()));
   const submitIfSure = () => ask(page, {
-    title: "Run the job as it is written here?", verb: "Run", danger: true, work: register,
+    title: `Run ${qualified(id, namespace)} as it is written here?`, verb: "Run", danger: true, work: register,
     body: [sourceWarning(original), planned.answer.Diff && diff(planned.answer.Diff)],
   });
 

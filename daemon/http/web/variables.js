@@ -4,7 +4,7 @@ import { path, put, remove, request } from "./api.js";
 import { action, toast } from "./dialog.js";
 import { h } from "./dom.js";
 import { atNamespace, namespaceChoice } from "./lists.js";
-import { go, session, to, usualNamespace } from "./page.js";
+import { go, qualified, session, to, usualNamespace } from "./page.js";
 import { may } from "./rights.js";
 import { ago, badge, button, card, facts, field, heading, link, mono, muted, notice, searchBox, table } from "./widgets.js";
 
@@ -54,9 +54,9 @@ export async function variable(page, scoped) {
   ];
   const edit = () => ((editor = form(page, found, () => ((editor = null), page.draw()))), page.draw());
   const actions = () => [
-    !page.refusal("Variables.Apply") && button("Edit", edit),
+    page.may("Variables.Apply") && button("Edit", edit),
     action(page, "Delete", "Variables.Delete", {
-      title: `Delete ${name} in ${namespace}?`, body: h("p", "This cannot be undone."), danger: true,
+      title: `Delete ${qualified(name, namespace)}?`, body: h("p", "This cannot be undone."), danger: true,
       async work() {
         await unchanged(remove(path`var/${name}`, { namespace, cas: found.ModifyIndex }));
         go(to.page("variables"));
