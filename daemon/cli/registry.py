@@ -85,7 +85,7 @@ TABLE: tuple[Entry, ...] = (
     Entry("job stop", "job_stop:stop", "Stop a job and wait until it has stopped."),
     Entry("job start", "job_versions:start", "Start a stopped job again, unchanged."),
     Entry("job restart", "job_restart:restart", "Restart the allocations of a job in batches."),
-    Entry("job retry", "job_retry:retry", "Run the failed allocations of a batch job again."),
+    Entry("job retry", "job_retry:retry", "Run failed batch work, or a failed deployment, again."),
     Entry("job source", "job_source:source", "Write the Compose files of a job into a folder."),
     Entry("job inspect", "job_inspect:inspect", "Print a job as JSON or as source text."),
     Entry("job history", "job_inspect:history", "List the versions of a job."),

@@ -13,11 +13,11 @@ from daemon.cli import complete, resolve
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.text import Pairs, Styled, clean, iso, pairs
+from daemon.cli.views.releases import images_of
 from daemon.cli.with_session import with_session
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import NotFound, Unavailable
 from daemon.model.job import Job
-from daemon.model.pins import ImagePin
 
 
 @command("inspect", example="encamp job inspect -hcl web")
@@ -64,23 +64,6 @@ def _version(session: Session, at: dict[str, Any], version: int) -> Job:
     raise NotFound(f'job "{at["id"]}" has no version {version}; the servers keep: {known}')
 
 
-def _images(job: Job) -> list[str]:
-    """Each with the start of its digest or upload id, if it is pinned."""
-    described = []
-    for task in job.tasks:
-        if (pin := task.image_pin) is not None:
-            described.append(f"{pin.image} ({_source(pin)} {pin.short})")
-        elif isinstance(task.config.get("image"), str):
-            described.append(task.config["image"])
-    return [clean(text) for text in dict.fromkeys(described)]
-
-
-def _source(pin: ImagePin) -> str:
-    if pin.digest:
-        return "digest"
-    return "upload" if pin.upload else "on its node, content"
-
-
 @command("history", example="encamp job history -p web")
 @click.argument("job", shell_complete=complete.jobs)
 @option("-p", "with_diff", is_flag=True, help="Show what each version changed.")
@@ -122,7 +105,7 @@ def history(
             items.append(("Submitted By", each.submitted_by))
         if each.commit:
             items.append(("Commit", each.commit))
-        items += [("Image", image) for image in _images(each)]
+        items += [("Image", image) for image in images_of(each.tasks)]
         if each.version_tag is not None:
             items.append(("Tag Name", each.version_tag.name))
             if each.version_tag.description:

@@ -34,6 +34,7 @@ from daemon.model.job import Job
     is_flag=True,
     help="With -purge: also delete the volumes that the job has created, after asking.",
 )
+@option("-dry-run", is_flag=True, help="With -volumes: only show what would be deleted.")
 @option(
     "-launches",
     is_flag=True,
@@ -50,19 +51,23 @@ from daemon.model.job import Job
 @eval_priority_option
 @verbose_option
 @with_session
-def stop(session: Session, /, job: str, volumes: bool, **wishes: Any) -> int:
+def stop(session: Session, /, job: str, volumes: bool, dry_run: bool, **wishes: Any) -> int:
     """Stop a job, and wait until none of its allocations runs. With -purge, the servers then delete the job.
 
     Exits 1 when something still runs after the job's own delays and kill timeouts.
     """
     session, job = resolve.in_namespace(session, job)
+    if dry_run and not volumes:
+        raise InvalidInput("-dry-run needs -purge and -volumes")
     if not volumes:
         return _stop(session, job, **wishes)
     from daemon.cli import job_volumes
 
     if not wishes["purge"] or wishes["detach"] or wishes["everywhere"]:
         raise InvalidInput("-volumes needs -purge, and cannot be combined with -detach or -global")
-    doomed, job_exists = job_volumes.confirm_deletion(session, job, yes=wishes["yes"])
+    doomed, job_exists = job_volumes.confirm_deletion(session, job, yes=wishes["yes"] or dry_run)
+    if dry_run:
+        return 0
     if job_exists and (code := _stop(session, job, **wishes | {"launches": True})):
         return code
     job_volumes.delete(session, job, doomed)

@@ -29,7 +29,7 @@ from daemon.cli.views.plan import diff_lines
 from daemon.cli.with_session import with_session
 from daemon.compose.hidden import hidden_in_history
 from daemon.model.enums import JobType, Trigger
-from daemon.model.errors import InvalidInput, NotFound
+from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job
 
 
@@ -39,6 +39,8 @@ from daemon.model.job import Job
 @click.argument("job", shell_complete=complete.jobs)
 @option("-with-data", is_flag=True, help="Also return the volumes to their last backup under that version.")
 @option("-snapshot", default="", metavar="ID", help="With -with-data: the backup that has this snapshot.")
+@option("-version", type=int, default=None, help="Go on only if it would return to this version.")
+@option("-prior-version", "prior", type=int, default=None, help="Go on only if this is the current version.")
 @option("-dry-run", is_flag=True, help="Only show what would change.")
 @option(
     "-yes",
@@ -54,6 +56,8 @@ def rollback(
     job: str,
     with_data: bool,
     snapshot: str,
+    version: int | None,
+    prior: int | None,
     dry_run: bool,
     yes: bool,
     detach: bool,
@@ -77,6 +81,7 @@ def rollback(
     console.progress_to_stderr = as_json
     plan = session.call(JOB_ROLLBACK_PLAN, id=stub.id, namespace=stub.namespace)
     target = plan.job
+    _check_expected(plan, version, prior)
     _show_plan(session, plan, "would go" if dry_run else "goes", with_data=with_data)
     fields: dict[str, Any] = {
         "job_id": stub.id,
@@ -112,6 +117,14 @@ def rollback(
             return follower.end(verdict).exit_code
     restored = follower.fetch(JOB_GET, id=stub.id).job
     return follower.health(restored, answer.version, FOLLOW_S, since_index=answer.eval_create_index).exit_code
+
+
+def _check_expected(plan: RollbackPlan, version: int | None, prior: int | None) -> None:
+    if version not in (None, plan.job.version) or prior not in (None, plan.current_version):
+        raise Conflict(
+            f'nothing was changed: job "{plan.job.id}" would now go from version {plan.current_version} back to '
+            f"version {plan.job.version}; look at its differences again"
+        )
 
 
 def _show_data_plan(session: Session, data: DataRevertPlan) -> None:

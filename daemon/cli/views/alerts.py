@@ -53,7 +53,7 @@ ALERTS: Listing[Alert] = Listing(
         Field("ID", lambda alert, now_ns: clean(alert.id), width=36, rank=1),
         Field("Status", _status, width=8),
         Field("Since", _since, width=9, sort_key=lambda alert: alert.since_ns),
-        Field("Summary", _summary, width=40, grows=True),
+        Field("Summary", _summary, width=36, grows=True),
     ),
     identify=_identify,
 )
