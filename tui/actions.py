@@ -8,11 +8,13 @@ the object's name.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from textual.binding import Binding, BindingType
 
+from daemon.api.access import InCluster
 from daemon.api.views import ViewFrame
+from daemon.cli.views.listing import Listing
 from daemon.cli.views.listings import LISTINGS
 
 
@@ -33,14 +35,33 @@ class Action(NamedTuple):
     changes: bool = False
     #: its word in the footer; "": it is not there.
     foot: str = ""
-    #: what a token needs for it, in the namespace of the selected object or, with a colon, in the cluster.
+    #: what a token needs for it, in the namespace of the selected object or, with a colon, in the cluster. Spaces
+    #: separate several, and `|` alternatives.
     capability: str = ""
+    #: `module:function` in tui/, for an action with dialogs of its own. The function gets the Host and the target.
+    does: str = ""
+
+
+_SILENCE = "operator:write|silence-alerts"
+_FORWARD = "alloc-forward|alloc-exec"
 
 
 def _change(
     id_: str, keys: str, label: str, needs: str, capability: str, command: str, asks: str = "", foot: str = ""
 ) -> Action:
     return Action(id_, keys, label, "", needs, tuple(command.split()), asks, True, foot, capability)
+
+
+def _dialog(
+    id_: str, keys: str, label: str, needs: str, capability: str, does: str, foot: str = ""
+) -> Action:
+    return Action(id_, keys, label, needs=needs, changes=True, foot=foot, capability=capability, does=does)
+
+
+def _listing_page(listing: Listing[Any]) -> Action:
+    needs = listing.operation.needs
+    capability = needs.capability if isinstance(needs, InCluster) and needs.capability != "self:read" else ""
+    return Action(f"page('{listing.name}')", "", listing.plural, capability=capability)
 
 
 ACTIONS: tuple[Action, ...] = (
@@ -113,26 +134,37 @@ ACTIONS: tuple[Action, ...] = (
     Action("page('deployments')", "7", "deployments"),
     Action("page('servers')", "8", "servers and regions", capability="node:read"),
     Action("page('events')", "9,V", "events"),
-    Action("page('services')", "0", "services"),
-    Action("page('variables')", "v", "variables"),
+    Action("page('services')", "0", "services", capability="read-services"),
+    Action("page('variables')", "v", "variables", capability="list-variables"),
     Action("page('alerts')", "W", "alerts"),
     Action("page('cluster')", "i", "cluster status", capability="node:read"),
-    Action("page('volumes')", "", "volumes"),
+    Action("page('network')", "", "private network", capability="node:read"),
+    Action("page('forwards')", "", "forwarded ports", changes=True, capability=_FORWARD),
+    Action("page('volumes')", "", "volumes", capability="host-volume-read|csi-list-volume"),
     Action("page('namespaces')", "", "namespaces"),
     Action("page('pools')", "", "node pools"),
     Action("page('quotas')", "", "quotas"),
-    Action("page('tokens')", "", "ACL tokens"),
-    *(Action(f"page('{listing.name}')", "", listing.plural) for listing in LISTINGS if listing.name != "alerts"),
+    Action("page('tokens')", "", "ACL tokens", capability="cluster:manage"),
+    *(_listing_page(listing) for listing in LISTINGS if listing.name != "alerts"),
     Action("pages", "p", "menu of all pages"),
     # looking at the selected object
     Action("logs", "l", "logs", needs="job", foot="logs", capability="read-logs"),
     Action("why", "x", "why the job is not running", needs="job", foot="why", capability="read-job"),
     Action("failures", "", "its failures of the last week", needs="job", capability="read-job"),
+    Action("environment", "dollar_sign", "its encrypted environment", needs="job", capability="read-job",
+           does="environment:show"),
+    Action("history", "h", "its history of versions", needs="job", capability="read-job",
+           does="releases:history"),
+    Action("outdated", "", "look for newer images", needs="job", capability="read-job", does="releases:outdated"),
+    Action("requests", "", "the requests to its URL", needs="job", capability="read-logs", does="services:requests"),
     Action("edit", "e", "edit and run the job", needs="job", changes=True, foot="edit", capability="register-job"),
     Action("edit_outside", "ctrl+e", "edit the job in $EDITOR", needs="job", changes=True, capability="register-job"),
     Action("tasks", "t", "tasks and their usage", needs="alloc", foot="tasks", capability="read-job"),
     Action("files", "F", "files", needs="alloc", foot="files", capability="list-fs"),
     Action("shell", "s,E", "a shell in the task", needs="alloc", changes=True, foot="shell", capability="alloc-exec"),
+    _dialog("job_shell", "s", "a shell in a service", "job", "alloc-exec", "services:shell"),
+    _dialog("once", "o", "run a command once", "job", "dispatch-job alloc-exec", "services:once"),
+    _dialog("forward", "O", "forward a local port", "job", _FORWARD, "forwards:start"),
     Action("node", "N", "its node", needs="node", capability="node:read"),
     # changing it
     _change("stop_job", "K", "stop the job", "job", "deregister-job", "job stop -detach -yes {job}",
@@ -140,10 +172,20 @@ ACTIONS: tuple[Action, ...] = (
     _change("scale", "S", "scale a group", "job", "scale-job", "", foot="scale"),
     _change("restart_job", "ctrl+r", "restart its allocations", "job", "alloc-lifecycle", "job restart -- {job}",
             "Restart all allocations of job {job}, one at a time?"),
+    _dialog("rollback", "b", "roll back to the last release", "job", "revert-job", "releases:roll_back"),
+    _dialog("rollback_with_data", "", "roll back, with the data", "job", "revert-job host-volume-restore",
+            "releases:roll_back_with_data"),
+    _change("retry", "Y", "run again what has failed", "job", "evaluate-job|register-job", "job retry -- {job}",
+            "Retry what has failed in job {job}?"),
     _change("revert", "B", "revert to an earlier version", "job", "revert-job", ""),
     _change("dispatch", "I", "dispatch the job", "job", "dispatch-job", ""),
     _change("launch", "", "launch the periodic job now", "job", "force-periodic-job",
             "job periodic force -detach -- {job}", "Launch job {job} now?"),
+    _dialog("launch_service", "", "run a scheduled service now", "job", "force-periodic-job", "services:launch"),
+    _dialog("back_up_job", "", "back up its volumes", "job", "host-volume-create", "releases:back_up"),
+    _dialog("rehearse", "", "rehearse a restore of its backup", "job", "host-volume-restore", "releases:rehearse"),
+    _dialog("purge_with_volumes", "", "delete the job with its volumes", "job", "purge-job host-volume-delete",
+            "releases:delete_everything"),
     _change("purge_job", "", "stop and delete the job", "job", "purge-job", "job stop -detach -yes -purge {job}",
             "Stop job {job}, and delete it with its history?"),
     _change("start_job", "", "start the stopped job again", "job", "revert-job", "job start -detach {job}",
@@ -163,10 +205,10 @@ ACTIONS: tuple[Action, ...] = (
             "Mark node {node_name} as ineligible?"),
     _change("eligible", "U", "mark the node eligible", "node", "node:write", "node eligibility -enable {node}",
             "Mark node {node_name} as eligible?"),
-    _change("silence", "", "silence the alert for an hour", "alert", "operator:write", "alerts silence -- {alert}",
+    _change("silence", "", "silence the alert for an hour", "alert", _SILENCE, "alerts silence -- {alert}",
             "Silence {alert} for an hour?"),
-    _change("silence_for", "", "silence it for longer, with a reason", "alert", "operator:write", ""),
-    _change("unsilence", "", "end its silence", "alert", "operator:write", "alerts unsilence -- {alert}",
+    _change("silence_for", "", "silence it for longer, with a reason", "alert", _SILENCE, ""),
+    _change("unsilence", "", "end its silence", "alert", _SILENCE, "alerts unsilence -- {alert}",
             "End the silence of {alert}?"),
     _change("promote", "P", "promote the canaries", "deployment", "promote-deployment",
             "deployment promote -detach {deployment}", "Promote the canaries of job {job}?", "promote"),
@@ -184,7 +226,26 @@ ACTIONS: tuple[Action, ...] = (
     _change("restore_volume", "", "restore the volume", "host_volume", "host-volume-restore", ""),
     _change("move_volume", "", "move the volume to another node", "host_volume", "host-volume-move", ""),
     _change("cancel_volume", "", "cancel its backup, restore or move", "host_volume", "host-volume-create", ""),
+    _dialog("set_env", "plus", "set an environment value", "env", "register-job", "environment:add", "set"),
+    _dialog("edit_env", "e", "change an environment value", "env_name", "register-job", "environment:edit", "edit"),
+    _dialog("unset_env", "minus,delete", "unset an environment value", "env_override", "register-job",
+            "environment:unset", "unset"),
+    _dialog("new_variable", "plus", "create a variable", "variables", "write-variables", "variables:create", "new"),
+    _dialog("new_item", "plus", "add an item to the variable", "open_variable", "write-variables",
+            "variables:add_item", "add"),
+    _dialog("edit_item", "e", "change the item's value", "item", "write-variables", "variables:edit_item", "edit"),
+    _dialog("delete_item", "minus,delete", "delete the item", "item", "write-variables", "variables:delete_item",
+            "delete"),
+    _dialog("share_variable", "S", "choose a variable's readers", "variable", "write-variables",
+            "variables:share", "readers"),
+    _dialog("delete_variable", "K", "delete the variable", "variable", "destroy-variables", "variables:delete",
+            "delete all"),
+    _dialog("stop_forward", "K", "stop the forward", "forward", "", "forwards:stop", "stop"),
 )  # fmt: skip
+#: action -> the kind of object for which another action has its key and its purpose.
+_REPLACED_FOR = {"promote_job": "deployment", "job_shell": "alloc"}
+#: those of ACTIONS about which a frame says nothing.
+UNLISTED_CAPABILITIES = ("operator:read", "list-variables", "write-variables", "destroy-variables")
 
 
 def bindings_of(where: str) -> list[BindingType]:
@@ -214,7 +275,7 @@ WITH_INPUT = ("scale", "revert", "dispatch", "silence_for")
 
 def call_of(action: Action) -> str:
     """What Textual calls: a method of the page, or of the application."""
-    if action.command or action.id in WITH_INPUT or action.needs == "host_volume":
+    if action.command or action.does or action.id in WITH_INPUT or action.needs == "host_volume":
         return f"run('{action.id}')"
     is_apps = not action.where and (action.needs or action.id.partition("(")[0] in _OF_THE_APP)
     return f"app.{action.id}" if is_apps else action.id
@@ -246,7 +307,13 @@ def is_permitted(action: Action, frame: ViewFrame | None, namespace: str | None 
     if granted is None or not action.capability:
         return True
     places = granted if namespace is None else ("", namespace)
-    return any(action.capability in granted.get(place, ()) for place in places)
+    held = {capability for place in places for capability in granted.get(place, ())}
+    return all(held.intersection(needed.split("|")) for needed in action.capability.split())
+
+
+def is_about(action: Action, target: Mapping[str, str]) -> bool:
+    """Whether the action has its object in the target."""
+    return bool(target.get(action.needs)) and not target.get(_REPLACED_FOR.get(action.id, ""))
 
 
 def possible(target: Mapping[str, str], frame: ViewFrame | None, *, read_only: bool) -> list[Action]:
@@ -254,9 +321,7 @@ def possible(target: Mapping[str, str], frame: ViewFrame | None, *, read_only: b
     return [
         action
         for action in ACTIONS
-        if action.needs
-        and target.get(action.needs)
-        and not (action.id == "promote_job" and target.get("deployment"))
+        if is_about(action, target)
         and not (read_only and action.changes)
         and is_permitted(action, frame, target.get("namespace", ""))
     ]

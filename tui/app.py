@@ -14,6 +14,7 @@ from os.path import expanduser
 from pathlib import Path
 from typing import Any, ClassVar
 
+from msgspec.structs import replace
 from textual.binding import Binding, BindingType
 from textual.events import Event, Key, Paste
 from textual.reactive import Reactive
@@ -22,10 +23,10 @@ from daemon.api.views import ViewFrame, ViewSpec
 from daemon.cli.registry import TABLE
 from daemon.cli.settings import Settings
 from daemon.cli.text import clean
-from daemon.model.errors import EncampError
+from daemon.model.errors import EncampError, PermissionDenied
 from tui import run_page
-from tui.actions import ACTIONS
-from tui.commands import Runner
+from tui.actions import ACTIONS, UNLISTED_CAPABILITIES
+from tui.commands import Forwarded, Runner
 from tui.dialogs import Confirm, Menu, keys_of
 from tui.frame import counts_of
 from tui.grid import Grid
@@ -72,11 +73,19 @@ def _new_page(name: str) -> Page:
     if name == "cluster":
         status = Pane("Status", command=("cluster", "status"), again="always", every_s=30.0, is_prose=True)
         return Page("Cluster status", [status])
+    if name == "network":
+        pairs = Pane("Pairs", command=("cluster", "network", "status"), again="always", every_s=15.0)
+        return Page("Private network", [pairs])
     if name in LISTS:
         return list_page(name)
-    from tui import events, listings, servers, topology
+    from tui import events, forwards, listings, servers, topology
 
-    others = {"topology": topology.TopologyPage, "servers": servers.ServersPage, "events": events.EventsPage}
+    others = {
+        "topology": topology.TopologyPage,
+        "servers": servers.ServersPage,
+        "events": events.EventsPage,
+        "forwards": forwards.ForwardsPage,
+    }
     return (others.get(name) or listings.PAGES[name])()
 
 
@@ -115,6 +124,11 @@ class Tui(ObjectActions):
         self.lost = ""
         self.is_paused = False
         self.runs = Runs()
+        #: by their local addresses.
+        self.forwards: dict[str, Forwarded] = {}
+        #: the token's capabilities as the last frame listed them, and those that it has besides.
+        self._listed: Mapping[str, tuple[str, ...]] | None = None
+        self._unlisted: tuple[str, ...] = ()
         #: how often the user has chosen another server, region or context.
         self.switches = 0
         self._quit_question: Confirm | None = None
@@ -156,6 +170,8 @@ class Tui(ObjectActions):
     def on_unmount(self) -> None:
         """End the thread of the view stream."""
         self.stream.close()
+        for forwarded in self.forwards.values():
+            forwarded.forward.close()
         self.runner.close()
         self.meter.runner.close()
 
@@ -219,12 +235,38 @@ class Tui(ObjectActions):
             return
         self._received_at = time.monotonic()
         is_first = self.frame is None
-        self.frame = frame
+        if frame.capabilities is not None and (is_first or frame.capabilities != self._listed):
+            self.run_worker(self._ask_for_unlisted, group="rights", exclusive=True)  # type: ignore[arg-type]
+        self._listed = frame.capabilities
+        self.frame = frame = self._with_unlisted(frame)
         if is_first:
             self._count_alerts_soon()
         self.read_only = self._read_only_flag or frame.read_only
         if self.page is not None and self.page.is_open:
             self.page.on_frame(frame)
+
+    def _with_unlisted(self, frame: ViewFrame) -> ViewFrame:
+        if self._listed is None:
+            return frame
+        return replace(frame, capabilities={**self._listed, "": (*self._listed.get("", ()), *self._unlisted)})
+
+    async def _ask_for_unlisted(self) -> None:
+        from daemon.api.acl import ACL_CHECK
+
+        held = []
+        for capability in UNLISTED_CAPABILITIES:
+            try:
+                await self.meter.runner.ask(ACL_CHECK, operation=capability, enforce=True)
+            except PermissionDenied:
+                continue
+            except EncampError:
+                # offered in doubt: the servers judge each request anyway
+                pass
+            held.append(capability)
+        self._unlisted = tuple(held)
+        if self.frame is not None and self.page is not None:
+            self.frame = self._with_unlisted(self.frame)
+            self.page.draw()
 
     def _lose(self, why: str) -> None:
         self.lost = why
@@ -330,7 +372,8 @@ class Tui(ObjectActions):
 
     def names(self) -> list[str]:
         """What can be typed besides commands."""
-        return [*sorted(PAGES), "connect", "context"]
+        pages = (name for name in PAGES if self.check_action("page", (name,)))
+        return [*sorted(pages), "connect", "context"]
 
     def execute(self, line: str) -> None:
         """Execute a line of the prompt: a page with an optional search, `connect`, or a command."""
@@ -346,6 +389,8 @@ class Tui(ObjectActions):
             use_context(self, rest[0])
         elif (first, *rest) == ("cluster", "status"):
             self.action_page(first)
+        elif (first, *rest) == ("cluster", "network", "status"):
+            self.action_page("network")
         elif first in PAGES and not _is_subcommand(first, rest):
             self.action_page(first, " ".join(rest))
         elif first in ("q", "quit"):
@@ -375,10 +420,11 @@ class Tui(ObjectActions):
 
     def quit(self) -> None:
         """End the program. Ask first if that would interrupt a command; asked twice, it ends."""
-        if not self.runs.unfinished or self.screen is self._quit_question:
+        unfinished = [*self.runs.unfinished, *(f"the forward at {address}" for address in self.forwards)]
+        if not unfinished or self.screen is self._quit_question:
             self.exit()
             return
-        names = clean("; ".join(self.runs.unfinished))[:300]
+        names = clean("; ".join(unfinished))[:300]
         self._quit_question = Confirm(f"Still running: {names}. Quitting may leave that half done. Quit?")
         self.push_screen(self._quit_question, lambda yes: self.exit() if yes else None)
 

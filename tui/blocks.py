@@ -10,6 +10,7 @@ from rich.text import Text
 from daemon.cli.text import clean, many
 from tui.formatting import fit, hertz, megabytes, status
 from tui.tables import Row
+from tui.targets import qualified
 
 #: the smallest card: its border, and a line each for CPU and memory.
 WIDTH_MIN, HEIGHT_MIN = 38, 4
@@ -75,9 +76,11 @@ def card(
         for line in range(thick):
             text = Text().append(f"{name} " if line == 0 else "    ", "bold")
             for alloc, size, style in zip(allocs, widths, styles, strict=True):
-                words = (clean(alloc["job"]), (hertz if source == "cpu" else megabytes)(alloc[source]), "")[
-                    line
-                ]
+                words = (
+                    qualified(alloc["job"], alloc["namespace"]),
+                    (hertz if source == "cpu" else megabytes)(alloc[source]),
+                    "",
+                )[line]
                 # a part of a number says nothing
                 words = words if line == 0 or len(words) < size else ""
                 _block(text, words, size, "bold" if alloc is chosen else style)
@@ -131,7 +134,9 @@ def _listed(alloc: Row, style: str, width: int, *, is_chosen: bool) -> Text:
         both = f"{unit(used)} of {unit(alloc[source])}" if used >= 0 else unit(alloc[source])
         amounts += f"{both:>22}" if width >= 72 else f"{unit(alloc[source]):>10}"
     state = status(alloc["status"])
-    name = fit(clean(alloc["name"]), min(40, width - len(amounts) - 4 - 13 * (width >= 100)))
+    name = fit(
+        qualified(alloc["name"], alloc["namespace"]), min(40, width - len(amounts) - 4 - 13 * (width >= 100))
+    )
     shown = state.text if width >= 100 else state.text[0]
     return Text.assemble(
         ("■ ", style), (name, "reverse cyan" if is_chosen else ""), " ",

@@ -5,20 +5,23 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from importlib import import_module
 from os.path import expanduser
 
 from daemon.api.jobs import JOB_GET, JOB_VERSIONS
-from daemon.cli.text import clean, span
+from daemon.cli.text import Report, clean, span
 from daemon.model.errors import EncampError, InvalidInput
+from daemon.model.job import Job
+from daemon.model.suggestions import in_namespace
 from tui.actions import Action
 from tui.dialogs import Ask, Confirm, Menu
 from tui.host import Host
 from tui.lines import styled_line
-from tui.targets import question_for
+from tui.targets import named, question_for
 
 Target = Mapping[str, str]
 #: the question and the command; None if the user has cancelled.
-Prepared = tuple[str, Sequence[str]] | None
+Prepared = tuple[Confirm, Sequence[str]] | None
 
 
 #: the option of `node drain` -> its words.
@@ -67,7 +70,7 @@ def run(app: Host, action: Action, targets: Sequence[Target], done: Callable[[],
                     output = await _output(app, argv, target.get("namespace", ""))
             except EncampError as error:
                 before = f"{number} of {len(targets)} are done, then: " if len(targets) > 1 else ""
-                app.toast(f"{before}{action.label}: {error}", is_error=True)
+                app.toast(before + _failure(action, target, error), is_error=True)
                 return
         done()
         app.toast(_last_line(output if len(targets) == 1 else "", action.label))
@@ -103,12 +106,25 @@ async def run_with_input(app: Host, action: Action, target: Target) -> None:
     """Ask for the details of an action, then whether to run it."""
     try:
         prepared = await _PREPARE[action.id](app, target)
-        if prepared is not None and await app.push_screen_wait(Confirm(prepared[0])):
+        if prepared is not None and await app.push_screen_wait(prepared[0]):
             with app.runs.action(action.label):
                 output = await app.runner.read(prepared[1], target.get("namespace", ""))
             app.toast(_last_line(output, action.label))
     except EncampError as error:
-        app.toast(f"{action.label}: {error}", is_error=True)
+        app.toast(_failure(action, target, error), is_error=True)
+
+
+async def run_with_dialogs(app: Host, action: Action, target: Target) -> None:
+    """Its module is imported only now, so that the first screen does not wait for it."""
+    module, _, function = action.does.partition(":")
+    try:
+        await getattr(import_module(f"tui.{module}"), function)(app, target)
+    except EncampError as error:
+        app.toast(_failure(action, target, error), is_error=True)
+
+
+def _failure(action: Action, target: Target, error: EncampError) -> str:
+    return f"{action.label}: {in_namespace(str(error), target.get('namespace', ''))}"
 
 
 async def _scale(app: Host, target: Target) -> Prepared:
@@ -120,13 +136,13 @@ async def _scale(app: Host, target: Target) -> Prepared:
     )
     if not group:
         return None
-    what = f'group "{clean(group)}" of job {clean(job.id)}'
+    what = f'group "{clean(group)}" of job {named(target)}'
     count = await app.push_screen_wait(Ask(f"Scale {what}", "The new count", str(counts[group])))
     if count is None:
         return None
     if not (count.isascii() and count.isdigit() and len(count) < 10):
         raise InvalidInput(f"nothing was scaled: the count must be a whole number, not {count[:20]!r}")
-    return f"Scale {what} from {counts[group]} to {count}?", (
+    return Confirm(f"Scale {what} from {counts[group]} to {count}?"), (
         "job",
         "scale",
         "-detach",
@@ -145,15 +161,28 @@ async def _revert(app: Host, target: Target) -> Prepared:
         (
             str(each.version),
             f"version {each.version:<5} {span(max(0, app.now_ns() - each.submit_time_ns) / 1e9):>5} ago  "
-            f"{'stable' if each.stable else '':<7} {clean(each.version_tag.name) if each.version_tag else ''}",
+            f"{'stable' if each.stable else '':<7} {clean(each.version_tag.name) if each.version_tag else ''} "
+            f"{clean(each.commit[:12])}",
         )
         for each in older
     ]
-    version = await app.push_screen_wait(Menu(f"Revert {clean(current.id)} to", choices))
+    version = await app.push_screen_wait(Menu(f"Revert {named(target)} to", choices))
     if not version:
         return None
     command = ("job", "revert", "-detach", f"-prior-version={current.version}", "--", current.id, version)
-    return f"Revert job {clean(current.id)} from version {current.version} to version {version}?", command
+    question = f"Revert job {named(target)} from version {current.version} to version {version}?"
+    chosen = next(job for job in older if str(job.version) == version)
+    return Confirm(question, _differences(current, chosen)), command
+
+
+def _differences(current: Job, chosen: Job) -> Report:
+    from daemon.cli.views.plan import diff_lines
+    from daemon.compose.hidden import hidden_in_history
+    from daemon.jobspec.diff import diff_jobs
+
+    lines = diff_lines(hidden_in_history(diff_jobs(current, chosen), current, chosen), brief=True)
+    # the first line only names the job
+    return lines[1:] or ["The two versions do not differ."]
 
 
 async def _dispatch(app: Host, target: Target) -> Prepared:
@@ -165,7 +194,7 @@ async def _dispatch(app: Host, target: Target) -> Prepared:
     hint += f"; optional: {', '.join(wanted.meta_optional)}" if wanted.meta_optional else ""
     hint += f". Payload ({wanted.payload}): @FILE" if wanted.payload != "forbidden" else ""
     required = " ".join(f"{key}=" for key in wanted.meta_required)
-    typed = await app.push_screen_wait(Ask(f"Dispatch {clean(job.id)}", clean(hint), required, select=False))
+    typed = await app.push_screen_wait(Ask(f"Dispatch {named(target)}", clean(hint), required, select=False))
     if typed is None:
         return None
     try:
@@ -175,8 +204,8 @@ async def _dispatch(app: Host, target: Target) -> Prepared:
     meta = [f"-meta={word}" for word in words if not word.startswith("@")]
     # the command would read "-" from the terminal
     files = [expanduser(word[1:]) if word != "@-" else "./-" for word in words if word.startswith("@")]
-    question = f"Dispatch job {clean(job.id)}{f' with {clean(typed)}' if typed else ''}?"
-    return question, ("job", "dispatch", "-detach", *meta, "--", job.id, *files)
+    question = f"Dispatch job {named(target)}{f' with {clean(typed)}' if typed else ''}?"
+    return Confirm(question), ("job", "dispatch", "-detach", *meta, "--", job.id, *files)
 
 
 async def _silence(app: Host, target: Target) -> Prepared:
@@ -188,7 +217,7 @@ async def _silence(app: Host, target: Target) -> Prepared:
         return None
     duration, _, reason = typed.partition(" ")
     command = ("alerts", "silence", "-for", duration, "-m", reason, "--", target["alert"])
-    return f"Silence {alert} for {clean(duration)}?", command
+    return Confirm(f"Silence {alert} for {clean(duration)}?"), command
 
 
 _PREPARE: dict[str, Callable[[Host, Target], Awaitable[Prepared]]] = {

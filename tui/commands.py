@@ -11,11 +11,12 @@ import inspect
 import os
 import signal
 import threading
+from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from copy import copy
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 import click
 
@@ -26,10 +27,14 @@ from daemon.cli.framework import load
 from daemon.cli.registry import TABLE, Entry
 from daemon.cli.session import ConnectionPort, Session
 from daemon.cli.settings import TLS_OPTIONS, Settings
-from daemon.cli.text import Block, Report, render
+from daemon.cli.text import Block, Pairs, Report, Section, Spans, Styled, render
 from daemon.model.base import to_json
 from daemon.model.errors import DeadlineExceeded, EncampError, Unavailable
 from plugins.python_command import python_command
+
+if TYPE_CHECKING:
+    from daemon.cli.access.destination import Destination
+    from daemon.cli.access.forward import Forward
 
 A = TypeVar("A")
 
@@ -57,6 +62,19 @@ _CONNECTION_VARIABLES = {
 class Failed(EncampError):
     """A command has ended with an exit code other than 0. The text is what it has printed."""
 
+    #: the same with its tables and colours, if it has run inside the UI.
+    report: Sequence[Block] = ()
+
+
+class Forwarded(NamedTuple):
+    forward: Forward
+    #: the last one, if a connection has had any.
+    problems: deque[str]
+
+
+class Caution(Styled):
+    """A warning in a report."""
+
 
 class Recorder(Console):
     """Keeps all that a command prints, as a report."""
@@ -66,13 +84,31 @@ class Recorder(Console):
         self.said: Report = []
 
     def lines(self, report: Iterable[Block]) -> None:
-        self.said += report
+        self.said += map(self._with_options, report)
 
     def line(self, line: str = "") -> None:
-        self.said.append(line)
+        self.lines([line])
 
     def progress(self, report: Iterable[Block]) -> None:
-        self.said += report
+        self.lines(report)
+
+    def _with_options(self, block: Block) -> Block:
+        """A command that it suggests must work when it is pasted into a shell."""
+        match block:
+            case str():
+                return self._completed(block)
+            case Styled():
+                return self._styled(block)
+            case Spans():
+                return Spans(*map(self._styled, block.spans), wraps=block.wraps)
+            case Pairs():
+                return Pairs([(key, self._styled(value)) for key, value in block.items], block.width)
+            case Section():
+                return Section(block.heading, map(self._with_options, block.body))
+        return block
+
+    def _styled(self, span: Styled) -> Styled:
+        return Styled(self._completed(span.text), span.style)
 
     def json(self, value: object, indent: int = 2) -> None:
         self.said += to_json(value, indent=indent).decode().splitlines()
@@ -82,10 +118,10 @@ class Recorder(Console):
         self.said += data.decode(errors="replace").splitlines()
 
     def warn(self, text: str) -> None:
-        self.said.append(f"Warning: {text}")
+        self.said.append(Caution(self._completed(f"Warning: {text}"), "yellow"))
 
     def note(self, text: str) -> None:
-        self.said.append(text)
+        self.line(text)
 
     @contextmanager
     def patience(self, what: str, asked_s: float = 0.0) -> Iterator[None]:
@@ -111,6 +147,8 @@ class Runner:
         entry, rest = _split(argv)
         command = load(entry)
         recorder, settings = Recorder(), self._settings(namespace)
+        if namespace not in ("", "default") and entry.path != "job inspect":
+            recorder.repeated = {"namespace": namespace}
         try:
             context = command.make_context(entry.path, list(rest), obj=settings)
         except click.UsageError as error:
@@ -120,7 +158,9 @@ class Runner:
             work = inspect.unwrap(command.callback)
             code = work(self._session(recorder, settings), **context.params)
         if code and isinstance(code, int):
-            raise Failed("\n".join(render(recorder.said)) or f"exit code {code}")
+            failure = Failed("\n".join(render(recorder.said)) or f"exit code {code}")
+            failure.report = recorder.said
+            raise failure
         return recorder.said
 
     def _settings(self, namespace: str) -> Settings:
@@ -153,10 +193,10 @@ class Runner:
             lambda: self._session(Recorder(), self._settings(namespace)).call(method, **fields)
         )
 
-    async def pages(self, method: Operation[Any, A], namespace: str = "") -> list[A]:
+    async def pages(self, method: Operation[Any, A], namespace: str = "", **fields: Any) -> list[A]:
         """All pages of a list. Raises: EncampError."""
         return await self._in_thread(
-            lambda: list(self._session(Recorder(), self._settings(namespace)).pages(method))
+            lambda: list(self._session(Recorder(), self._settings(namespace)).pages(method, **fields))
         )
 
     async def _in_thread(self, asking: Callable[[], A]) -> A:
@@ -189,6 +229,24 @@ class Runner:
         while self._open:
             self._open.pop().close()
 
+    async def forward(
+        self, destination: Destination, port: str, on_problem: Callable[[str], None]
+    ) -> Forward:
+        """Forward `[LOCAL:]REMOTE` in threads of this process, so that it ends with the UI. Raises: EncampError."""
+        from daemon.cli.access import port_pairs
+        from daemon.cli.access.forward import Forward
+
+        pair = port_pairs.parse(port)
+        forward = Forward(
+            self._settings(destination.namespace), Recorder(), destination, on_problem=on_problem
+        )
+        try:
+            await asyncio.to_thread(forward.start, [pair])
+        except BaseException:
+            forward.close()
+            raise
+        return forward
+
     # ---- as processes ----
 
     def command(self, argv: Sequence[str], namespace: str = "") -> list[str]:
@@ -208,16 +266,21 @@ class Runner:
         return {**kept, **tls, "ENCAMP_TOKEN": self.settings.token, "ENCAMP_CONTEXT": "none"}
 
     async def follow(
-        self, argv: Sequence[str], namespace: str = "", *, check: bool = False
+        self, argv: Sequence[str], namespace: str = "", *, check: bool = False, secret: str = ""
     ) -> AsyncGenerator[list[str], None]:
         """Lines of a command's output as they come, in batches; the process ends with the iteration.
 
         `check`: the result matters, so the process goes on when the terminal is closed or the UI is killed.
+        `secret`: its standard input, because other users can read arguments.
 
         Raises: Failed with the last line, if `check` is set and the exit code is not 0.
         """
         env = {**self.environment(), "ENCAMP_CLI_FORCE_COLOR": "1"}
-        async with _running(self.command(argv, namespace), env, detached=check) as (process, output):
+        command = self.command(argv, namespace)
+        async with _running(command, env, detached=check, has_input=bool(secret)) as (process, output):
+            if process.stdin is not None:
+                process.stdin.write(secret.encode())
+                process.stdin.close()
             rest, last = b"", b""
             while data := await output.read(1 << 16):
                 *lines, rest = (rest + data).split(b"\n")
@@ -233,7 +296,7 @@ class Runner:
 
 @asynccontextmanager
 async def _running(
-    command: Sequence[str], env: dict[str, str], *, detached: bool
+    command: Sequence[str], env: dict[str, str], *, detached: bool, has_input: bool
 ) -> AsyncIterator[tuple[asyncio.subprocess.Process, asyncio.StreamReader]]:
     """A process and its output. The process ends with the block."""
     relay, process, stdout = None, None, asyncio.subprocess.PIPE
@@ -253,7 +316,7 @@ async def _running(
                 )
             process = await asyncio.create_subprocess_exec(
                 *command,
-                stdin=asyncio.subprocess.DEVNULL,
+                stdin=asyncio.subprocess.PIPE if has_input else asyncio.subprocess.DEVNULL,
                 stdout=stdout,
                 stderr=asyncio.subprocess.STDOUT,
                 env=env,

@@ -18,7 +18,7 @@ from tui.host import Host
 from tui.layout import Entry, arranged, entries, starting_at, wrapped
 from tui.panel import Panel
 from tui.tables import TABLES, Row
-from tui.targets import command_for, target_of
+from tui.targets import command_for, qualified, target_of
 from tui.usage import Meter, Sample, is_measurable
 
 #: seconds for which the cursor must rest on a row, and between two readings of its preview.
@@ -177,7 +177,8 @@ class Details(Horizontal):
     @property
     def _title(self) -> str:
         row = self._row or {}
-        return clean(str(row.get("name") or row.get("job") or row.get("id", "Details")))
+        name = str(row.get("name") or row.get("job") or row.get("id", "Details"))
+        return qualified(name, row.get("namespace", ""))
 
     def _left(self, width: int, height: int) -> tuple[str, Sequence[Text]]:
         row = self._row

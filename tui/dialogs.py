@@ -8,14 +8,16 @@ from typing import ClassVar, TypeVar
 from rich.text import Text
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
-from textual.containers import Vertical
-from textual.events import Key
+from textual.containers import Vertical, VerticalScroll
+from textual.events import Key, Paste
 from textual.screen import ModalScreen
 from textual.widgets import Input, OptionList, Static
 from textual.widgets.option_list import Option
 
+from daemon.cli.text import Report
 from tui.actions import Action
 from tui.host import Host
+from tui.layout import entries
 
 T = TypeVar("T")
 
@@ -26,6 +28,10 @@ _BOX = """
     border: round $primary; padding: 0 1; background: $surface;
 }}
 """
+
+
+#: key -> the lines by which it scrolls the details of a question.
+_SCROLLS = {"down": 1, "j": 1, "up": -1, "k": -1, "pagedown": 10, "pageup": -10}
 
 
 def _answers(*pairs: tuple[str, str]) -> Text:
@@ -46,17 +52,29 @@ class Dialog(ModalScreen[T]):
 class Confirm(Dialog[bool]):
     """A question. Only `y` means yes."""
 
-    DEFAULT_CSS = _BOX.format(name="Confirm", width=68) + "Confirm > Vertical { border: round $accent; }"
+    DEFAULT_CSS = (
+        _BOX.format(name="Confirm", width=68)
+        + """
+    Confirm > Vertical { border: round $accent; }
+    Confirm.detailed > Vertical { width: 110; max-height: 100%; }
+    Confirm VerticalScroll { height: auto; max-height: 60vh; scrollbar-size-vertical: 1; }
+    """
+    )
 
-    def __init__(self, question: str) -> None:
-        super().__init__()
-        self._question = question
+    def __init__(self, question: str, details: Report | None = None) -> None:
+        """`details`: what would change."""
+        super().__init__(classes="detailed" if details else "")
+        self._question, self._details = question, details
 
     def compose(self) -> ComposeResult:
         """The question, and how to answer."""
         with Vertical():
+            if self._details:
+                with VerticalScroll(can_focus=False):
+                    yield Static(Text("\n").join(entry.text for entry in entries(self._details)))
             yield Static(Text(f"\n{self._question}\n", "bold"))
-            yield Static(_answers(("y", "yes"), ("any other key", "no")))
+            scrolling = [("↑↓", "scroll")] if self._details else []
+            yield Static(_answers(("y", "yes"), *scrolling, ("any other key", "no")))
 
     def on_mount(self) -> None:
         """Nobody has read the question yet, and some terminals send pasted text as keys."""
@@ -66,6 +84,9 @@ class Confirm(Dialog[bool]):
         """Any key that is not a yes is a no. The page below gets neither it nor the rest of the word."""
         event.stop()
         event.prevent_default()
+        if self._details and event.key in _SCROLLS:
+            self.query_one(VerticalScroll).scroll_relative(y=_SCROLLS[event.key], animate=False)
+            return
         self.app.keyboard.drop_rest_of_answer(event)
         self.answer(event.character in ("y", "Y"))
 
@@ -92,11 +113,29 @@ class Ask(Dialog[str | None]):
             yield Static(_answers(("enter", "continue"), ("esc", "cancel")))
 
     def on_input_submitted(self, event: Input.Submitted) -> None:
-        self.answer(event.value.strip())
+        self.answer(event.value if event.input.password else event.value.strip())
 
     def action_cancel(self) -> None:
         """Close the dialog."""
         self.answer(None)
+
+
+class _SecretInput(Input):
+    def _on_paste(self, event: Paste) -> None:
+        """Textual would keep only the first line, and nobody sees that in a hidden certificate."""
+        event.stop()
+        event.prevent_default()
+        text = event.text.replace("\r\n", "\n").replace("\r", "\n")
+        line = text.removesuffix("\n")
+        self.replace(text if "\n" in line else line, *self.selection)
+
+
+class AskSecret(Ask):
+    """A value that stays hidden. Pasted, it may have several lines."""
+
+    def __init__(self, title: str) -> None:
+        super().__init__(title, "Type or paste the value. It stays hidden.", "")
+        self._input = _SecretInput(password=True)
 
 
 class Menu(Dialog[str]):
@@ -148,6 +187,9 @@ _KEY_WORDS = {
     "exclamation_mark": "!",
     "colon": ":",
     "at": "@",
+    "dollar_sign": "$",
+    "plus": "+",
+    "minus": "-",
     "question_mark": "?",
     "greater_than_sign": ">",
     "less_than_sign": "<",

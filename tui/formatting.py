@@ -125,6 +125,12 @@ def fit(text: str, width: int, *, right: bool = False) -> str:
     return gap + text if right else text + gap
 
 
+def fit_with_namespace(name: str, namespace: str, width: int) -> str:
+    """As `web@shop`. A long name gives way, so that the namespace keeps up to half of the width."""
+    suffix = fit(f"@{clean(namespace)}", max(width // 2, width - cell_len(name))).rstrip()
+    return fit(fit(name, max(0, width - cell_len(suffix))).rstrip() + suffix, width)
+
+
 def pattern_of(search: str) -> re.Pattern[str]:
     """What was typed as a regular expression, if it is one; else as plain text."""
     try:

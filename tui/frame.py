@@ -11,7 +11,7 @@ from rich.text import Text
 from daemon.api.views import ViewFrame
 from daemon.cli.text import clean, many, span
 from daemon.model.enums import JobHealth
-from tui.actions import ACTIONS, Action
+from tui.actions import ACTIONS, Action, is_permitted
 from tui.dialogs import keys_of
 from tui.formatting import DONE, SIGNS, status, trend
 
@@ -91,7 +91,8 @@ def foot(actions: Iterable[Action], target: Mapping[str, str], keymap: Mapping[s
     chosen = [
         each
         for each in actions
-        if each.foot and (not each.changes or each.id == "edit" or each.needs == target.get("kind"))
+        if each.foot
+        and (not each.changes or each.does or each.id == "edit" or each.needs == target.get("kind"))
     ]
     # the ways into the page come first, then what belongs to the object
     chosen.sort(
@@ -109,11 +110,11 @@ def foot(actions: Iterable[Action], target: Mapping[str, str], keymap: Mapping[s
     return text
 
 
-def ways(keymap: Mapping[str, str], width: int, active: str) -> Text:
-    """The keys of the pages, as many as fit, and that of the menu of all pages."""
+def ways(keymap: Mapping[str, str], width: int, active: str, frame: ViewFrame | None) -> Text:
+    """The keys of the pages that the token may see, as many as fit, and that of the menu of all pages."""
     parts = []
     for action in ACTIONS:
-        if not action.id.startswith("page"):
+        if not (action.id.startswith("page") and is_permitted(action, frame)):
             continue
         name, keys = action.id.partition("'")[2].rstrip("')") or "more", keys_of(action, keymap).split()[:1]
         if name == active:

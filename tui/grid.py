@@ -20,12 +20,13 @@ from textual.strip import Strip
 
 from daemon.cli.text import clean
 from tui.actions import bindings_of
-from tui.formatting import fit
+from tui.formatting import fit, fit_with_namespace
 from tui.host import Host
 from tui.tables import Column, Row, lay_out
 
 #: rows that are asked for before and after the visible ones.
 MARGIN = 100
+_SUFFIX_MAX = 10
 _FAINT = Style(color="bright_black")
 
 
@@ -66,6 +67,9 @@ class Grid(ScrollView, can_focus=True):
         self._width, self._plain = 0, Style()
         self._laid: list[tuple[Column, int]] = []
         self.note = "loading ..."
+        #: of all rows so far, so that names do not change with a search or while one scrolls.
+        self._namespaces: set[str] = set()
+        self.is_of_one_job = False
         #: the rows that the next action is for, by their keys; none: the one under the cursor.
         self.marked: dict[tuple[str, str], Row] = {}
 
@@ -76,6 +80,7 @@ class Grid(ScrollView, can_focus=True):
     ) -> None:
         """Show these rows. `position`: where the row of the cursor is now, if that is known."""
         self.rows, self.start, self.count, self.note = rows, start, count, note
+        self._namespaces.update(filter(None, (row.get("namespace") for row in rows)))
         found = next(
             (start + at for at, row in enumerate(rows) if _identity(row) == self._identity), position
         )
@@ -106,6 +111,12 @@ class Grid(ScrollView, can_focus=True):
         top = int(self.scroll_offset.y) - self.start
         return self.rows[max(0, top) : max(0, top + self.size.height - 1)]
 
+    @property
+    def _has_several_namespaces(self) -> bool:
+        """Among all namespaces, only `default` goes without saying."""
+        lists_all = self.app.namespace == "*" and not self.is_of_one_job
+        return len(self._namespaces | {"default"} if lists_all else self._namespaces) > 1
+
     def _note_key(self) -> None:
         row = self.selected
         if row is not None:
@@ -117,9 +128,18 @@ class Grid(ScrollView, can_focus=True):
         """Find out once what all lines need."""
         self._width = self.scrollable_content_region.width
         # marks have a place of their own, while there are any
-        self._laid = lay_out(self.columns, self._width - 2 * bool(self.marked) - self.show_vertical_scrollbar)
+        self._laid = lay_out(
+            self._widened(), self._width - 2 * bool(self.marked) - self.show_vertical_scrollbar
+        )
         self._plain = self.rich_style + Style(dim=self.is_old)
         return super().render_lines(crop)
+
+    def _widened(self) -> Sequence[Column]:
+        """The columns, with room for the namespace of a name."""
+        if not self._has_several_namespaces:
+            return self.columns
+        room = min(_SUFFIX_MAX, 1 + max(map(len, self._namespaces)))
+        return [column._replace(width=column.width + room * column.is_name) for column in self.columns]
 
     def render_line(self, y: int) -> Strip:
         """The titles, or one row."""
@@ -158,6 +178,8 @@ class Grid(ScrollView, can_focus=True):
             # colours on a reversed row are hard to read; the signs say the same
             style = base + Style.parse(styled.style) if styled.style and not base.reverse else base
             text = fit(styled.text, size, right=column.right)
+            if column.is_name and row["namespace"] and self._has_several_namespaces:
+                text = fit_with_namespace(styled.text, row["namespace"], size)
             if "·" in text and style is not base:
                 # the empty part of a bar
                 first, last = text.index("·"), text.rindex("·") + 1

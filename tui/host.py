@@ -11,7 +11,7 @@ from textual.screen import Screen
 
 from daemon.api.views import ViewFrame
 from daemon.cli.settings import Settings
-from tui.commands import Runner
+from tui.commands import Forwarded, Runner
 from tui.keyboard import Keyboard
 from tui.runs import Runs
 from tui.usage import Meter
@@ -36,6 +36,7 @@ class Host(Protocol):
     is_paused: bool
     read_only: bool
     runs: Runs
+    forwards: dict[str, Forwarded]
     switches: int
     alerts: Mapping[str, int] | None
 
@@ -54,7 +55,15 @@ class Host(Protocol):
     def switch_to(self, settings: Settings) -> None: ...
     def action_page(self, name: str, search: str = "") -> None: ...
     def measure(self) -> None: ...
-    def run_in_terminal(self, argv: Sequence[str], environment: Mapping[str, str] | None = None) -> int: ...
+    def run_in_terminal(
+        self,
+        argv: Sequence[str],
+        environment: Mapping[str, str] | None = None,
+        banner: str = "",
+        *,
+        waits: bool = False,
+    ) -> int: ...
+    def open_shell(self, target: Mapping[str, str]) -> None: ...
     def go_back(self) -> None: ...
     def quit(self) -> None: ...
     def names(self) -> list[str]: ...

@@ -29,6 +29,7 @@ from tui.output import Pane
 from tui.own_rows import OwnRowsPage
 from tui.page import Page
 from tui.tables import Row, row_of
+from tui.targets import named
 
 A = TypeVar("A")
 
@@ -87,22 +88,10 @@ class ListingPage(OwnRowsPage):
             super().open_row(grid)
 
 
-class VariablePage(ListingPage):
-    """The items of one variable. A hidden value is in no row, so it can be neither searched nor saved."""
+class SecretsPage(ListingPage):
+    """Rows with a value. A hidden one is in no row, so it can be neither searched nor saved."""
 
-    def __init__(self, path: str, namespace: str) -> None:
-        super().__init__(path, "items", "items", self._items)
-        self._path, self._namespace = path, namespace
-        self._revealed: set[str] = set()
-
-    async def _items(self, app: Host) -> list[Row]:
-        found = (await app.runner.ask(VARIABLE_GET, self._namespace, path=self._path)).variable
-        if found is None:
-            raise NotFound(f"variable {self._path} no longer exists")
-        return [
-            {"id": key, "value": value if key in self._revealed else HIDDEN}
-            for key, value in sorted(found.items.items())
-        ]
+    _revealed: frozenset[str] = frozenset()
 
     def open_row(self, grid: Grid) -> None:
         """Reveal the value, or hide it again. One that is too long for its cell opens as text."""
@@ -113,7 +102,7 @@ class VariablePage(ListingPage):
         await self._list()
         value = next((row["value"] for row in self._rows if row["id"] == key), "")
         if ("\n" in value or len(value) > self.size.width - 34) and self.app.page is self:
-            self._revealed.discard(key)
+            self._revealed -= {key}
             self.app.push_screen(Page(key, [Pane(key, text=value, is_prose=True)]))
 
     def action_copy(self) -> None:
@@ -124,6 +113,26 @@ class VariablePage(ListingPage):
             self.app.toast(f"copied the value of {clean(row['id'])}")
         else:
             self.app.toast("reveal the value with enter first")
+
+
+class VariablePage(SecretsPage):
+    """The items of one variable."""
+
+    def __init__(self, path: str, namespace: str) -> None:
+        subject = {"variable": path, "open_variable": path, "namespace": namespace, "name": path}
+        super().__init__(named(subject, "name"), "items", "items", self._items, subject)
+        self._path, self._namespace = path, namespace
+
+    async def _items(self, app: Host) -> list[Row]:
+        found = (await app.runner.ask(VARIABLE_GET, self._namespace, path=self._path)).variable
+        if found is None:
+            raise NotFound(f"variable {self._path} no longer exists")
+        readers = clean(f"  shared with {', '.join(found.jobs)}") if found.jobs else ""
+        self.heading = named(self.subject, "name") + readers
+        return [
+            {"id": key, "value": value if key in self._revealed else HIDDEN}
+            for key, value in sorted(found.items.items())
+        ]
 
 
 class PolledPage(ListingPage):
@@ -271,7 +280,9 @@ def tasks_page(target: Mapping[str, str]) -> Page:
 PAGES: dict[str, Callable[[], Page]] = {
     **{listing.name: partial(PolledPage, listing) for listing in LISTINGS},
     "alerts": partial(AlertsPage, ALERTS),
-    "variables": partial(ListingPage, "Variables", "variables", "variables", _variables),
+    "variables": partial(
+        ListingPage, "Variables", "variables", "variables", _variables, {"variables": "all"}
+    ),
     "volumes": partial(ListingPage, "Volumes", "volumes", "volumes", _volumes),
     "namespaces": partial(ListingPage, "Namespaces", "namespaces", "namespaces", _namespaces),
     "pools": partial(ListingPage, "Node pools", "pools", "node pools", _pools),

@@ -5,8 +5,10 @@ These pages are imported when they are opened, so that the first screen does not
 
 from __future__ import annotations
 
+import signal
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 
 from textual.app import App, SuspendNotSupported
 
@@ -19,6 +21,7 @@ from tui.dialogs import Menu, keys_of
 from tui.page import Page
 from tui.pages import node_page, text_page
 from tui.tables import Row
+from tui.targets import named, qualified
 
 #: action -> a cell of the selected row, and the values with which the action makes sense.
 _NEEDED = {
@@ -28,6 +31,7 @@ _NEEDED = {
     "launch": ("type", ("batch", "sysbatch")),
     "promote_job": ("type", ("service", "system")),
     "dispatch": ("type", ("batch", "sysbatch")),
+    "launch_service": ("type", ("service",)),
 }
 
 
@@ -51,19 +55,35 @@ class ObjectActions(App[None]):
         )
 
     def run_in_terminal(
-        self, argv: Sequence[str], environment: Mapping[str, str] | None = None, banner: str = ""
+        self,
+        argv: Sequence[str],
+        environment: Mapping[str, str] | None = None,
+        banner: str = "",
+        *,
+        waits: bool = False,
     ) -> int:
-        """Give the terminal to a program until it ends. Returns its exit code. Raises: OSError."""
+        """Give the terminal to a program until it ends. Returns its exit code. Raises: OSError.
+
+        `waits`: its output stays until the user presses enter.
+        """
+        # Ctrl-C is for the program, which would inherit SIG_IGN
+        handler = signal.signal(signal.SIGINT, lambda number, frame: None)
         try:
             with self.suspend():
                 print(banner, end="", flush=True)
                 try:
-                    return subprocess.run(argv, env=environment, check=False).returncode
+                    code = subprocess.run(argv, env=environment, check=False).returncode
+                    if waits:
+                        with suppress(EOFError):
+                            input(f"\nIt has exited with code {code}. Enter returns to the UI. ")
+                    return code
                 except OSError as error:
                     # Textual takes the terminal back only if the block ends without an exception
                     failure = error
         except SuspendNotSupported as error:
             raise OSError("this terminal cannot run other programs") from error
+        finally:
+            signal.signal(signal.SIGINT, handler)
         raise failure
 
     def action_menu(self) -> None:
@@ -75,7 +95,8 @@ class ObjectActions(App[None]):
         choices = [
             (action.id, f"{action.label:<42} {keys_of(action, self.own_keys)}")
             for action in possible(target, self.frame, read_only=self.read_only)
-            if not _is_pointless(action.id, page.selected[1] if target.get("kind") == action.needs else None)
+            if action.id not in page.ruled_out
+            and not _is_pointless(action.id, page.selected[1] if target.get("kind") == action.needs else None)
         ]
         if not choices:
             self.toast("no action is available here" if target else "nothing is selected")
@@ -85,7 +106,7 @@ class ObjectActions(App[None]):
             if id_:
                 await page.run_action(call_of(by_id(id_)))
 
-        self.push_screen(Menu(target.get("name", "this"), choices), chosen)
+        self.push_screen(Menu(named(target, "name") if "name" in target else "this", choices), chosen)
 
     def action_logs(self) -> None:
         """The output of the allocation, or of all tasks of the job."""
@@ -94,12 +115,13 @@ class ObjectActions(App[None]):
         target = self.page.target if self.page is not None else {}
 
         def of_task(task: str) -> None:
-            self.push_screen(LogsPage(f"logs of {task} in {target['name']}", target, task))
+            self.push_screen(LogsPage(f"logs of {task} in {named(target, 'name')}", target, task))
 
         if target.get("alloc"):
             self.run_worker(self._with_task(target, of_task), group="menu", exclusive=True)
         elif target.get("job"):
-            self.push_screen(LogsPage(f"logs of {target['job']}", target))
+            name = "/".join(filter(None, (target["job"], target.get("group"))))
+            self.push_screen(LogsPage(f"logs of {qualified(name, target['namespace'])}", target))
 
     async def _with_task(self, target: Mapping[str, str], work: Callable[[str], None]) -> None:
         """Do something with a task of the allocation. If it has several, ask which."""
@@ -164,11 +186,15 @@ class ObjectActions(App[None]):
 
     def action_shell(self) -> None:
         """A shell in the task; the UI comes back when it ends."""
-        target = self.page.target if self.page is not None else {}
+        if self.page is not None:
+            self.open_shell(self.page.target)
+
+    def open_shell(self, target: Mapping[str, str]) -> None:
+        """In the allocation of the target."""
 
         def in_task(task: str) -> None:
             command = ("alloc", "exec", "-task", task, target["alloc"], "/bin/sh")
-            banner = f"A shell in {clean(task)} of {clean(target['name'])}; `exit` or ~. returns to the UI.\n"
+            banner = f"A shell in {clean(task)} of {named(target, 'name')}; `exit` or ~. returns to the UI.\n"
             try:
                 argv = self.runner.command(command, target["namespace"])
                 code = self.run_in_terminal(argv, self.runner.environment(), banner)

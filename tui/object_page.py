@@ -53,7 +53,7 @@ def gauges(alloc: Row, meter: Meter, width: int) -> list[Text]:
 
 
 class ObjectPage(Page):
-    """The first pane is a text, so the view stream is free to send the rows that are measured."""
+    """The first pane has no rows of the view stream, so that is free to send the rows that are measured."""
 
     DEFAULT_CSS = "ObjectPage #usage { width: 33%; max-width: 72; }"
 

@@ -11,6 +11,7 @@ from textual.worker import Worker
 
 from daemon.cli.text import Report, Styled, render
 from daemon.model.errors import DeadlineExceeded, EncampError, NotFound, NotLeader, Unavailable
+from daemon.model.suggestions import in_namespace
 from tui.commands import Failed
 from tui.host import Host
 from tui.layout import arranged, entries, starting_at
@@ -98,14 +99,14 @@ class Output(Lines):
         try:
             report = starting_at(await self._report(), self.pane.section)
         except Failed as error:
-            report = [str(error)]
+            report = [*error.report] or [str(error)]
         except (Unavailable, DeadlineExceeded, NotLeader) as error:
             # what was read before is worth more than the error alone
             self._index = None
             self.show_problem(str(error))
             return
         except EncampError as error:
-            report = [Styled(str(error), "red")]
+            report = [Styled(in_namespace(str(error), self._namespace), "red")]
         if not self.is_code:
             lines = list(entries(report))
             self.lay_out = lambda _, width: arranged(lines, width)

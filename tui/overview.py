@@ -30,7 +30,7 @@ class OverviewPage(Page):
     OverviewPage #top { height: 8; }
     OverviewPage #capacity { width: 34%; min-width: 38; }
     OverviewPage.wide #capacity { width: 40%; }
-    OverviewPage #usage { height: 22%; }
+    OverviewPage #usage { height: 12%; }
     OverviewPage #lower { height: 1fr; layout: vertical; }
     OverviewPage #lately { height: 30%; min-height: 5; }
     OverviewPage.wide #lower { layout: horizontal; }
@@ -88,7 +88,7 @@ class OverviewPage(Page):
         self.set_class(width >= 160, "wide")
         self.set_class(width < 100, "narrow")
         self.query_one("#capacity").display = width >= 100 and bool(nodes)
-        self.query_one("#usage").display = height >= 36 and bool(nodes)
+        self.query_one("#usage").display = height >= 50 and bool(nodes)
         busiest = self.query_one("#busiest")
         busiest.display = height >= 36 and bool(nodes)
         busiest.styles.height = 3 + min(nodes, BUSIEST if height >= 50 else 3)

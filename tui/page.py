@@ -6,11 +6,12 @@ from typing import ClassVar
 
 from msgspec.structs import replace
 from textual.binding import BindingType
+from textual.events import Key
 from textual.widgets import Input
 
 from daemon.api.views import ViewSpec
 from daemon.cli.registry import TABLE
-from tui.actions import bindings_of
+from tui.actions import ACTIONS, bindings_of, is_about, is_permitted
 from tui.grid import Grid
 from tui.lines import Lines
 from tui.output import Output
@@ -24,6 +25,29 @@ class Page(PageView):
     BINDINGS: ClassVar[list[BindingType]] = bindings_of("")
 
     # ---- keys of all pages ----
+
+    def on_key(self, event: Key) -> None:
+        """A key of the help that does nothing here says why."""
+        keymap = self.app.own_keys
+        meant = [
+            action
+            for action in ACTIONS
+            if (action.needs or action.capability)
+            and event.key in keymap.get(action.id, action.keys).split(",")
+        ]
+        if not meant or self.prompt.kind or event.key in self.active_bindings:
+            return
+        target = self.target
+        action = next((action for action in meant if not action.needs or is_about(action, target)), None)
+        if action is None:
+            why = "does not apply to what is selected" if target else "needs a selected object"
+        elif action.changes and self.app.read_only:
+            why = "is not available in read-only mode"
+        elif not is_permitted(action, self.app.frame, target.get("namespace", "") if action.needs else None):
+            why = f"needs {action.capability.replace(' ', ' and ').replace('|', ' or ')}, which your token lacks"
+        else:
+            why = "does not apply to this job at present"
+        self.app.toast(f"{event.character if event.is_printable else event.key} {why}")
 
     def action_back(self) -> None:
         """Forget the marks, end the search, or go back."""

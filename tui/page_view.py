@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from functools import cached_property
 from typing import ClassVar
 
@@ -19,7 +19,7 @@ from textual.widgets import Input, Static
 
 from daemon.api.views import ViewFrame, ViewSpec
 from tui import frame as draw
-from tui.actions import ACTIONS, TAKE_TEXT, WITH_INPUT, by_id, is_permitted
+from tui.actions import ACTIONS, TAKE_TEXT, WITH_INPUT, by_id, is_about, is_permitted
 from tui.details import HEIGHT_MIN, LINES_MIN, Details
 from tui.grid import MARGIN, Grid
 from tui.host import Host
@@ -31,6 +31,7 @@ from tui.usage import CANDIDATES, MEASURED, by_usage
 
 #: for pages that need only the frame around them.
 NO_ROWS = ViewSpec(table="jobs", count=0)
+_WITHOUT_DETAILS = ("", "files", "items", "snapshots", "groups", "inputs", "environment", "forwards")
 
 
 class PageView(Screen[None]):
@@ -65,6 +66,8 @@ class PageView(Screen[None]):
         self._body = Container(classes="body")
         #: the name of a main page; "" for others.
         self.name_in_menu = ""
+        #: the actions that make no sense for its object at present.
+        self.ruled_out: Set[str] = frozenset()
 
     # ---- layout ----
 
@@ -95,7 +98,11 @@ class PageView(Screen[None]):
     def body(self) -> Widget:
         """The widget of the active pane."""
         pane = self.panes[self.active]
-        return Grid(TABLES[pane.table]) if pane.table else Output(pane, self.subject.get("namespace", ""))
+        if not pane.table:
+            return Output(pane, self.subject.get("namespace", ""))
+        grid = Grid(TABLES[pane.table])
+        grid.is_of_one_job = "job" in pane.spec
+        return grid
 
     def on_resize(self) -> None:
         """The frame depends on the width."""
@@ -224,7 +231,7 @@ class PageView(Screen[None]):
         texts = {
             "head": draw.head(app.frame, app.lost, app.age_s, is_paused=app.is_paused, read_only=app.read_only,
                               context=context, namespace=app.namespace, alerts=app.alerts),
-            "ways": draw.ways(app.own_keys, self.size.width, pages[0].name_in_menu if pages else ""),
+            "ways": draw.ways(app.own_keys, self.size.width, pages[0].name_in_menu if pages else "", app.frame),
             "main": draw.crumbs(self.titles(pages), self._note, self.spec.search, inverted=self.spec.invert),
             "tabs": draw.tabs([pane.title for pane in self.panes], self.active, self.main_width - 4),
             "foot": self.foot(),
@@ -253,9 +260,7 @@ class PageView(Screen[None]):
             else max(needed, 7)
         )
         has_room = room - lines >= LINES_MIN and (height >= HEIGHT_MIN or row is not None)
-        details.display = (
-            self.app.shows_details and has_room and table not in ("", "files", "items", "snapshots")
-        )
+        details.display = self.app.shows_details and has_room and table not in _WITHOUT_DETAILS
         self.query_one("#main").styles.height = lines if details.display else "1fr"
         if details.display:
             details.show(table, row)
@@ -289,7 +294,8 @@ class PageView(Screen[None]):
         grid = self.grid
         if grid is None or not grid.marked:
             return [self.target]
-        return [target_of(self.panes[self.active].table, row) for row in grid.marked.values()]
+        namespace = {"namespace": self.subject["namespace"]} if "namespace" in self.subject else {}
+        return [namespace | target_of(self.panes[self.active].table, row) for row in grid.marked.values()]
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """Whether a key does something here."""
@@ -298,7 +304,7 @@ class PageView(Screen[None]):
         known = next((each for each in ACTIONS if each.id == id_), None)
         if known is None:
             return True
-        if known.changes and self.app.read_only:
+        if id_ in self.ruled_out or (known.changes and self.app.read_only):
             return False
         if known.capability and not is_permitted(
             known,
@@ -316,8 +322,9 @@ class PageView(Screen[None]):
                 "servers",
                 "members",
                 "snapshots",
+                "forwards",
             )
-        return not known.needs or bool(self.is_mounted and self.target.get(known.needs))
+        return not known.needs or (self.is_mounted and is_about(known, self.target))
 
     def action_run(self, id_: str) -> None:
         """Run an action that changes something, after its questions."""
@@ -327,7 +334,9 @@ class PageView(Screen[None]):
             if self.grid is not None:
                 self.grid.action_unmark()
 
-        if id_ in WITH_INPUT:
+        if by_id(id_).does:
+            self.app.run_worker(changes.run_with_dialogs(self.app, by_id(id_), self.target), group="actions")
+        elif id_ in WITH_INPUT:
             self.app.run_worker(changes.run_with_input(self.app, by_id(id_), self.target), group="actions")
         elif by_id(id_).needs == "host_volume":
             self.app.run_worker(self._change_volume(id_, self.target), group="actions")

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from tui.object_page import ObjectPage
 from tui.output import Pane
 from tui.page import Page
-from tui.targets import command_for
+from tui.targets import command_for, named
 
 #: pages that are one table.
 LISTS = {
@@ -31,14 +31,15 @@ def _usage(kind: str, *arguments: str) -> Pane:
 
 
 def job_page(target: Mapping[str, str]) -> Page:
+    """The allocations are one tab to the right of the first, and the evaluations one to the left."""
+    from tui.application import ApplicationPage
+
     job, of_job = target["job"], {"job": target["job"]}
-    return ObjectPage(
-        job,
+    return ApplicationPage(
         [
-            Pane("Status", command=("job", "status", job)),
-            Pane("Why", command=("job", "why", job), is_prose=True),
             Pane("Allocations", "allocs", of_job),
-            Pane("Evaluations", "evals", of_job),
+            Pane("Why", command=("job", "why", job), is_prose=True),
+            Pane("Status", command=("job", "status", job)),
             Pane("Deployments", "deployments", of_job),
             Pane("Versions", command=("job", "history", "-p", job)),
             Pane(
@@ -48,6 +49,7 @@ def job_page(target: Mapping[str, str]) -> Page:
                 is_code=True,
             ),
             _usage("job", "--", job),
+            Pane("Evaluations", "evals", of_job),
         ],
         target,
     )
@@ -56,7 +58,7 @@ def job_page(target: Mapping[str, str]) -> Page:
 def alloc_page(target: Mapping[str, str]) -> Page:
     alloc = target["alloc"]
     return ObjectPage(
-        target.get("name", alloc[:8]),
+        named(target, "name"),
         [
             Pane("Status", command=("alloc", "status", "-stats", alloc), again="always"),
             Pane("Placement", command=("alloc", "status", "-verbose", alloc), section="Placement"),
@@ -117,6 +119,6 @@ def page_of(target: Mapping[str, str]) -> Page | None:
         case "service":
             command = ("service", "info", target["service"])
             panes = [Pane("Instances", command=command), Pane("Details", command=(*command, "-verbose"))]
-            return Page(target["service"], panes, target)
+            return Page(named(target, "service"), panes, target)
     describing = command_for(target)
     return text_page(target["name"], target, *describing) if describing else None

@@ -27,8 +27,9 @@ _TITLE_MAX = 40
 
 class _RunLines(Lines):
     def __init__(self, run: Run) -> None:
-        super().__init__(follows=False)
+        super().__init__(follows=run.is_prose)
         self._shown_run = run
+        self.wraps = run.is_prose
 
     def on_mount(self) -> None:
         self._shown_run.listeners.append(self._take)
@@ -76,19 +77,27 @@ def start(app: Host, argv: Sequence[str]) -> None:
         app.push_screen(
             Page(line, [Pane(line, command=tuple(argv), again="never")], {"namespace": namespace})
         )
-        return
+    else:
+        show(app, argv, namespace, is_prose=False)
+
+
+def show(app: Host, argv: Sequence[str], namespace: str, secret: str = "", *, is_prose: bool = True) -> None:
+    """Run a command to its end, and show its page. `secret`: its standard input."""
     try:
         run = app.runs.add(argv, namespace)
     except EncampError as error:
         app.toast(str(error), is_error=True)
         return
+    run.is_prose = is_prose
     page = RunPage(run)
 
     async def work() -> None:
         try:
-            await run.execute(app.runner)
+            await run.execute(app.runner, secret)
         except EncampError as error:
-            app.toast(clean(f"{run.result}: {_short(run)}: {error}"), is_error=True)
+            # a page with output says it already, and the message would cover its last lines
+            if app.page is not page or not run.lines:
+                app.toast(clean(f"{run.result}: {_short(run)}: {error}"), is_error=True)
         else:
             if app.page is not page:
                 app.toast(f"done: {_short(run)}")

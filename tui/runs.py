@@ -14,28 +14,39 @@ from tui.commands import Failed, Runner
 _RUNNING_MAX, _ENDED_MAX, _LINES_MAX = 20, 20, 10_000
 
 
+def _without_values(argv: Sequence[str]) -> list[str]:
+    """The history must not keep the secrets of a typed command."""
+    if tuple(argv[:2]) not in (("env", "set"), ("var", "put")):
+        return list(argv)
+    return [f"{word.partition('=')[0]}=..." if "=" in word and word[0] != "-" else word for word in argv]
+
+
 class Run:
     """One command as a process, with its output."""
 
     def __init__(self, argv: Sequence[str], namespace: str) -> None:
         self.argv = tuple(argv)
         self.namespace = namespace
-        self.title = shlex.join(argv)
+        self.title = shlex.join(_without_values(argv))
         if namespace not in ("", "default"):
             self.title += f" (in {namespace})"
         self.lines: deque[str] = deque(maxlen=_LINES_MAX)
+        #: its lines are wrapped, and the last stays visible. Those of a typed command may be a table.
+        self.is_prose = False
         #: how it has ended; "" while it runs.
         self.result = ""
         #: called with new lines, and without any at its end.
         self.listeners: list[Callable[[list[str]], None]] = []
         self._task: asyncio.Task[object] | None = None
 
-    async def execute(self, runner: Runner) -> None:
-        """Raises: Failed."""
+    async def execute(self, runner: Runner, secret: str = "") -> None:
+        """`secret`: its standard input. Raises: Failed."""
         self._task = asyncio.current_task()
         result = "interrupted"
         try:
-            async with aclosing(runner.follow(self.argv, self.namespace, check=True)) as batches:
+            async with aclosing(
+                runner.follow(self.argv, self.namespace, check=True, secret=secret)
+            ) as batches:
                 async for lines in batches:
                     self._add(lines)
             result = "done"

@@ -27,10 +27,16 @@ class Column(NamedTuple):
     #: takes what is left of the width.
     grows: bool = False
     right: bool = False
+    #: among the rows of several namespaces, it gets the row's own, as in `web@shop`.
+    is_name: bool = False
 
 
 def _text(source: str, title: str, width: int, rank: int = 0, *, grows: bool = False) -> Column:
     return Column(source, title, width, lambda row, now: Styled(clean(str(row[source]))), rank, grows)
+
+
+def _name(source: str, title: str, width: int, *, grows: bool = False) -> Column:
+    return _text(source, title, width, grows=grows)._replace(is_name=True)
 
 
 def _optional(source: str, title: str, width: int, unset: str, rank: int = 0) -> Column:
@@ -184,7 +190,7 @@ _USAGE = (
 #: table -> its columns. Rows have the cells that daemon/server/views/tables.py names.
 TABLES: dict[str, tuple[Column, ...]] = {
     "jobs": (
-        _text("id", "Job", 14, grows=True),
+        _name("id", "Job", 14, grows=True),
         _text("namespace", "Namespace", 10, 4),
         _text("type", "Type", 8, 2),
         _status("Health"),
@@ -196,7 +202,7 @@ TABLES: dict[str, tuple[Column, ...]] = {
     ),
     "allocs": (
         _short(5),
-        _text("name", "Allocation", 17, grows=True),
+        _name("name", "Allocation", 17, grows=True),
         _text("namespace", "Namespace", 10, 7),
         _text("node", "Node", 12, 1),
         _status(),
@@ -224,7 +230,7 @@ TABLES: dict[str, tuple[Column, ...]] = {
     ),
     "evals": (
         _short(),
-        _text("job", "Job", 10, grows=True),
+        _name("job", "Job", 10, grows=True),
         _text("trigger", "Because of", 18, 1),
         _status(),
         _text("not_placed", "Not placed", 10),
@@ -233,7 +239,7 @@ TABLES: dict[str, tuple[Column, ...]] = {
     ),
     "deployments": (
         _short(),
-        _text("job", "Job", 15),
+        _name("job", "Job", 15),
         _count("version", "Version", 7, rank=2),
         _status(),
         Column("healthy", "Healthy", 18, lambda row, now: formatting.progress(row["healthy"], row["wanted"])),
@@ -242,7 +248,7 @@ TABLES: dict[str, tuple[Column, ...]] = {
         _text("description", "Description", 24, 3, grows=True),
     ),
     "services": (
-        _text("name", "Service", 16, grows=True),
+        _name("name", "Service", 16, grows=True),
         _text("namespace", "Namespace", 10, 4),
         _text("job", "Job", 14, 1),
         _status("Checks"),
@@ -254,6 +260,30 @@ TABLES: dict[str, tuple[Column, ...]] = {
             right=True,
         ),
         _text("tags", "Tags", 24, 2),
+    ),
+    "groups": (
+        _text("id", "Service", 10),
+        _status(),
+        _text("count", "Running", 7),
+        _text("machines", "Machines", 14),
+        _text("image", "Image", 20, grows=True),
+    ),
+    "inputs": (
+        _text("input", "Failed input", 22),
+        _text("node", "Node", 9),
+        _text("cause", "Cause", 30, grows=True),
+    ),
+    "environment": (
+        _text("name", "Name", 22),
+        _text("group", "Service", 10),
+        _text("origin", "From", 7),
+        _text("value", "Value (enter reveals it)", 20, grows=True),
+    ),
+    "forwards": (
+        _text("id", "Local address", 15),
+        _text("to", "To", 24),
+        _text("port", "Port", 6),
+        _text("details", "State", 20, grows=True),
     ),
     "tasks": (
         _text("name", "Task", 12, grows=True),
@@ -270,7 +300,7 @@ TABLES: dict[str, tuple[Column, ...]] = {
     ),
     "items": (_text("id", "Key", 26), _text("value", "Value (enter reveals it)", 20, grows=True)),
     "volumes": (
-        _text("name", "Volume", 12, grows=True),
+        _name("name", "Volume", 12, grows=True),
         _text("namespace", "Namespace", 10, 2),
         _text("type", "Type", 4),
         Column("status", "Status", 12, _volume_status),
@@ -356,14 +386,15 @@ TABLES: dict[str, tuple[Column, ...]] = {
     "events": (
         _age("time", "Age"),
         _text("topic", "Topic", 10, 1),
-        _text("name", "About", 18),
+        _name("name", "About", 18),
         _status(),
         _text("details", "Details", 30, grows=True),
     ),
 }
+#: an alert's id, which has the namespace, is the first to go on a narrow screen.
+TABLES["alerts"] = (_name("job", "Job", 14), *TABLES["alerts"])
 
-
-_LONG = ("value", "description", "details")
+_LONG = ("value", "description", "details", "cause")
 
 
 def lay_out(columns: Sequence[Column], width: int) -> list[tuple[Column, int]]:

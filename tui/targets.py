@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from daemon.api.resources import PLAIN_RESOURCES
+from daemon.cli.text import clean, job_name
 from tui.actions import Action
 
 #: names in a question about several objects.
@@ -21,16 +22,22 @@ def question_for(action: Action, targets: Sequence[Mapping[str, str]]) -> str:
     if not action.asks:
         return ""
     if len(targets) == 1:
-        return action.asks.format_map({"name": "it", **targets[0]}) + _namespace_of(targets[0])
-    names = ", ".join(target.get("name", "") + _namespace_of(target) for target in targets[:NAMED_MAX])
+        target = targets[0]
+        names_by_kind = {kind: named(target, kind) for kind in ("job", "name") if kind in target}
+        return action.asks.format_map({"name": "it", **target, **names_by_kind})
+    names = ", ".join(named(target, "name") for target in targets[:NAMED_MAX])
     rest = len(targets) - NAMED_MAX
     return f"For each of these {len(targets)}: {action.label}?\n\n{names}{f' and {rest} more' if rest > 0 else ''}"
 
 
-def _namespace_of(target: Mapping[str, str]) -> str:
-    """Objects of two namespaces may have the same name."""
-    namespace = target.get("namespace", "")
-    return "" if namespace in ("", "default") else f" (namespace {namespace})"
+def qualified(name: str, namespace: str) -> str:
+    """As `web@shop`, because objects of two namespaces may have the same name."""
+    return clean(job_name(name, namespace, is_qualified=namespace not in ("", "default")))
+
+
+def named(target: Mapping[str, str], kind: str = "job") -> str:
+    """One object of a target, for a title or a question."""
+    return qualified(target.get(kind, ""), target.get("namespace", ""))
 
 
 def target_of(table: str, row: Mapping[str, Any]) -> dict[str, str]:
@@ -57,7 +64,22 @@ def _objects(table: str, row: Mapping[str, Any]) -> dict[str, str]:
     if table == "nodes":
         return {"node": id_, "node_name": row["name"], "name": row["name"]}
     if table == "services":
-        return {"service": row["name"], "namespace": row["namespace"], "name": row["name"]}
+        # several jobs may register one name
+        of_job = {} if ", " in row["job"] else {"job": row["job"]}
+        return {"service": row["name"], "namespace": row["namespace"], "name": row["name"], **of_job}
+    if table == "groups":
+        return {"job": row["job"], "group": id_}
+    if table == "inputs":
+        return {"alloc": id_, "name": row["input"]}
+    if table == "variables":
+        return {"variable": id_, "namespace": row["namespace"], "name": id_}
+    if table == "items":
+        return {"item": id_}
+    if table == "environment":
+        override = {"env_override": row["name"]} if row["is_override"] else {}
+        return {"env_name": row["name"], "env_group": row["group"], **override}
+    if table == "forwards":
+        return {"forward": id_, "name": id_}
     if table in ("evals", "deployments"):
         kind = table.removesuffix("s")
         return {kind: id_, "job": row["job"], "namespace": row["namespace"], "name": row["job"]}

@@ -15,6 +15,7 @@ from daemon.cli.text import clean
 from daemon.model.errors import Conflict, EncampError
 from tui.dialogs import Ask, Confirm
 from tui.host import Host
+from tui.targets import named, qualified
 
 Target = Mapping[str, str]
 
@@ -42,7 +43,9 @@ async def change_volume(app: Host, action_id: str, target: Target) -> bool:
 
 
 def _with_companions(target: Target, found: VolumeResponse) -> str:
-    names = ", ".join((found.volume.name, *found.backed_up_with))
+    names = ", ".join(
+        qualified(name, target["namespace"]) for name in (found.volume.name, *found.backed_up_with)
+    )
     return clean(f"{names} on node {target['node_name']}")
 
 
@@ -64,7 +67,7 @@ async def _restore(app: Host, target: Target, found: VolumeResponse) -> _Change 
 
 
 async def _move(app: Host, target: Target, found: VolumeResponse) -> _Change | None:
-    what = clean(f"Move {found.volume.name} from node {target['node_name']}")
+    what = clean(f"Move {named(target, 'name')} from node {target['node_name']}")
     node = await app.push_screen_wait(Ask(what, "The new node's name or id; empty for any suitable node", ""))
     if node is None:
         return None
@@ -79,7 +82,9 @@ async def _cancel(app: Host, target: Target, found: VolumeResponse) -> _Change |
     volume = found.volume
     if volume.operation is None or not volume.step:
         raise Conflict(f'volume "{volume.name}" has no move, restore or backup in progress')
-    return _Change(clean(f"Cancel the {volume.operation.kind} of {volume.name}?"), VOLUME_CANCEL, {})
+    return _Change(
+        clean(f"Cancel the {volume.operation.kind} of {named(target, 'name')}?"), VOLUME_CANCEL, {}
+    )
 
 
 _PREPARE = {

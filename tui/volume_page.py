@@ -19,7 +19,7 @@ from tui.host import Host
 from tui.listings import ListingPage, volume_summaries
 from tui.output import Pane
 from tui.tables import Row
-from tui.targets import command_for
+from tui.targets import command_for, named
 
 _PROGRESS_S = 1.0
 
@@ -30,7 +30,7 @@ class VolumePage(ListingPage):
     DEFAULT_CSS = "VolumePage > #news { height: auto; max-height: 10; padding: 0 2; }"
 
     def __init__(self, target: Mapping[str, str]) -> None:
-        super().__init__(target["name"], "snapshots", "snapshots", self._snapshots, target)
+        super().__init__(named(target, "name"), "snapshots", "snapshots", self._snapshots, target)
         self.panes = Pane("Snapshots", "snapshots"), Pane("Status", command=command_for(target))
         self._news = Static(id="news")
         self._is_due = False

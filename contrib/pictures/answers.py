@@ -10,6 +10,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from contrib.pictures import application
 from daemon.api.allocs import TaskUsage
 from daemon.api.ingress import RouteStatus
 from daemon.api.operation import Operation
@@ -48,6 +49,8 @@ class Answers:
         if method.name.endswith(".Stats"):
             return method.response(**self._usage(method.name, fields["id"]))
         at = self._hour_ago_ns
+        if (about_job := application.answers(job, at).get(method.name)) is not None:
+            return method.response(**about_job)
         limit, used = (
             QuotaLimit(region="europe", region_limit=QuotaResources(cpu=cpu, memory_mb=mb))
             for cpu, mb in ((64_000, 131_072), (49_000, 53_000))
@@ -68,6 +71,7 @@ class Answers:
             "HostVolume.Summaries": {"summaries": (VolumeSummary(volume=_VOLUME, node_name="node-1"),)},
             "HostVolume.Get": {"volume": _VOLUME},
             **{f"HostVolume.{change}": {} for change in ("Backup", "Restore", "Move")},
+            **{f"Variables.{change}": {} for change in ("Apply", "Delete")},
             "Backup.ListRepositories": {},
             "CSIVolume.List": {},
             "Namespace.ListNamespaces": {

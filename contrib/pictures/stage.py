@@ -6,6 +6,7 @@ import json
 from collections import Counter
 from collections.abc import AsyncIterator, Sequence
 from datetime import UTC
+from types import SimpleNamespace
 from typing import Any
 
 from msgspec.structs import replace
@@ -20,12 +21,16 @@ from daemon.api.log_search import LogFrame, LogLine
 from daemon.api.operation import Operation
 from daemon.api.regions import REGION_LIST, Region
 from daemon.api.views import Capacity, KnownServer, Overview, RecentEvent, ViewFrame, ViewSpec
+from daemon.cli.access import port_pairs
+from daemon.cli.access.destination import Destination
+from daemon.cli.access.forward import ForwardedPort
 from daemon.cli.settings import Settings
 from daemon.cli.text import Report, render
 from daemon.model.alert import Alert
 from daemon.model.alloc import Allocation
 from daemon.model.enums import TaskStateName
 from daemon.model.job import Job, JobSource, TaskGroup
+from daemon.model.launch import Launches
 from daemon.model.server import ServerHealth
 from daemon.model.tasks import TaskState
 from daemon.server.views.capacity import NODES_MAX
@@ -339,6 +344,10 @@ class StageRunner:
             task_states={name: TaskState(state=TaskStateName.RUNNING) for name in self.tasks},
         )
         regions = (Region(name="asia", servers=3, alive=2), Region(name="europe", servers=3, alive=3))
+        schedules = tuple(
+            Launches(namespace="default", job_id=self.job.id, group=group, next_ns=NOW_NS + 19 * 60 * _MINUTE)
+            for group in self.job.schedules
+        )
         known = {
             SERVER_MEMBERS.name: _servers(),
             REGION_LIST.name: REGION_LIST.response(regions=regions),
@@ -347,7 +356,7 @@ class StageRunner:
                     Alert(id="job/default/checkout", summary="job checkout is restarting", job_id="checkout"),
                 )
             ),
-            JOB_GET.name: JOB_GET.response(job=self.job),
+            JOB_GET.name: JOB_GET.response(job=self.job, health="healthy", schedules=schedules),
             JOB_SOURCE.name: JOB_SOURCE.response(submission=self.source),
             JOB_COMPARE_SOURCE.name: JOB_COMPARE_SOURCE.response(warning=self.source_warning),
             ALLOC_GET.name: ALLOC_GET.response(allocation=alloc),
@@ -356,12 +365,18 @@ class StageRunner:
             return method.response()
         return known[method.name]
 
-    async def pages(self, method: Operation[Any, Any], namespace: str = "") -> list[Any]:
+    async def pages(self, method: Operation[Any, Any], namespace: str = "", **fields: Any) -> list[Any]:
         """A list of one page."""
-        return [await self.ask(method, namespace)]
+        return [await self.ask(method, namespace, **fields)]
+
+    async def forward(self, destination: Destination, port: str, on_problem: object) -> Any:
+        """Nothing listens."""
+        pair = port_pairs.parse(port)
+        ports = [ForwardedPort(pair.local or 15432, pair.remote)]
+        return SimpleNamespace(destination=destination, ports=ports, failure=None, close=lambda: None)
 
     async def follow(
-        self, words: Sequence[str], namespace: str = "", check: bool = False
+        self, words: Sequence[str], namespace: str = "", check: bool = False, secret: str = ""
     ) -> AsyncIterator[list[str]]:
         """A log."""
         self.ran.append(tuple(words))

@@ -10,12 +10,14 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
+from contrib.pictures.application import PROJECT  # noqa: E402
 from contrib.pictures.stage import StageTui  # noqa: E402
 
 SIZE = (120, 40)
 #: name -> the number of nodes, and the keys.
 PICTURES = {
     "overview": (40, ()),
+    "application": (40, ("2", "enter", "j", "j")),
     "allocations": (40, ("3", "u", "j")),
     "topology": (2, ("5", "right", "right")),
     "heat-map": (10_000, ("5", "j", "right", "right")),
@@ -29,7 +31,9 @@ async def take(name: str, nodes: int, keys: tuple[str, ...]) -> None:
     app = StageTui(nodes=nodes)
     answers = app.meter.runner.answers  # type: ignore[attr-defined]
     answers.varies = True
-    async with app.run_test(size=SIZE) as pilot:
+    if name == "application":
+        app.runner.job = PROJECT
+    async with app.run_test(size=(100, 24) if name == "application" else SIZE) as pilot:
         for key in ("", *keys):
             if key:
                 await pilot.press(key)

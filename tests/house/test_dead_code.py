@@ -29,11 +29,15 @@ USED_ELSEWHERE = {
     ],
     "PyYAML": ["daemon/template/functions/yaml_text.py:ignore_aliases"],
     "pytest": ["plugins/kit.py:test_*", "plugins/pytest_option.py:pytest_*"],
-    "Textual": ["tui/*:action_*", "tui/*:on_*", "tui/*:render_line"],
+    "Textual": ["tui/*:action_*", "tui/*:on_*", "tui/*:render_line", "tui/dialogs.py:_on_paste"],
     "a lookup by name": [
         "daemon/jobspec/hcl/build.py:rule_*",
         "daemon/node/runner/hooks/*:*Hook",
         "plugins/hosts/inside.py:_make_devices",
+        "tui/environment.py:edit",
+        "tui/releases.py:delete_everything",
+        "tui/releases.py:roll_back_with_data",
+        "tui/variables.py:*_item",
     ],
     "users of the gossip library": [
         "gossip/shell/member.py:wait_joined",

@@ -228,7 +228,7 @@ async def test_a_drain_asks_for_its_deadline_and_shows_its_progress():
 async def test_quitting_during_a_restart_asks_first(monkeypatch):
     is_over, exits = asyncio.Event(), []
 
-    async def follow(words, namespace, check):
+    async def follow(words, namespace, check, secret):
         await is_over.wait()
         yield ["done"]
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from contextlib import nullcontext
+from importlib import import_module
 from types import SimpleNamespace
 
 import pytest
@@ -48,6 +49,9 @@ def test_the_registry_is_sound():
             assert hasattr(owner, f"action_{action.id}"), action.id
         elif action.needs == "host_volume":
             assert action.id in _PREPARE
+        elif action.does:
+            module, _, function = action.does.partition(":")
+            assert hasattr(import_module(f"tui.{module}"), function), action.id
         elif not action.command and action.id not in WITH_INPUT:
             name = f"action_{action.id.partition('(')[0]}"
             assert hasattr(Tui, name) or hasattr(Page, name), action.id
@@ -297,7 +301,7 @@ async def test_footer_menu_and_help_name_the_users_own_keys(tmp_path, monkeypatc
     (tmp_path / "encamp").mkdir()
     # as an editor of Windows saves it
     (tmp_path / "encamp" / "keys.toml").write_text('logs = "L"\r\npurge_job = "W"\r\n', encoding="utf-16")
-    async with stage((80, 40), first="jobs") as hands:
+    async with stage((80, 50), first="jobs") as hands:
         assert "L logs" in hands.lines[-1]
         await hands.press("W")
         assert "delete it with its history" in seen(hands.app)
@@ -336,7 +340,8 @@ async def test_jobs_of_one_name_in_two_namespaces_are_told_apart():
         hands.app.stream.send()
         await hands.settle()
         assert hands.app.page.target["namespace"] == "test"
-        await hands.press("enter", "tab", "tab")
+        assert "billing@default" in seen(hands.app) and "billing@test" in seen(hands.app)
+        await hands.press("enter", "tab")
         assert (hands.app.stream.spec.job, hands.app.stream.spec.namespace) == ("billing", "test")
 
 
@@ -400,7 +405,7 @@ async def test_what_is_measured_is_read_again_and_stays_when_the_agent_fails(mon
         raise Unavailable("the node does not respond")
 
     async with stage(first="jobs") as hands:
-        await hands.press("enter")
+        await hands.press("x")
         hands.app.page.content.refresh_if_stale()
         await hands.settle()
         assert len(hands.app.runner.ran) == 1, "nothing has changed"

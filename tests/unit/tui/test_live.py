@@ -7,12 +7,16 @@ import time
 from contextlib import asynccontextmanager
 
 import pytest
+from msgspec.structs import replace
+from textual.events import Paste
 from textual.widgets import TextArea
 
 from daemon.api import catalog as api
 from daemon.api.views import KnownServer
 from daemon.cli.settings import Settings
 from daemon.model.alert import Notifier
+from daemon.model.job import UpdateStrategy
+from daemon.model.scopes import Namespace
 from daemon.rpc.address import Address
 from daemon.rpc.transport.listener import Listener
 from daemon.server.config import ServerConfig
@@ -82,7 +86,7 @@ async def test_an_alert_is_silenced_and_leads_to_its_job(kit):
         await live.press("m")
         await live.shows("silence the alert")
         await live.press("escape", "enter")
-        await live.shows("Submit Date")
+        await live.shows("Release", "job web is blocked")
 
 
 async def test_the_notifiers_have_a_page_without_their_secrets(kit):
@@ -104,11 +108,13 @@ async def test_a_job_is_watched_explained_and_stopped(kit):
         await live.press("2")
         await live.shows("web", "0/2")
         await live.press("enter")
-        await live.shows("Submit Date", "Summary")
+        await live.shows("version 0", "n1×2")
+        await live.press("enter")
+        await live.shows("web.g[0]", "web.g[1]")
         await live.press("tab")
         await live.shows('Job "web"')
         await live.press("tab")
-        await live.shows("web.g[0]", "web.g[1]")
+        await live.shows("Submit Date", "Summary")
         await live.press("K")
         await live.shows("Stop job web?")
         await live.press("y")
@@ -154,6 +160,113 @@ async def test_topology_and_lists_show_only_what_a_token_may_read(kit):
         ):
             live.app.action_page(page)
             assert "theirs" not in await live.shows(words)
+
+
+async def test_a_variable_is_created_changed_and_deleted_without_undoing_another_change(kit):
+    async def stored():
+        return (await kit.call(api.VARIABLE_GET, api.VariableGetRequest(path="smtp"))).variable
+
+    async def answer(question, *keys):
+        await live.shows(question)
+        await live.press(*keys)
+
+    async with watching(kit) as live:
+        await answer("leader first", "v", "plus")
+        await answer("Its path", *"smtp", "enter")
+        await answer("Its key", *"key", "enter")
+        await live.shows("stays hidden")
+        live.app.post_message(Paste("-----\rhunter2\r"))
+        await answer("•", "enter")
+        await answer("The jobs that may read", *"web", "enter")
+        await answer("Create variable smtp, shared with web?", "y")
+        assert "hunter2" not in await live.shows("saved smtp")
+        assert ((await stored()).items, (await stored()).jobs) == ({"key": "-----\nhunter2\n"}, ("web",))
+        await answer("Variables  1", "right", "enter")
+        await answer("••••", "e")
+        await answer("stays hidden", *"mine", "enter")
+        await live.shows("Change key in variable smtp?")
+        await kit.call(api.VARIABLE_PUT, api.VariablePutRequest(path="smtp", items={"key": "theirs"}))
+        await live.press("y")
+        await live.shows("nothing was")
+        assert (await stored()).items == {"key": "theirs"}
+        await live.press("K")
+        await answer("Delete variable smtp", "y")
+        await live.shows("no longer exists")
+
+
+@pytest.mark.parametrize("kit", [WITH_ACLS], indirect=True)
+async def test_a_member_is_offered_only_the_pages_of_the_token(kit):
+    await kit.until("the feature level", lambda: kit.server.context.state.feature_level > 1)
+    await populate(kit, await add_node(kit), "ours")
+    rules = 'namespace "ours" {\npolicy = "read"\nvariables {\npath "*" { capabilities = ["read"] }\n}\n}\n'
+    async with watching(kit, (await token_for(kit, "team", rules)).secret_id) as live:
+        screen = await live.shows("ours@ours", "v variables")
+        assert "nodes" not in screen.splitlines()[1]
+        await live.press("s")
+        await live.shows("s needs alloc-exec")
+        await live.press("p")
+        screen = await live.shows("Pages")
+        assert not [page for page in ("tokens", "notifiers", "network", "forward") if page in screen]
+        await live.press("escape", "v")
+        assert "+ new" not in await live.shows("Variables  1")
+
+
+async def test_a_suggested_command_has_the_namespace_of_its_page(kit):
+    await kit.call(api.NAMESPACE_PUT, api.NamespacePutRequest(spec=Namespace(name="shop")))
+    await kit.run_and_settle(replace(make_job("web"), namespace="shop"))
+    async with watching(kit) as live:
+        await live.shows("web@shop")
+        await live.press("enter", "tab", "tab", "tab")
+        await live.shows("Submit Date")
+        assert "`encamp job why -namespace shop web`" in live.app.page.content.plain
+
+
+async def test_a_failed_deployment_is_tried_again_with_one_key(kit):
+    def deployments():
+        return list(kit.server.context.state.deployments())
+
+    await kit.node("n1")
+    await kit.run_and_settle(with_updates(make_job("web")))
+    await kit.call(api.DEPLOYMENT_FAIL, api.DEPLOYMENT_FAIL.request(deployment_id=deployments()[0].id))
+    async with watching(kit) as live:
+        await live.shows("web")
+        await live.press("enter")
+        await live.shows("version 0", "Y retry")
+        await live.press("Y")
+        await live.shows("Retry what has failed in job web?")
+        await live.press("y")
+        await kit.until("another try", lambda: any(deployment.retried for deployment in deployments()))
+        await live.shows_no_more("Y retry")
+
+
+async def test_what_is_shown_before_a_question_changes_nothing_and_binds_the_rollback(kit):
+    async def release(priority):
+        await kit.run_and_settle(replace(make_job("web"), priority=priority))
+        version = kit.server.context.state.job("default", "web").version
+        await kit.call(api.JOB_STABLE, api.JobStableRequest(job_id="web", job_version=version, stable=True))
+
+    for priority in (40, 50):
+        await release(priority)
+    async with watching(kit) as live:
+        await live.shows("web")
+        await live.app.runner.report(("job", "stop", "-purge", "-volumes", "-dry-run", "web"), "default")
+        await live.press("B")
+        await live.shows("Revert web to")
+        await live.press("enter")
+        await live.shows('"50" => "40"', "Revert job web")
+        await live.press("escape", "b")
+        await live.shows('"50" => "40"', "Roll back job web to version 0?")
+        await release(60)
+        await live.press("y")
+        await live.shows("nothing was changed")
+        job = kit.server.context.state.job("default", "web")
+        assert (job.priority, job.stop) == (60, False)
+
+
+def with_updates(job):
+    return replace(
+        job, task_groups=tuple(replace(group, update=UpdateStrategy()) for group in job.task_groups)
+    )
 
 
 def job_file(count):

@@ -31,8 +31,8 @@ async def test_the_connection_is_lost_while_the_tab_changes():
     async with stage(first="jobs") as hands:
         app = hands.app
         await hands.press("enter")
-        for _ in range(2):
-            await at_every_step(app.page.action_next_tab(), lambda: app._lose("the agent is away"))
+        for switch in (app.page.action_previous_tab, app.page.action_next_tab, app.page.action_next_tab):
+            await at_every_step(switch(), lambda: app._lose("the agent is away"))
         await hands.settle()
         assert "billing.group[0]" in seen(app)
 

@@ -10,7 +10,10 @@ from textual.app import App
 from textual.events import Key, Paste
 from textual.keys import _character_to_key, key_to_character
 
+from contrib.pictures.application import BATCH_RUN, PROJECT
 from contrib.pictures.stage import StageRunner
+from daemon.api.operation import Operation
+from daemon.api.variables import VARIABLE_DELETE, VARIABLE_PUT
 from daemon.model.errors import DeadlineExceeded, NotLeader, Unavailable
 from tests.support.banks import bank, sample
 from tests.support.tuikit import stage
@@ -30,14 +33,25 @@ STARTS = {name: (name, ()) for name in PAGES} | {
     "editor": ("jobs", ("e",)),
     "variable": ("variables", ("enter",)),
     "help": ("jobs", ("question_mark",)),
+    "batch": ("jobs", ("enter",)),
+    "environment": ("jobs", ("$",)),
+    "rollback": ("jobs", ("b",)),
+    "one-off run": ("jobs", ("enter", "o")),
+    "forward": ("jobs", ("enter", "O", "5", "enter")),
+    "secret": ("jobs", ("$", "e", "enter")),
+    "item": ("variables", ("enter", "e")),
+    "new variable": ("variables", ("+", "enter", "a", "enter", "b", "enter")),
+    "menu": ("jobs", ("enter", "m", "end", *6 * ["up"])),
 }
+#: where random keys would seldom get by themselves.
+_DEEP = [name for name in STARTS if name not in PAGES]
 KEYS = [
     key for action in ACTIONS for key in action.keys.split(",") if key and not action.id.startswith("page(")
 ]
 KEYS += [*"KKDDPSSBBIyyyn0123456789v", "ctrl+r", "ctrl+p", "backspace", "f2", "f3", "f4", "f6", "f7"]
 KEYS += 6 * ["enter", "escape", "down"]
 PASTES = ("y", "yes\n", "Ky", "Dy\r", "[/bold] [red", "\x1b[2J\x07", "(((", "'", "界" * 300, "", "3")
-#: the second word of a command that changes something -> a part of its question.
+#: a word of a command that changes something -> a part of its question.
 CHANGES = {
     **{
         verb: verb
@@ -48,6 +62,10 @@ CHANGES = {
     "unsilence": "silence",
     "periodic": "launch",
     "drain": "node",
+    "rollback": "roll back",
+    "backup": "back up",
+    **{verb: verb for verb in ("retry", "rehearse", "set", "unset", "once")},
+    **dict.fromkeys((VARIABLE_PUT.name, VARIABLE_DELETE.name), "variable"),
 }
 
 
@@ -74,12 +92,14 @@ class Witness:
 
         monkeypatch.setattr(App, "on_event", handle)
         monkeypatch.setattr(Confirm, "answer", answered)
-        for name in ("read", "follow"):
+        # `command` makes the arguments of what gets the terminal
+        for name in ("read", "follow", "ask", "command"):
             monkeypatch.setattr(StageRunner, name, self._watching(getattr(StageRunner, name)))
 
     def _watching(self, method):
-        def run(runner, words, *more, **options):
-            verb = CHANGES.get(words[1]) if words[1:] else None
+        def run(runner, what, *more, **options):
+            words = (what.name,) if isinstance(what, Operation) else what
+            verb = next((CHANGES[word] for word in words[:2] if word in CHANGES), None)
             if verb and "-monitor" not in words:
                 self.dangerous += 1
                 # one question may stand for several marked rows
@@ -88,7 +108,7 @@ class Witness:
                     self.unconfirmed.append(words)
                 elif "for each of" not in asked[0]:
                     self.confirmed.remove(asked[0])
-            return method(runner, words, *more, **options)
+            return method(runner, what, *more, **options)
 
         return run
 
@@ -102,6 +122,17 @@ async def burst(app, events):
     await asyncio.sleep(0.3)
 
 
+async def go_to(app, name):
+    first, keys = STARTS[name]
+    app.runner.job = BATCH_RUN if name == "batch" else PROJECT
+    while len(app.screen_stack) > 2:
+        await app.pop_screen()
+    app.action_page(first)
+    await burst(app, [])
+    for step in keys:
+        await burst(app, [key(step)])
+
+
 _LONG = [(name, seed) for name in STARTS for seed in range(1, 4)]
 
 
@@ -111,21 +142,12 @@ async def test_random_input(name, seed, monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     monkeypatch.setattr(Tui, "exit", lambda self, *more, **options: None)
-    first, keys = STARTS[name]
+    first, _ = STARTS[name]
     size = chance.choice([(80, 24), (120, 40)])
     async with stage(size, first=first, nodes=chance.choice([2, 300])) as hands:
         app = hands.app
-
-        async def start_again():
-            while len(app.screen_stack) > 2:
-                await app.pop_screen()
-            app.action_page(first)
-            await burst(app, [])
-            for each in keys:
-                await burst(app, [key(each)])
-
         for _ in range(2 if seed else 1):
-            await start_again()
+            await go_to(app, name)
             for _ in range(3):
                 events = [
                     Paste(chance.choice(PASTES)) if chance.random() < 0.12 else key(chance.choice(KEYS))
@@ -139,8 +161,9 @@ async def test_random_input(name, seed, monkeypatch, tmp_path):
         assert order and order == sorted(set(order))
         assert not witness.unconfirmed
         if name != "editor":
-            await start_again()
-            await _types_in_order(app, chance)
+            await go_to(app, name)
+            if app.screen is app.page:
+                await _types_in_order(app, chance)
 
 
 class Outages:
@@ -179,6 +202,8 @@ async def test_random_keys_while_the_agent_comes_and_goes(seed, monkeypatch, tmp
     monkeypatch.setattr(Tui, "exit", lambda self, *more, **options: None)
     async with stage(first=PAGES[seed % len(PAGES)], nodes=2) as hands:
         while len(witness.handled) < (500 if seed else 30):
+            if chance.random() < 0.3:
+                await go_to(hands.app, chance.choice(_DEEP))
             if chance.random() < 0.2:
                 outages.toggle(hands.app)
             await burst(hands.app, [key(each) for each in chance.choices([*KEYS, *"Wimmmy"], k=8)])

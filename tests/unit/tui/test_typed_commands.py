@@ -19,7 +19,7 @@ class Slow:
         self._exit_code = exit_code
         app.runner.follow = self._follow
 
-    async def _follow(self, words, namespace="", check=False):
+    async def _follow(self, words, namespace="", check=False, secret=""):
         self.started.append(" ".join(words))
         self.namespaces.append(namespace)
         yield ["first half"]
