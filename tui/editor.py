@@ -22,7 +22,7 @@ from textual.widget import Widget
 from textual.widgets import TextArea
 
 from daemon.api.jobs import JOB_COMPARE_SOURCE, JOB_GET, JOB_SOURCE
-from daemon.cli.text import clean, job_name
+from daemon.cli.text import clean
 from daemon.cli.views.plan import ADVICE, RUN_COMMAND
 from daemon.model.errors import EncampError, NotFound
 from daemon.model.job import Job, JobSource
@@ -33,6 +33,7 @@ from tui.output import Pane
 from tui.page import Page
 from tui.page_view import NO_ROWS
 from tui.syntax import highlighted
+from tui.targets import named
 
 #: replaces the advice and the command at the end of a plan.
 _RUN_HINT = "\x1b[1;36mF4\x1b[0m runs the job."
@@ -69,7 +70,7 @@ class EditorPage(Page):
 
     def __init__(self, target: Mapping[str, str], *, outside: bool = False) -> None:
         """`outside`: begin in the user's own editor."""
-        super().__init__(f"edit {target['job']}", [Pane("Editor")], target)
+        super().__init__(f"edit {named(target)}", [Pane("Editor")], target)
         self._written = ""
         self._begins_outside = outside
         #: the options with which the job was read.
@@ -190,9 +191,7 @@ class EditorPage(Page):
             self._result.show(f"The job was not run: {error}")
             return
         if warning := conflict or self._difference:
-            namespace = self.subject.get("namespace") or "default"
-            name = job_name(self.subject["job"], namespace, is_qualified=namespace != "default")
-            question = f"{warning} Run job {name} as it is written here?"
+            question = f"{warning} Run job {named(self.subject)} as it is written here?"
             if not await self.app.push_screen_wait(Confirm(question)):
                 return
         self._base, self._submitted, self._difference = current, text, ""

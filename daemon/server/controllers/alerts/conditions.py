@@ -65,7 +65,7 @@ def _about(key: tuple[str, str], path: str, text: str, *, group: str = "", **fie
     """An alert about a job, or a group. `path` and `text` are templates of its id and summary, with `{}` for that."""
     namespace, job_id = key
     id_ = f"{job_id}/{group}" if group else job_id
-    name = f"job {id_}" if namespace == "default" else f"job {namespace}/{id_}"
+    name = f"job {id_}" if namespace == "default" else f"job {id_}@{namespace}"
     return Alert(
         id=path.format(f"{namespace}/{id_}"),
         summary=text.replace("{}", name, 1),
