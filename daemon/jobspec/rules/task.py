@@ -99,7 +99,9 @@ def _check_environment(task: Task, report: Report) -> None:
     for key, value in task.env.items():
         report.need("\0" not in value, "env", f'the value of "{key}" cannot contain a NUL character')
     for key in task.encrypted_env:
-        report.need(key not in task.env, "encrypted_env", f'"{key}" is in `env` too', "remove one of them")
+        # an override wins over `env`, and has an empty id where the file has no encrypted value
+        is_unique = key not in task.env or task.overridden_ids.get(key) == ""
+        report.need(is_unique, "encrypted_env", f'"{key}" is in `env` too', "remove one of them")
 
 
 def _has_nul(value: Any) -> bool:
