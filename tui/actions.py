@@ -175,8 +175,7 @@ ACTIONS: tuple[Action, ...] = (
     _dialog("rollback", "b", "roll back to the last release", "job", "revert-job", "releases:roll_back"),
     _dialog("rollback_with_data", "", "roll back, with the data", "job", "revert-job host-volume-restore",
             "releases:roll_back_with_data"),
-    _change("retry", "Y", "run again what has failed", "job", "evaluate-job|register-job", "job retry -- {job}",
-            "Retry what has failed in job {job}?"),
+    _dialog("retry", "Y", "run again what has failed", "job", "evaluate-job|register-job", "retries:retry"),
     _change("revert", "B", "revert to an earlier version", "job", "revert-job", ""),
     _change("dispatch", "I", "dispatch the job", "job", "dispatch-job", ""),
     _change("launch", "", "launch the periodic job now", "job", "force-periodic-job",
@@ -187,7 +186,7 @@ ACTIONS: tuple[Action, ...] = (
     _dialog("purge_with_volumes", "", "delete the job with its volumes", "job", "purge-job host-volume-delete",
             "releases:delete_everything"),
     _change("purge_job", "", "stop and delete the job", "job", "purge-job", "job stop -detach -yes -purge {job}",
-            "Stop job {job}, and delete it with its history?"),
+            "Stop job {job}, and delete it with its history, logs and any results?"),
     _change("start_job", "", "start the stopped job again", "job", "revert-job", "job start -detach {job}",
             "Start job {job} again?"),
     _change("evaluate_job", "", "evaluate and reschedule", "job", "evaluate-job",
@@ -317,14 +316,15 @@ def is_about(action: Action, target: Mapping[str, str]) -> bool:
 
 
 def possible(target: Mapping[str, str], frame: ViewFrame | None, *, read_only: bool) -> list[Action]:
-    """What can be done with the selected object, for the menu."""
-    return [
+    """What can be done with the selected object, for the menu. Its own actions come before those of its job."""
+    actions = [
         action
         for action in ACTIONS
         if is_about(action, target)
         and not (read_only and action.changes)
         and is_permitted(action, frame, target.get("namespace", ""))
     ]
+    return sorted(actions, key=lambda action: action.needs == "job")
 
 
 def name_of(action: Action) -> str:

@@ -84,6 +84,7 @@ def ruled_out(application: Application) -> set[str]:
         "rehearse": application.has_backups,
         "rollback_with_data": application.has_backups,
         **dict.fromkeys(("rollback", "once", "forward", "environment", "scale"), not is_batch_work),
+        **dict.fromkeys(("edit", "edit_outside"), not job.has_workspace),
     }
     return {id_ for id_, is_possible in makes_sense.items() if not is_possible}
 

@@ -9,8 +9,8 @@ from importlib import import_module
 from os.path import expanduser
 
 from daemon.api.jobs import JOB_GET, JOB_VERSIONS
-from daemon.cli.text import Report, clean, span
-from daemon.model.errors import EncampError, InvalidInput
+from daemon.cli.text import Report, Styled, clean, span
+from daemon.model.errors import EncampError, InvalidInput, Unavailable
 from daemon.model.job import Job
 from daemon.model.suggestions import in_namespace
 from tui.actions import Action
@@ -171,18 +171,30 @@ async def _revert(app: Host, target: Target) -> Prepared:
         return None
     command = ("job", "revert", "-detach", f"-prior-version={current.version}", "--", current.id, version)
     question = f"Revert job {named(target)} from version {current.version} to version {version}?"
-    chosen = next(job for job in older if str(job.version) == version)
-    return Confirm(question, _differences(current, chosen)), command
+    return Confirm(question, await _revert_plan(app, current, int(version))), command
 
 
-def _differences(current: Job, chosen: Job) -> Report:
+async def _revert_plan(app: Host, current: Job, version: int) -> Report:
+    """Nothing, if the servers are too old to say."""
+    from daemon.api.consequences import rollback_warnings
+    from daemon.api.deployments import JOB_REVERT_PLAN
     from daemon.cli.views.plan import diff_lines
     from daemon.compose.hidden import hidden_in_history
-    from daemon.jobspec.diff import diff_jobs
 
-    lines = diff_lines(hidden_in_history(diff_jobs(current, chosen), current, chosen), brief=True)
+    try:
+        plan = await app.runner.ask(
+            JOB_REVERT_PLAN, current.namespace, job_id=current.id, job_version=version
+        )
+    except Unavailable as error:
+        if not error.details.get("too_old"):
+            raise
+        return []
+    warnings = [
+        Styled(clean(f"Warning: {text}"), "yellow") for text in rollback_warnings(plan, with_data=False)
+    ]
+    lines = diff_lines(hidden_in_history(plan.diff, current, plan.job), brief=True)
     # the first line only names the job
-    return lines[1:] or ["The two versions do not differ."]
+    return [*warnings, *(lines[1:] or ["The two versions do not differ."])]
 
 
 async def _dispatch(app: Host, target: Target) -> Prepared:

@@ -6,8 +6,10 @@ period or the output runs it again. A line above the result says what it covers.
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
+import re
 from collections import deque
 from collections.abc import Mapping
 from contextlib import aclosing
@@ -40,6 +42,8 @@ from tui.page_view import NO_ROWS
 
 #: the newest lines that a search asks for.
 LAST_LINES = 2000
+_AGAIN_S = 3.0
+_TIME_OF_DAY = re.compile(r"\d\d?:\d\d(:\d\d)?")
 _AGES = ("1m", "5m", "15m", "1h", "6h", "24h")
 
 
@@ -85,6 +89,19 @@ class Log(Output):
         self._is_loaded = self._has_dropped = False
 
     async def _follow(self) -> None:
+        """A search that has worked once is repeated when it breaks off, as when its server is lost."""
+        await self._search_once()
+        if not self._is_loaded:
+            await self._follow_unsearched()
+            return
+        while self._errors:
+            self._errors = [*self._errors[-1:], "The search will be repeated."]
+            self.post_message(self.Changed())
+            await asyncio.sleep(_AGAIN_S)
+            if not self.app.lost:
+                await self._search_once()
+
+    async def _search_once(self) -> None:
         self._kept.clear()
         self._gaps, self._errors = [], []
         self._is_loaded = self._has_dropped = False
@@ -96,7 +113,6 @@ class Log(Output):
         if not self._is_loaded:
             self._errors, self.placeholder = self._errors or ["The search has ended early."], ""
             self.redraw()
-            await self._follow_unsearched()
 
     async def _follow_unsearched(self) -> None:
         """Servers of version 0.5 cannot search."""
@@ -289,13 +305,21 @@ class LogsPage(Page):
             return
         since, _, until = typed.partition(" to ")
         try:
-            since_ns, until_ns = (SINCE.convert(end.strip() or 0, None, None) for end in (since, until))
+            since_ns, until_ns = (self._time_ns(end.strip()) for end in (since, until))
         except click.BadParameter as error:
             self.app.toast(error.message, is_error=True)
             return
         begin = self._lines.moment(since_ns)
         name = f"{begin} to {self._lines.moment(until_ns)}" if until_ns else f"since {begin}"
         self._show_period(Period(name, since_ns, until_ns))
+
+    def _time_ns(self, typed: str) -> int:
+        """A time without a date is of today. Raises: BadParameter."""
+        if _TIME_OF_DAY.fullmatch(typed):
+            now = datetime.fromtimestamp(self.app.now_ns() // 10**9, self.app.zone)
+            hour, _, rest = typed.partition(":")
+            typed = f"{now.date()}T{hour:0>2}:{rest}{now:%z}"
+        return SINCE.convert(typed or 0, None, None)
 
     def _show_period(self, period: Period, previous: str = "") -> None:
         self._period, self._previous = period, previous

@@ -7,15 +7,17 @@ index. So it never undoes what somebody else has written meanwhile. The values g
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
 from msgspec.structs import replace
 
+from daemon.api.jobs import JOB_GET
 from daemon.api.namespaces import NAMESPACE_LIST
 from daemon.api.operation import Operation
 from daemon.api.variables import VARIABLE_DELETE, VARIABLE_GET, VARIABLE_PUT
 from daemon.cli.text import clean
-from daemon.model.errors import Conflict, InvalidInput, NotFound
+from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.variable import Variable, check_path
 from tui.dialogs import Ask, AskSecret, Confirm
 from tui.host import Host
@@ -80,8 +82,17 @@ async def _with_readers(app: Host, variable: Variable) -> Variable | None:
     return None if typed is None else replace(variable, jobs=tuple(typed.replace(",", " ").split()))
 
 
-def _readers(variable: Variable) -> str:
-    return clean(", ".join(variable.jobs)) or "no further job"
+async def _readers(app: Host, variable: Variable) -> str:
+    """A misspelt name would grant nothing, and nobody would notice."""
+    names = []
+    for job_id in variable.jobs:
+        names.append(job_id)
+        try:
+            with suppress(PermissionDenied):
+                await app.runner.ask(JOB_GET, variable.namespace, id=job_id)
+        except NotFound:
+            names[-1] += " (no such job)"
+    return clean(", ".join(names)) or "no further job"
 
 
 async def create(app: Host, target: Target) -> None:
@@ -96,7 +107,9 @@ async def create(app: Host, target: Target) -> None:
         return
     filled = await _with_new_item(app, Variable(namespace=namespace, path=check_path(path)))
     if filled and (variable := await _with_readers(app, filled)):
-        await _put(app, f"Create variable {_name(variable)}, shared with {_readers(variable)}?", variable)
+        await _put(
+            app, f"Create variable {_name(variable)}, shared with {await _readers(app, variable)}?", variable
+        )
 
 
 async def add_item(app: Host, target: Target) -> None:
@@ -123,7 +136,7 @@ async def delete_item(app: Host, target: Target) -> None:
 
 async def share(app: Host, target: Target) -> None:
     if variable := await _with_readers(app, await _read(app, target)):
-        await _put(app, f"Share variable {_name(variable)} with {_readers(variable)}?", variable)
+        await _put(app, f"Share variable {_name(variable)} with {await _readers(app, variable)}?", variable)
 
 
 async def delete(app: Host, target: Target) -> None:

@@ -91,7 +91,8 @@ class ViewStream:
                 try:
                     self._stream(address)
                 except EncampError as error:
-                    self._lose(str(error))
+                    # the first line has no room for the address of a refusal
+                    self._lose(error.details.get("why") or str(error))
                 except TimeoutError:
                     self._lose("the agent has stopped responding")
                 except Exception as error:

@@ -79,6 +79,7 @@ def answers(job: Job, hour_ago_ns: int) -> dict[str, dict[str, Any]]:
     of_any_job = {
         "Alloc.List": {"allocations": _allocs(job)},
         "Job.LatestDeployment": {},
+        "Job.PlanRevert": plan,
         "Job.PlanRollback": plan,
         "Job.PlanDataRevert": {"volume_id": "5d1c", "snapshot": Snapshot(id="0123abcd", time_ns=hour_ago_ns)},
         "Batch.Status": {

@@ -18,12 +18,18 @@ if TYPE_CHECKING:
     from daemon.model.job import Job
 
 
+def kept_values_warning(names: Sequence[str]) -> str:
+    return f"these values were different in that version, and stay as they are now: {some_names(names)}"
+
+
 def rollback_warnings(plan: RollbackPlan, *, with_data: bool) -> Iterator[str]:
     if plan.kept_values:
-        names = some_names(plan.kept_values)
-        yield f"these values were different in that version, and stay as they are now: {names}"
+        yield kept_values_warning(plan.kept_values)
     if plan.failed_version >= 0:
-        yield f"the failed version {plan.failed_version} was rolled back already; this goes back one more release"
+        yield (
+            f"the failed version {plan.failed_version} was rolled back already; this leaves the release that runs "
+            "now, for the one that ran before it"
+        )
     if plan.data_at_risk and not with_data:
         yield f"{risk(plan.data_at_risk)}; go on only if the old image can read that"
 
@@ -49,6 +55,8 @@ def purge_obstacle(plan: JobVolumesResponse) -> str:
 def purge_steps(job_name: str, plan: JobVolumesResponse) -> Iterator[str]:
     if plan.job_exists:
         yield f'stop the job "{job_name}", and delete it with its versions, logs and encrypted values'
+    if plan.has_results:
+        yield "delete its results on the servers; `encamp batch results` fetches them before that"
     for row in sorted(plan.volumes, key=lambda row: bool(row.why_kept)):
         volume = row.volume
         what = f'an earlier copy of "{volume.copy_of}"' if volume.copy_of else f'the volume "{volume.name}"'

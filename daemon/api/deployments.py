@@ -104,7 +104,7 @@ class DataRevertPlan(Answer, frozen=True, kw_only=True):
 
 
 class RollbackPlan(Answer, frozen=True, kw_only=True):
-    """`job`: the last stable version that differs from the current one in more than counts, as it would return."""
+    """`job`: the earlier version of a rollback or a revert, as it would return."""
 
     job: Job
     #: of that version.
@@ -117,6 +117,13 @@ class RollbackPlan(Answer, frozen=True, kw_only=True):
     data_at_risk: tuple[KeptData, ...] = ()
     #: the failed version whose automatic revert the current one is; -1: it is none.
     failed_version: int = -1
+
+
+class RevertPlanRequest(Query, frozen=True, kw_only=True):
+    """Ask what a revert to this version would change."""
+
+    job_id: str
+    job_version: int = 0
 
 
 class JobStableRequest(Write, frozen=True, kw_only=True):
@@ -164,6 +171,9 @@ JOB_REVERT_WITH_DATA = Operation(
 JOB_ROLLBACK_PLAN = Operation(
     "Job.PlanRollback", IdQuery, RollbackPlan, Kind.LEADER_READ,
     needs=InNamespace("read-job", of=Target("job")), http="GET /v1/encamp/job/{id}/rollback-plan")
+JOB_REVERT_PLAN = Operation(
+    "Job.PlanRevert", RevertPlanRequest, RollbackPlan, Kind.LEADER_READ,
+    needs=InNamespace("revert-job", of=Target("job", "job_id")), http="GET /v1/encamp/job/{job_id}/revert-plan")
 JOB_STABLE = Operation(
     "Job.Stable", JobStableRequest, Empty, Kind.WRITE,
     needs=InNamespace("stable-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/stable")

@@ -103,6 +103,8 @@ class JobVolumesResponse(Answer, frozen=True, kw_only=True):
 
     volumes: tuple[JobVolume, ...] = ()
     job_exists: bool = True
+    #: the servers keep results of its batch work.
+    has_results: bool = False
 
 
 class VolumeSummariesResponse(Answer, frozen=True, kw_only=True):

@@ -89,7 +89,7 @@ def _resources() -> bytes:
     """What web/resources.js needs to show the table of each plain resource."""
     return to_json([
         {"title": each.title, "plural": each.plural, "path": each.table.replace("_", "-"),
-         "operation": each.list.name, "route": str(each.list.http).removeprefix("GET /v1/"),
+         "route": str(each.list.http).removeprefix("GET /v1/"), "operation": each.list.name,
          "columns": [{"title": label_of(field), "field": field, "member": wire_name(field)}
                      for field in (each.key, *each.columns)]}
         for each in PLAIN_RESOURCES

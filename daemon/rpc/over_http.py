@@ -327,7 +327,7 @@ def _refusal(address: Address, answer: Response) -> EncampError:
     said = answer.headers.get_all("X-Encamp-Reason") or [bytes(answer.body or b"").decode(errors="replace")]
     why = "".join(filter(str.isprintable, said[0][:1000])).removeprefix("Status.Leader is refused: ")
     if answer.status_code in (401, 403):
-        return PermissionDenied(f"{address} has refused the connection: {why}")
+        return PermissionDenied(f"{address} has refused the connection: {why}", why=why)
     return Unavailable(
         f"{address} responded with status {answer.status_code}: {why}; the address must be that of an encamp agent, "
         "or of a proxy that forwards WebSockets"

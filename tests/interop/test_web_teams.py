@@ -2,10 +2,11 @@
 
 import json
 
+import psutil
 import pytest
 
 from tests.interop.test_web_page import press, wait_for_view
-from tests.interop.test_web_sign_in import cluster, shows, shows_form
+from tests.interop.test_web_sign_in import cluster, shows, shows_form, sign_in
 from tests.support.jobs import service
 
 __all__ = ["cluster"]
@@ -108,5 +109,57 @@ def test_a_variable_is_granted_to_jobs_and_taken_from_them(cluster, page):
         press(page, "Save")
         page.expect(page.get_by_role("button", name="Edit")).to_be_visible()
         assert readers() == expected
+        assert ("cart, mail (no such job)" in page.locator("main").inner_text()) == bool(expected)
         wait_for_view(page)
         press(page, "Edit")
+
+
+@pytest.mark.long
+def test_the_editor_asks_only_if_a_value_or_a_colleagues_change_would_be_lost(cluster, page):
+    (cluster.home / "prod.vars").write_text('db_host = "db.prod"')
+    cluster.admin("job run -namespace shop -detach -var-file prod.vars -", stdin=PAY)
+    invite(cluster, page)
+    page.goto(f"{cluster.url}/ui/jobs/pay@shop/edit")
+    page.get_by_label("Variables", exact=True).fill('db_host = "db.prod"')
+    cluster.admin("job stop -namespace shop -detach -yes pay")
+    [token] = (row for row in json.loads(cluster.admin("acl token list -json")) if row["Name"] == "ada")
+    cluster.admin(f"acl token delete {token['AccessorID']}")
+    press(page, "Plan")
+    press(page, "Sign in again, and keep the text")
+    sign_in(page, cluster.token()["SecretID"])
+    press(page, "Plan")
+    press(page, "Run")
+    shows(page, "while you were editing it", "dialog")
+    assert "differs from its source" not in page.locator("body").inner_text()
+
+
+@pytest.mark.long
+def test_a_secret_is_neither_emptied_by_an_untouched_form_nor_said_to_be_reverted(cluster, page):
+    cluster.admin("env set -namespace shop -detach cart KEY=first")
+    cluster.admin("env set -namespace shop -detach cart KEY=second")
+    invite(cluster, page)
+    page.goto(f"{cluster.url}/ui/jobs/cart@shop/environment")
+    press(page, "Change")
+    page.get_by_role("dialog").get_by_role("button", name="Set").click()
+    shows(page, "Nothing was changed", "dialog")
+    page.goto(f"{cluster.url}/ui/jobs/cart@shop/versions")
+    press(page, "Revert")
+    shows(page, "only in the encrypted values KEY", "dialog")
+    assert "second" in cluster.admin("env list -namespace shop -values cart")
+
+
+@pytest.mark.long
+def test_a_page_says_soon_that_its_machine_is_silent(cluster, page):
+    invite(cluster, page)
+    page.goto(f"{cluster.url}/ui/jobs/cart@shop")
+    shows(page, "Services")
+    agent = psutil.Process(int((cluster.home / "agent/data/agent.lock").read_text()))
+    processes = [agent, *agent.children(recursive=True)]
+    try:
+        for process in processes:
+            process.suspend()
+        page.expect(page.locator("main")).to_contain_text("may be out of date", timeout=25_000)
+    finally:
+        for process in processes:
+            process.resume()
+    page.expect(page.locator("main")).not_to_contain_text("may be out of date")

@@ -101,8 +101,10 @@ def rollback(
         confirm()
     fetch_for_revert(session, target)
     answer = _revert_with_data(session, data, fields) if data else session.call(JOB_REVERT, **fields)
+    shown = set(rollback_warnings(plan, with_data=with_data))
     for warning in answer.warnings:
-        console.warn(warning)
+        if warning not in shown:
+            console.warn(warning)
     if as_json:
         console.json(answer)
     if detach or not answer.eval_id:

@@ -82,6 +82,13 @@ async def rollback_plan(exchange: Exchange) -> dict[str, Any]:
     return {**to_nomad(plan), "Warnings": list(warnings)}
 
 
+@route(deployments.JOB_REVERT_PLAN)
+async def revert_plan(exchange: Exchange) -> dict[str, Any]:
+    """What a revert to `job_version` would change, as `Diff` and `Warnings`."""
+    plan = await exchange.ask(deployments.JOB_REVERT_PLAN, **exchange.given())
+    return {**to_nomad(plan), "Warnings": list(consequences.rollback_warnings(plan, with_data=False))}
+
+
 @route(deployments.JOB_PLAN_DATA_REVERT)
 async def data_revert_plan(exchange: Exchange) -> dict[str, Any]:
     """The backup to which the volumes of a job would return with the version `job_version`."""
@@ -97,6 +104,7 @@ async def purge_plan(exchange: Exchange) -> dict[str, Any]:
         raise Conflict(obstacle)
     return {
         "Steps": list(consequences.purge_steps(exchange.path["id"], plan)),
+        "HasResults": plan.has_results,
         "VolumeIDs": [row.volume.id for row in plan.volumes if not row.why_kept],
     }
 

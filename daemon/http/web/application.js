@@ -4,7 +4,7 @@ import { optional, path } from "./api.js";
 import { preparedAction } from "./dialog.js";
 import { h } from "./dom.js";
 import { bytes, megahertz, MIB, number, plural, sentence, sum } from "./format.js";
-import { launchNow, scale } from "./job_actions.js";
+import { hasWorkspace, launchNow, scale } from "./job_actions.js";
 import { to } from "./page.js";
 import { lastBackup } from "./volumes.js";
 import {
@@ -194,7 +194,7 @@ export function releaseFacts(job, others = []) {
 const release = () => import("./release.js");
 
 function releaseCard(page, job) {
-  const hasHistory = job.Version > 0 && !job.ParentID;
+  const hasHistory = job.Version > 0 && !job.ParentID && !hasWorkspace(job);
   const check = async () => (await release()).outdatedImages(page, job);
   const rollBack = async () => (await release()).rollback(page, job);
   const submitted = [["Submitted by", job.SubmittedBy]];

@@ -50,13 +50,13 @@ async function deleteAll(job, volumeIds, dialog) {
 }
 
 export async function deletion(page, job) {
-  const { Steps, VolumeIDs } = await page.get(path`encamp/job/${job.ID}/purge-plan`, { namespace: job.Namespace });
+  const { Steps, HasResults, VolumeIDs } = await page.get(path`encamp/job/${job.ID}/purge-plan`, { namespace: job.Namespace });
   const name = jobName(job);
   return {
     title: `Delete ${name}${VolumeIDs.length ? " with its volumes" : ""}?`, danger: true,
     body: [
       h("p", "This cannot be undone. It will:"), h("ul", Steps.map((step) => h("li", step))),
-      VolumeIDs.length > 0 && field(`Type ${name} to confirm`,
+      (HasResults || VolumeIDs.length > 0) && field(`Type ${name} to confirm`,
         h("input", { name: "typed", required: true, autocomplete: "off", autocapitalize: "off" })),
     ],
     async work({ typed = name }, dialog) {

@@ -87,10 +87,15 @@ export async function environment(page, current) {
     body: [
       field("Name", h("input.mono", { name: "name", value: row?.Name, required: true, readonly: !!row, ...VERBATIM })),
       field("Value", h("textarea.mono", { name: "value", rows: 3, autofocus: !!row, ...VERBATIM })),
+      h("label", h("input", { type: "checkbox", name: "empty" }), " It is meant to be empty"),
       scope(row),
       h("p", "The services are replaced with the new value. If they fail with it, the old value returns."),
     ],
-    work: ({ name, value, group }) => change(name.trim(), group, { Values: { [name.trim()]: value } }),
+    work({ name, value, empty, group }) {
+      // the form never has the present value, so an untouched one would erase it
+      if (!value && !empty) throw new Error("Nothing was changed. Enter the new value, or say that it is meant to be empty.");
+      return change(name.trim(), group, { Values: { [name.trim()]: value } });
+    },
   }, row ? null : "primary");
 
   const unset = (row) => action(page, "Unset", "Env.Change", {
@@ -105,7 +110,7 @@ export async function environment(page, current) {
   const toggle = () => (revealed ? button("Hide values", hide) : button("Show values", reveal));
   const columns = [
     { title: "Name", cell: (row) => mono(row.Name) },
-    { title: "Value", class: "text", cell: (row) => (row.Value == null ? muted("••••••") : mono(row.Value)) },
+    { title: "Value", class: "text", cell: (row) => (row.Value == null ? muted("••••••") : row.Value ? mono(row.Value) : muted("(empty)")) },
     { title: "Services", class: "text", cell: (row) => row.groups.join(", ") },
     { title: "From", class: "wide", cell: origin },
     { title: "", cell: (row) => h(".actions", set("Change", row), row.IsOverride && unset(row)) },

@@ -3,13 +3,16 @@
 import { path, put, remove } from "./api.js";
 import { action, preparedAction } from "./dialog.js";
 import { h } from "./dom.js";
-import { plural, short } from "./format.js";
+import { plural, sentence, short } from "./format.js";
 import { go, jobName, qualified, to } from "./page.js";
-import { diff, field } from "./widgets.js";
+import { diff, field, marked, notice } from "./widgets.js";
 
 const RESTART_MS = 300_000;
 
 export const groupName = (job, group) => qualified(`${job.ID}/${group.Name}`, job.Namespace);
+
+/** Its folder comes from the submitter's machine, and its versions are no releases. */
+export const hasWorkspace = (job) => job.TaskGroups.some((group) => group.Tasks.some((task) => task.Workspace));
 
 const change = (job, part, body) => put(path`job/${job.ID}` + part, { namespace: job.Namespace }, body);
 
@@ -19,7 +22,7 @@ export function jobActions(page, job, why) {
     body: h("p", "All of the job's allocations are stopped. You can start the job again later."),
     work: () => remove(path`job/${job.ID}`, { namespace: job.Namespace }).then(() => `${jobName(job)} was stopped.`),
   });
-  const mayEdit = !job.ParentID && page.may("Job.Register");
+  const mayEdit = !job.ParentID && !hasWorkspace(job) && page.may("Job.Register");
   const edit = mayEdit && h("a.button", { href: to.job(job.ID, job.Namespace, "edit") }, "Edit");
   if (job.Stop) return [edit, start(page, job), purge(page, job), deleteEverything(page, job)];
   const launches = job.Periodic || job.ParameterizedJob;
@@ -44,7 +47,7 @@ export function jobActions(page, job, why) {
 
 const purge = (page, job) => action(page, "Purge", ["Job.Deregister", "purge-job"], {
   title: `Purge ${jobName(job)}?`, danger: true,
-  body: h("p", "The job and its versions are deleted. Its volumes stay. This cannot be undone."),
+  body: h("p", `The job and its ${hasWorkspace(job) ? "results" : "versions"} are deleted. Its volumes stay. This cannot be undone.`),
   async work() {
     await remove(path`job/${job.ID}`, { namespace: job.Namespace, purge: true });
     go(to.page("jobs"));
@@ -148,18 +151,22 @@ export async function fetchImages(job, JobVersion, { signal, report }) {
   if (signal.aborted) throw new Error(`${jobName(job)} was not changed.`);
 }
 
+export const warningsOf = (plan) => plan.Warnings.map((text) => notice("warn", marked(`${sentence(text)}.`)));
+
+export const revertTo = (job, wish) => change(job, "/revert", { JobID: job.ID, ...wish }).catch((error) => {
+  if (error.cause !== "other_version") throw error;
+  throw new Error(`Nothing was changed, because somebody has changed ${jobName(job)} meanwhile. Close this, and look at it again.`);
+});
+
 export function revert(page, job, { Version }) {
   return preparedAction(page, "Revert", "Job.Revert", async () => {
-    const query = { namespace: job.Namespace, diffs: true, diff_version: job.Version };
-    const { Versions, Diffs } = await page.get(path`job/${job.ID}/versions`, query);
-    const changes = Diffs[Versions.findIndex((version) => version.Version === Version)];
-    if (!changes) throw new Error(`Version ${Version} is no longer kept.`);
+    const plan = await page.get(path`encamp/job/${job.ID}/revert-plan`, { namespace: job.Namespace, job_version: Version });
     return {
       title: `Revert ${jobName(job)} to version ${Version}?`, isWide: true,
-      body: [h("p", "That version is deployed again, as a new version."), diff(changes, { isBrief: true })],
+      body: [h("p", "That version is deployed again, as a new version."), warningsOf(plan), diff(plan.Diff, { isBrief: true })],
       async work(_, dialog) {
         await fetchImages(job, Version, dialog);
-        await change(job, "/revert", { JobID: job.ID, JobVersion: Version, EnforcePriorVersion: job.Version });
+        await revertTo(job, { JobVersion: Version, EnforcePriorVersion: plan.CurrentVersion });
         go(to.job(job.ID, job.Namespace));
         return `${jobName(job)} was reverted to version ${Version}.`;
       },

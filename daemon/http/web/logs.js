@@ -140,10 +140,13 @@ function view(page, jobId, scope, selects) {
 
   result = new Result(periodOf(page));
   open();
+  // on a phone, the menus fill the first screen
+  let mustReveal = matchMedia("(width <= 800px)").matches;
+  const reveal = (choice) => mustReveal && ((mustReveal = false), requestAnimationFrame(() => choice.scrollIntoView()));
   return () => {
     const [hasTimes, hasSources] = [page.query("times") !== "false", !scope().alloc_id];
     return card("", [
-      h(".log-choice",
+      h(".log-choice", { onpaint: reveal },
         searchBox("Search the logs", page.query("search"), (search) => choose({ search }, TYPING_MS)),
         select("Period", page.query("period"), PERIODS, (period) => choose({ period })),
         page.query("period") === "other" && [end("From", "since"), end("Until", "until")],

@@ -1,6 +1,6 @@
 // The life of one view: its URL, what it follows, and when it is drawn. Everything ends when the user leaves it.
 
-import { follow, get, optional, search, sleep, visible, withRows } from "./api.js";
+import { ApiError, follow, get, optional, search, sleep, visible, withRows } from "./api.js";
 
 /** What is known about the user. `token` is null without ACLs, and before the login. */
 export const session = { hasAcls: false, token: null, namespaces: [], regions: [] };
@@ -19,6 +19,10 @@ const ISOLATING_DRIVERS = [];
 const REFRESH_MS = 10_000;
 const PACE_MS = 300;
 const PROGRESS_MS = 1000;
+/** A machine that has lost its power closes no connection. A table gets a frame every 5 s. */
+const SLOW_MS = 8000;
+const SILENT_MS = 15_000;
+const SILENT = new ApiError(0, "The agent does not respond.");
 
 export function go(url, { replace = false } = {}) {
   history[replace ? "replaceState" : "pushState"](null, "", url);
@@ -114,6 +118,12 @@ export class Page {
     this.draw();
   }
 
+  async #attempt(work) {
+    const timer = setTimeout(() => this.#note(work, SILENT), SLOW_MS);
+    await work().then(() => this.#note(work, null), (error) => this.#note(work, error));
+    clearTimeout(timer);
+  }
+
   /** Calls `load` now, and again after each event of the topics. It takes at most `share` of the time. */
   async watch(topics, namespace, load, share = 0.2) {
     await load();
@@ -131,7 +141,7 @@ export class Page {
         await visible(this.signal);
         isDue = false;
         const began = performance.now();
-        await load().then(() => this.#note(load, null), (error) => this.#note(load, error));
+        await this.#attempt(load);
         await sleep(Math.min(Math.max(PACE_MS, (performance.now() - began) / share), REFRESH_MS), this.signal);
       }
     })();
@@ -146,7 +156,7 @@ export class Page {
   /** Calls `work` repeatedly, for measurements, of which there are no events. */
   async every(ms, work) {
     while (!this.signal.aborted) {
-      await work().then(() => this.#note(work, null), (error) => this.#note(work, error));
+      await this.#attempt(work);
       this.draw();
       await sleep(ms, this.signal);
       await visible(this.signal);
@@ -155,10 +165,15 @@ export class Page {
 
   /** Follows a table of the servers, which search, sort and page it. Resolves with the first frame. */
   table(query, take, signal = this.signal) {
+    let timer;
+    const expectFrame = () => {
+      clearTimeout(timer);
+      timer = setTimeout(() => signal.aborted || document.hidden || this.#note("table", SILENT), SILENT_MS);
+    };
     return new Promise((resolve, reject) => {
       follow("encamp/view", { ...query, follow: true }, signal, {
-        take: (frame) => (take(withRows(frame)), resolve(), this.#note("table", null)),
-        failed: (error) => (reject(error), this.#note("table", error)),
+        take: (frame) => (take(withRows(frame)), expectFrame(), resolve(), this.#note("table", null)),
+        failed: (error) => (clearTimeout(timer), reject(error), this.#note("table", error)),
       });
     });
   }

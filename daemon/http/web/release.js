@@ -3,11 +3,10 @@
 import { path, put } from "./api.js";
 import { h } from "./dom.js";
 import { date, sentence } from "./format.js";
-import { fetchImages } from "./job_actions.js";
+import { fetchImages, revertTo, warningsOf } from "./job_actions.js";
 import { go, jobName, to } from "./page.js";
 import { ago, badge, diff, marked, mono, notice, table } from "./widgets.js";
 
-const warningsOf = (plan) => plan.Warnings.map((text) => notice("warn", marked(`${sentence(text)}.`)));
 const commitOf = (job) => job.Commit && [", commit ", mono(job.Commit.slice(0, 12))];
 
 export async function rollback(page, job, { withData = false } = {}) {
@@ -36,7 +35,7 @@ export async function rollback(page, job, { withData = false } = {}) {
     async work(_, dialog) {
       await fetchImages(job, version, dialog);
       if (!data) {
-        await put(path`job/${job.ID}/revert`, { namespace }, wish);
+        await revertTo(job, wish);
         return `${jobName(job)} is going back to version ${version}.`;
       }
       await put(dataRoute, { namespace }, { ...wish, Snapshot: data.Snapshot.ID });

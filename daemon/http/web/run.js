@@ -4,9 +4,9 @@ import { path, put } from "./api.js";
 import { ask, toast } from "./dialog.js";
 import { h } from "./dom.js";
 import { number } from "./format.js";
-import { definition, sourceWarning } from "./job_source.js";
+import { definition, sourceWarning, undoesDifferences } from "./job_source.js";
 import { namespaceChoice } from "./lists.js";
-import { go, qualified, to, usualNamespace } from "./page.js";
+import { go, qualified, session, to, usualNamespace } from "./page.js";
 import { button, card, diff, heading, link, muted, notice } from "./widgets.js";
 
 const EXAMPLE = `job "hello" {
@@ -20,6 +20,8 @@ const EXAMPLE = `job "hello" {
     }
   }
 }`;
+/** Keeps the text in this tab while its user signs in again. */
+const DRAFT = "encamp.draft";
 const UPDATES = {
   Place: "to create", Canary: "as canary", DestructiveUpdate: "to replace", InPlaceUpdate: "to update in place",
   Migrate: "to migrate", Stop: "to stop", Preemptions: "to preempt", Ignore: "unchanged",
@@ -32,13 +34,22 @@ export async function run(page, name) {
   const original = job ? await definition(page, job) : {};
   const flags = Object.entries(original.VariableFlags ?? {});
   const texts = { source: original.Source ?? "", variables: withFlags(original.Variables ?? "", flags) };
-  let planned, problem, isBusy;
+  let openedAt = job && job.JobModifyIndex;
+  let planned, problem, isBusy, isRefused;
+  const draft = JSON.parse(sessionStorage.getItem(DRAFT));
+  sessionStorage.removeItem(DRAFT);
+  if (draft?.path === location.pathname) [texts.source, texts.variables, openedAt] = [draft.source, draft.variables, draft.openedAt];
+
+  function signInAgain() {
+    sessionStorage.setItem(DRAFT, JSON.stringify({ ...texts, openedAt, path: location.pathname }));
+    location.reload();
+  }
 
   const attempt = (work) => async () => {
     if (isBusy) return;
-    [isBusy, problem] = [true, ""];
+    [isBusy, problem, isRefused] = [true, "", false];
     page.draw();
-    await work().catch((error) => (problem = error.message));
+    await work().catch((error) => ([problem, isRefused] = [error.message, error.status === 403]));
     isBusy = false;
     page.draw();
     // on a narrow screen, the plan is below the text
@@ -70,10 +81,25 @@ export async function run(page, name) {
   }
 
   const submit = attempt(async () => toast(await register()));
-  const submitIfSure = () => ask(page, {
-    title: `Run ${qualified(id, namespace)} as it is written here?`, verb: "Run", danger: true, work: register,
-    body: [sourceWarning(original), planned.answer.Diff && diff(planned.answer.Diff)],
-  });
+
+  /** What running the plan would undo, besides what the user has edited. */
+  function risks() {
+    const { Job, answer } = planned;
+    const isChanged = job && Job.ID === id && answer.JobModifyIndex !== openedAt;
+    return [
+      isChanged && notice("warn", "The job was changed, stopped or deleted while you were editing it. Running this text undoes that."),
+      undoesDifferences(original, answer.Diff) && sourceWarning(original),
+    ].filter(Boolean);
+  }
+
+  function submitIfSure() {
+    const warnings = risks();
+    if (!warnings.length) return submit();
+    ask(page, {
+      title: `Run ${qualified(id, namespace)} as it is written here?`, verb: "Run", danger: true, work: register,
+      body: [warnings, planned.answer.Diff && diff(planned.answer.Diff)],
+    });
+  }
 
   const editor = (key, label, rows, placeholder) => h("textarea.code", {
     "aria-label": label, rows, placeholder, spellcheck: "false", autocapitalize: "off", wrap: "off", value: texts[key],
@@ -88,11 +114,11 @@ export async function run(page, name) {
 
   return () => [
     heading(page.title, { crumbs: [link(to.page("jobs"), "Jobs"), job && link(to.job(id, namespace), id)].filter(Boolean) }),
-    sourceWarning(original),
+    (!planned || undoesDifferences(original, planned.answer.Diff)) && sourceWarning(original),
     h(".columns.even",
       card("Job file", [
         editor("source", "Job file", 24, EXAMPLE),
-        h("details", { open: !!(original.Variables || flags.length) }, h("summary", "Variables"), editor("variables", "Variables", 4, 'name = "value"')),
+        h("details", { open: !!(texts.variables || original.Warning) }, h("summary", "Variables"), editor("variables", "Variables", 4, 'name = "value"')),
       ], [
         !job && namespaceChoice(namespace, (next) => ((namespace = next), outdate()), []),
         h("label.button", "Open a file", h("input.hidden", { type: "file", onchange: upload })),
@@ -100,8 +126,9 @@ export async function run(page, name) {
       ]),
       card("Plan", h(".padded.stack", { "aria-live": "polite" },
         problem && notice("bad mono", problem),
+        isRefused && session.token && button("Sign in again, and keep the text", signInAgain),
         planned ? planView(planned.answer) : !problem && muted(isBusy ? "Planning…" : "A plan shows what would change. Nothing changes until you run it.")),
-      planned && button("Run", original.Warning ? submitIfSure : submit, { kind: "primary" }))),
+      planned && button("Run", submitIfSure, { kind: "primary" }))),
   ];
 }
 

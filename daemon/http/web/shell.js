@@ -39,7 +39,9 @@ export function shell(page, current) {
     if (!running().length) return "No task is running.";
     return allowed().length ? "The task needs /bin/sh." : "Your token may not open a shell here.";
   };
+  const isCutOff = () => isOpen && ["lost", "unknown"].includes(current().ClientStatus);
   return () => card("", [
+    isCutOff() && h(".padded", notice("bad", "The node of this shell does not respond, so nothing that you type arrives.")),
     h("header", h(".actions", isOpen
       ? [button("Close shell", shown.close), muted(`Task ${task()}. Shift+Tab leaves the terminal.`)]
       : allowed().length > 0 && [

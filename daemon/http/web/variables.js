@@ -41,9 +41,15 @@ export async function variable(page, scoped) {
   const [name, namespace] = page.scoped(scoped);
   page.title = name;
   const shown = new Set();
-  let found, editor;
+  let found, editor, readers;
+  // a misspelt name would grant nothing, and nobody would notice
+  const reader = (id) => page.get(path`job/${id}/summary`, { namespace }).then(() => id, (error) => (error.status === 404 ? `${id} (no such job)` : id));
+  async function load() {
+    found = await page.get(path`var/${name}`, { namespace });
+    readers = await Promise.all((found.Jobs ?? []).map(reader));
+  }
   await Promise.all([
-    page.watch([`Variable:${name}`], namespace, async () => (found = await page.get(path`var/${name}`, { namespace }))),
+    page.watch([`Variable:${name}`], namespace, load),
     page.askRights(namespace, name),
   ]);
   const toggle = (key) => () => (shown.delete(key) || shown.add(key), page.draw());
@@ -66,7 +72,7 @@ export async function variable(page, scoped) {
   ];
   return () => [
     heading(name, { crumbs: crumbs(), status: found.Lock && badge("held", "locked"), actions: !editor && actions() }),
-    facts([["Namespace", namespace], ["Created", ago(found.CreateTime)], ["Modified", ago(found.ModifyTime)], ["Jobs that may read it", found.Jobs?.join(", ")]]),
+    facts([["Namespace", namespace], ["Created", ago(found.CreateTime)], ["Modified", ago(found.ModifyTime)], ["Jobs that may read it", readers.join(", ")]]),
     editor ? editor() : card("Items", table(columns, Object.entries(found.Items ?? {}))),
   ];
 }

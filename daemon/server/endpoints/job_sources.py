@@ -89,5 +89,5 @@ def _warning(fields: tuple[str, ...]) -> str:
         return ""
     return (
         f"The job differs from its source in {some_names(fields)}: it was scaled, or got values from files or from "
-        "the environment. Running this text undoes that."
+        "the environment. Running this text undoes that, unless you add those values to it."
     )

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
+from daemon.api.consequences import kept_values_warning
 from daemon.health.job_health import reverted_deployment
 from daemon.model.encrypted_env import changed_names, encrypted_names, has_encrypted_env
 from daemon.model.enums import Trigger
@@ -24,13 +25,34 @@ from daemon.server.endpoints.job_admission import JobAdmission
 from daemon.server.submission import Purpose
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobRegister, JobStable, JobTag
-from daemon.state.job_versions import same_release, with_current_counts
+from daemon.state.job_versions import same_release, same_spec, with_current_counts
+from daemon.state.state import State
 
 TAG_CHARS_MAX = 128
 
 
 def _with_counts_of(current: Job, earlier: Job) -> Job:
     return with_current_counts(earlier, current, {group.name for group in earlier.task_groups})
+
+
+def _kept_version(state: State, job: Job, number: int) -> Job:
+    version = state.job_version(job.namespace, job.id, number)
+    if version is None:
+        known = ", ".join(str(kept.version) for kept in state.job_versions(job.namespace, job.id))
+        raise NotFound(f"job version not found: job {job.id!r} has no version {number}; kept are {known}")
+    return version
+
+
+def _kept_values(current: Job, version: Job, restored: Job) -> list[str]:
+    """The names whose values a revert does not restore. Raises: Conflict, if it would restore nothing else."""
+    names = changed_names(version, restored)
+    if names and same_spec(restored, current):
+        raise Conflict(
+            f"nothing was changed: version {version.version} differs from the current one only in the encrypted "
+            f"values {some_names(names)}, which a revert keeps. "
+            f"Set them with `encamp env set {shlex.quote(current.id)}`"
+        )
+    return names
 
 
 def revert_entry(
@@ -52,13 +74,7 @@ def revert_entry(
     if request.job_version == job.version and not job.stop:
         raise InvalidInput(f"job {job.id!r} is at version {job.version} already", reason="current_version")
     state = context.state
-    version = state.job_version(job.namespace, job.id, request.job_version)
-    if version is None:
-        known = ", ".join(str(each.version) for each in state.job_versions(job.namespace, job.id))
-        raise NotFound(
-            f"job version not found: job {job.id!r} has no version {request.job_version}; kept are {known}"
-        )
-    written = version
+    version = written = _kept_version(state, job, request.job_version)
     if request.preserve_counts:
         version = _with_counts_of(job, version)
     again, _, warnings = admission.admit(Purpose.REVERT, api.JobRequest(job=version), call)
@@ -81,6 +97,19 @@ def revert_entry(
     return entry, warnings
 
 
+async def _plan(current: Job, version: Job, restored: Job, kept_values: list[str]) -> api.RollbackPlan:
+    from daemon.jobspec.diff import diff_jobs
+
+    return api.RollbackPlan(
+        job=restored,
+        submit_time_ns=version.submit_time_ns,
+        current_version=current.version,
+        diff=await in_thread(diff_jobs, current, restored),
+        kept_values=tuple(kept_values),
+        data_at_risk=tuple(data_under_other_image(current, restored)),
+    )
+
+
 class VersionEndpoints(AdmittingEndpoints):
     """Handlers of the actions on versions."""
 
@@ -88,6 +117,9 @@ class VersionEndpoints(AdmittingEndpoints):
     async def revert(self, request: api.JobRevertRequest, call: Call) -> api.JobRegisterResponse:
         """Register an earlier version's spec as a new version. One that was stable needs no canaries."""
         entry, warnings = revert_entry(self._context, self._admission, request, call)
+        version = _kept_version(self._context.state, call.target, request.job_version)
+        if names := _kept_values(call.target, version, entry.job):
+            warnings += (kept_values_warning(names),)
         changes = await self._context.propose(entry)
         registered = changes.result_as(JobRegistered)
         return api.JobRegisterResponse(
@@ -99,11 +131,16 @@ class VersionEndpoints(AdmittingEndpoints):
             warnings=warnings,
         )
 
+    @handles(api.JOB_REVERT_PLAN)
+    async def plan_revert(self, request: api.RevertPlanRequest, call: Call) -> api.RollbackPlan:
+        current: Job = call.target
+        version = _kept_version(self._context.state, current, request.job_version)
+        restored = self._admission.admit(Purpose.REVERT, api.JobRequest(job=version), call).job
+        return await _plan(current, version, restored, _kept_values(current, version, restored))
+
     @handles(api.JOB_ROLLBACK_PLAN)
     async def plan_rollback(self, request: api.IdQuery, call: Call) -> api.RollbackPlan:
         """Versions are compared as a revert would restore them, since it keeps some things as they are now."""
-        from daemon.jobspec.diff import diff_jobs
-
         call.require("revert-job", call.target.namespace)
         current, *older = self._context.state.job_versions(*call.target.key)
         running = replace(current, stop=False)
@@ -125,15 +162,8 @@ class VersionEndpoints(AdmittingEndpoints):
                 )
             else:
                 failed = reverted_deployment(self._context.state, current)
-                return api.RollbackPlan(
-                    job=restored,
-                    submit_time_ns=version.submit_time_ns,
-                    current_version=current.version,
-                    diff=await in_thread(diff_jobs, current, restored),
-                    kept_values=tuple(kept_values),
-                    data_at_risk=tuple(data_under_other_image(current, restored)),
-                    failed_version=failed.job_version if failed is not None else -1,
-                )
+                plan = await _plan(current, version, restored, kept_values)
+                return replace(plan, failed_version=failed.job_version if failed is not None else -1)
         if changed_values:
             raise Conflict(_only_values(current, changed_values))
         raise Conflict(

@@ -170,6 +170,7 @@ class VolumeEndpoints:
             index=state.index,
             volumes=tuple(volumes_of_job(state, namespace, request.id)),
             job_exists=state.job(namespace, request.id) is not None,
+            has_results=any(state.result(alloc.id) for alloc in state.alloc_outlines(namespace, request.id)),
         )
 
     @handles(api.NODE_REPORT_VOLUME)

@@ -141,6 +141,7 @@ Image.Check                         read-job                     operator reader
 Image.Hosts                         register-job                 operator
 Image.Prepare                       register-job                 operator
 Job.PlanDataRevert                  revert-job                   operator
+Job.PlanRevert                      revert-job                   operator
 Job.PlanRollback                    read-job                     operator reader
 Node.KeptImages                     -                            node
 ClientIngress.Logs                  -

@@ -68,6 +68,36 @@ async def test_a_value_overrides_the_file_until_it_is_unset(cluster, kit):
     assert await cluster.values() == {"A": "new", "B": "file"}
 
 
+async def test_an_override_of_a_plain_value_stands_in_the_way_of_no_later_change(cluster, kit):
+    job = project({"A": "file"}).with_tasks(lambda group, task: replace(task, env={"DB_HOST": "file"}))
+    await cluster.release(job)
+    await roll_out(cluster, DB_HOST="set")
+    assert (await kit.call(api.JOB_PLAN, api.JobPlanRequest(job=job))).diff.type == "None"
+    await cluster.release(replace(job, meta=job.meta | {"release": "2"}))
+    await change(kit, OTHER="1")
+    assert await revealed(kit) == {("g", "A"): "file", ("g", "DB_HOST"): "set", ("g", "OTHER"): "1"}
+    await change(kit, unset=("DB_HOST",))
+    assert ("g", "DB_HOST") not in await revealed(kit)
+
+
+async def test_a_revert_neither_promises_nor_pretends_to_restore_values(cluster, kit):
+    def request(kind, version):
+        return kind(job_id="web", job_version=version)
+
+    job = project({"A": "file"})
+    await cluster.release(job)
+    await cluster.release(replace(job, priority=60))
+    await roll_out(cluster, A="wrong")
+    for operation in (api.JOB_REVERT_PLAN, api.JOB_REVERT):
+        with pytest.raises(Conflict, match="differs .* only in the encrypted values A"):
+            await kit.call(operation, request(operation.request, 1))
+    plan = await kit.call(api.JOB_REVERT_PLAN, request(api.RevertPlanRequest, 0))
+    assert b"Priority" in encode(plan.diff) and b"EncryptedEnv" not in encode(plan.diff)
+    assert plan.kept_values == ("A",)
+    answer = await kit.call(api.JOB_REVERT, request(api.JobRevertRequest, 0))
+    assert any("stay as they are now: A" in warning for warning in answer.warnings)
+
+
 async def test_an_equal_value_or_a_resubmitted_job_makes_no_version(cluster, kit):
     await cluster.release(project({"A": "file"}))
     await roll_out(cluster, A="1", B="2")

@@ -3,8 +3,10 @@
 from contextlib import asynccontextmanager
 
 import pytest
+from msgspec.structs import replace
 
 from contrib.pictures.application import BATCH_RUN, PROJECT
+from daemon.api.batch import BATCH_STATUS
 from daemon.cli.settings import Settings
 from tests.support.tuikit import seen, stage
 from tests.unit.tui.test_random_keys import burst, key
@@ -113,6 +115,21 @@ async def test_batch_work_shows_its_progress_and_retries_its_failed_inputs():
         shows(app, "alloc status 8a1f")
         await press(app, "escape", "Y", "y")
         assert app.runner.ran[-1] == ("job", "retry", "--", "billing")
+
+
+async def test_inputs_that_ran_out_of_memory_are_offered_more():
+    async with page_of(BATCH_RUN) as app:
+        real = app.runner.ask
+
+        async def ask(method, *given, **fields):
+            answer = await real(method, *given, **fields)
+            if method is not BATCH_STATUS:
+                return answer
+            return replace(answer, failures=(replace(answer.failures[0], is_out_of_memory=True),))
+
+        app.runner.ask = ask
+        await press(app, "Y", *"2G", "enter", "y")
+        assert app.runner.ran[-1] == ("batch", "retry", "-detach", "-memory=2G", "--", "billing")
 
 
 async def test_a_key_that_does_not_apply_says_so():

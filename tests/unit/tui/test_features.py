@@ -161,6 +161,28 @@ async def test_logs_are_filtered_and_limited_in_age():
         )
 
 
+async def test_logs_go_on_after_their_server_was_lost_and_take_times_of_today():
+    async with stage(first="jobs") as hands:
+        real, losses = hands.app.runner.follow, ["Error: the connection was lost"]
+
+        async def follow(*given, **options):
+            async for lines in real(*given, **options):
+                yield lines
+            if losses:
+                yield [losses.pop()]
+
+        hands.app.runner.follow = follow
+        await slowly(hands, "l")
+        assert "will be repeated" in seen(hands.app)
+        # sleep: virtual time
+        await asyncio.sleep(4)
+        assert "lost" not in seen(hands.app) and "GET /cart/" in seen(hands.app)
+        await slowly(hands, "a", *8 * "j", "enter", "ctrl+u", *"7:30 to 08:05", "enter")
+        assert "-since 2027-01-15T07:30:00+00:00 -until 2027-01-15T08:05" in " ".join(
+            hands.app.runner.ran[-1]
+        )
+
+
 async def test_logs_are_saved_without_overwriting_a_file(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     async with stage(first="jobs") as hands:

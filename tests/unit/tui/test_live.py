@@ -178,7 +178,7 @@ async def test_a_variable_is_created_changed_and_deleted_without_undoing_another
         live.app.post_message(Paste("-----\rhunter2\r"))
         await answer("•", "enter")
         await answer("The jobs that may read", *"web", "enter")
-        await answer("Create variable smtp, shared with web?", "y")
+        await answer("Create variable smtp, shared with web (no such job)?", "y")
         assert "hunter2" not in await live.shows("saved smtp")
         assert ((await stored()).items, (await stored()).jobs) == ({"key": "-----\nhunter2\n"}, ("web",))
         await answer("Variables  1", "right", "enter")

@@ -99,6 +99,7 @@ def test_results_outlast_the_leader_and_go_with_their_job(servers, encamp, proje
 
     leader.is_cut = False
     servers.until("copies on all servers", lambda: len(result_files(servers)) == 6)
+    assert "delete its results" in encamp("job", "stop", "-purge", "-volumes", "-dry-run", "work").out
     assert encamp("job", "stop", "-purge", "-yes", "work").code == 0
     servers.until("their removal", lambda: not result_files(servers), 3 * DAY_S)
 

@@ -77,7 +77,7 @@ LEAST = {
         Image.Hosts Image.Prepare Upload.Delete Upload.Put Upload.Survey Upload.Write""",
     "unblock-deployment": "Deployment.Unblock Rollout.Unblock",
     "deregister-job": "Job.Deregister",
-    "revert-job": "Job.PlanDataRevert Job.Revert Job.RevertWithData",
+    "revert-job": "Job.PlanDataRevert Job.PlanRevert Job.Revert Job.RevertWithData",
     "evaluate-job": "Job.Evaluate Job.Retry",
     "stable-job": "Job.Stable",
     "tag-job-version": "Job.TagVersion",
