@@ -84,6 +84,7 @@ const RETRY_MS = 3000;
 let page;
 let body = () => empty("Loading…");
 let isIdentified = false;
+let isCountingAlerts = false;
 let isDrawDue = false;
 
 function draw() {
@@ -141,7 +142,6 @@ async function view(opened) {
   // the view reports a failure itself
   show?.load?.().catch(() => {});
   if (!isIdentified) await identify();
-  if (!isIdentified && !mustSignIn() && may("Alert.List")) countAlerts(draw);
   isIdentified = true;
   if (mustSignIn()) return signIn(opened);
   // a login may have returned to another address
@@ -180,6 +180,11 @@ async function navigate() {
   drawNow();
   scrollTo(0, 0);
   document.getElementById("main").focus({ preventScroll: true });
+  // only now, because a server with thousands of jobs would make the view wait for the count
+  if (isIdentified && !isCountingAlerts && !mustSignIn() && may("Alert.List")) {
+    isCountingAlerts = true;
+    countAlerts(draw);
+  }
 }
 
 addEventListener("click", (event) => {
