@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from enum import Enum, auto
+from enum import IntEnum, auto
 from typing import TYPE_CHECKING
 
 from daemon.api.jobs import JobRequest
@@ -22,7 +22,8 @@ if TYPE_CHECKING:
     from daemon.server.variables.encrypted_values import EncryptedValues
 
 
-class Purpose(Enum):
+# IntEnum, because a plain Enum is slow to hash
+class Purpose(IntEnum):
     """What the caller wants done with the job."""
 
     REGISTER = auto()
@@ -32,6 +33,20 @@ class Purpose(Enum):
     DIFF = auto()
     REVERT = auto()
     SCALE = auto()
+
+
+class Feature(IntEnum):
+    """Something that only some submissions have, and that some steps are about."""
+
+    #: a version of the job is stored.
+    UPDATE = auto()
+    #: container images, artifacts or a workspace.
+    IMAGES_OR_FILES = auto()
+    NETWORK = auto()
+    SERVICES = auto()
+    #: templates, or `secret` or `vault` blocks.
+    SECRETS = auto()
+    VOLUMES = auto()
 
 
 @dataclass(frozen=True)
@@ -75,3 +90,22 @@ class Submission:
     def current(self) -> Job | None:
         """The stored version that the job would replace."""
         return self.state.job(self.job.namespace, self.job.id)
+
+    @property
+    def features(self) -> frozenset[Feature]:
+        features = set() if self.current is None else {Feature.UPDATE}
+        for group in self.job.task_groups:
+            if group.networks:
+                features.add(Feature.NETWORK)
+            if group.services:
+                features.add(Feature.SERVICES)
+            if group.volumes:
+                features.add(Feature.VOLUMES)
+            for task in group.tasks:
+                if "image" in task.config or task.image_pin or task.artifacts or task.workspace:
+                    features.add(Feature.IMAGES_OR_FILES)
+                if task.services:
+                    features.add(Feature.SERVICES)
+                if task.templates or task.secrets or task.vault:
+                    features.add(Feature.SECRETS)
+        return frozenset(features)

@@ -2,7 +2,8 @@
 
 Theory: a `Change` returns a new job. A `Check` yields problems, which are reported together. A `Guard` raises at once,
 with an error of its own. A `Warn` yields what the submitter should know about a job that is accepted. No `Change`
-follows a `Check` for the same purpose, so what was checked is what is stored.
+follows a `Check` for the same purpose, so what was checked is what is stored. A step with `only` is skipped for a job
+without that feature, for which it would do nothing. Checks of a caller's rights are never skipped.
 
 Not here: refusing work while the leader is busy (daemon/server/admission.py).
 """
@@ -10,6 +11,7 @@ Not here: refusing work while the leader is busy (daemon/server/admission.py).
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from functools import cache
 from typing import NamedTuple
 
 from daemon.api.jobs import JobRequest
@@ -33,7 +35,7 @@ from daemon.server.controllers.launches.admission import check_node_of_schedules
 from daemon.server.controllers.multiregion import admission as multiregion
 from daemon.server.controllers.volumes import admission as volumes
 from daemon.server.pins import admission as pins
-from daemon.server.submission import AdmissionParts, Purpose, Submission
+from daemon.server.submission import AdmissionParts, Feature, Purpose, Submission
 from daemon.server.uploads import admission as uploads
 from daemon.server.variables import access as variables
 from daemon.server.vault import admission as vault
@@ -45,24 +47,31 @@ _SUBMITTED = (Purpose.REGISTER, Purpose.VALIDATE, Purpose.PLAN, Purpose.DIFF)
 class Change(NamedTuple):
     run: Callable[[Submission], Job]
     purposes: tuple[Purpose, ...] = _SUBMITTED
+    only: Feature | None = None
 
 
 class Check(NamedTuple):
     run: Callable[[Submission], Iterable[str]]
     purposes: tuple[Purpose, ...] = _SUBMITTED
+    only: Feature | None = None
 
 
 class Guard(NamedTuple):
     run: Callable[[Submission], None]
     purposes: tuple[Purpose, ...] = _SUBMITTED
+    only: Feature | None = None
 
 
 class Warn(NamedTuple):
     run: Callable[[Submission], Iterable[str]]
     purposes: tuple[Purpose, ...] = (Purpose.REGISTER, Purpose.PLAN)
+    only: Feature | None = None
 
 
-ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
+Step = Change | Check | Guard | Warn
+
+#: these come first, because they can give a job features that its submitter has not written.
+COMPLETING_STEPS: tuple[Change, ...] = (
     Change(job_steps.drop_enclosure),
     Change(multiregion.drop_values_of_other_region),
     Change(job_steps.use_namespace_of_request),
@@ -78,36 +87,38 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Change(env_steps.inherit_overrides),
     Change(env_steps.drop_foreign_files),
     Change(job_steps.drop_fields_of_newer_levels),
-    Change(job_steps.preserve_resources),
+)
+ADMISSION_STEPS: tuple[Step, ...] = (
+    Change(job_steps.preserve_resources, only=Feature.UPDATE),
     Change(job_steps.preserve_counts),
-    Change(pins.pin_uploads),
-    Change(pins.keep_migration_basis),
-    Change(pins.keep_pins),
+    Change(pins.pin_uploads, only=Feature.IMAGES_OR_FILES),
+    Change(pins.keep_migration_basis, only=Feature.UPDATE),
+    Change(pins.keep_pins, only=Feature.IMAGES_OR_FILES),
     Check(job_steps.check_specification),
-    Check(pins.check_pins),
-    Check(pins.check_uploaded_images, (Purpose.REGISTER, Purpose.VALIDATE)),
+    Check(pins.check_pins, only=Feature.IMAGES_OR_FILES),
+    Check(pins.check_uploaded_images, (Purpose.REGISTER, Purpose.VALIDATE), only=Feature.IMAGES_OR_FILES),
     Check(job_steps.check_region),
     Check(job_steps.check_total_count),
     Check(job_steps.check_priority),
     Check(place_steps.check_limits),
-    Check(ingress.check_conflicts),
+    Check(ingress.check_conflicts, only=Feature.SERVICES),
     Check(dependencies.check_cycles),
-    Check(vault.check_secrets),
-    Check(uploads.check_uploads),
+    Check(vault.check_secrets, only=Feature.SECRETS),
+    Check(uploads.check_uploads, only=Feature.IMAGES_OR_FILES),
     Check(env_steps.check_values),
     Check(check_node_of_schedules),
-    Check(network_steps.check_network),
-    Check(network_steps.check_gathering),
-    Check(job_steps.check_kind),
-    Guard(job_steps.refuse_change_of_run, tuple(Purpose)),
-    Guard(edition_steps.require_edition),
+    Check(network_steps.check_network, only=Feature.NETWORK),
+    Check(network_steps.check_gathering, only=Feature.UPDATE),
+    Check(job_steps.check_kind, only=Feature.UPDATE),
+    Guard(job_steps.refuse_change_of_run, tuple(Purpose), only=Feature.UPDATE),
+    Guard(edition_steps.require_edition, only=Feature.UPDATE),
     Guard(job_steps.refuse_problems),
     Guard(place_steps.require_evaluation_priority, (Purpose.REGISTER,)),
     Guard(volumes.require_data_after_revert, (Purpose.REVERT,)),
     Guard(uploads.require_uploads, (Purpose.REVERT, Purpose.SCALE)),
     Guard(network_steps.require_network_and_data, (Purpose.REVERT, Purpose.SCALE)),
     Guard(volumes.require_mount_rights, (Purpose.REGISTER, Purpose.DIFF, Purpose.REVERT)),
-    Guard(volumes.require_data_after_update, (Purpose.REGISTER,)),
+    Guard(volumes.require_data_after_update, (Purpose.REGISTER,), only=Feature.UPDATE),
     Guard(place_steps.require_limits_for_revert, (Purpose.REVERT,)),
     Guard(job_steps.require_scalable_count, (Purpose.SCALE,)),
     Guard(place_steps.require_limits_for_growth, (Purpose.SCALE,)),
@@ -115,26 +126,33 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Change(env_steps.keep_present_values, (Purpose.REVERT,)),
     Change(job_steps.repeat_version, (Purpose.REVERT,)),
     Warn(consul_advice.warn_of_missing_consul),
-    Warn(address_advice.warn_of_closed_networks),
+    Warn(address_advice.warn_of_closed_networks, only=Feature.SERVICES),
     Warn(network_steps.warn_of_reopened_ports, (Purpose.REVERT,)),
-    Warn(network_steps.warn_of_broken_pairs),
-    Warn(network_steps.warn_of_split_segments),
-    Warn(network_steps.warn_of_separate_backups, (Purpose.REGISTER,)),
-    Warn(network_steps.warn_of_replicas_with_one_volume, (Purpose.REGISTER,)),
-    Warn(variables.warn_of_unreadable_variables),
+    Warn(network_steps.warn_of_broken_pairs, only=Feature.NETWORK),
+    Warn(network_steps.warn_of_split_segments, only=Feature.NETWORK),
+    Warn(network_steps.warn_of_separate_backups, (Purpose.REGISTER,), only=Feature.NETWORK),
+    Warn(network_steps.warn_of_replicas_with_one_volume, (Purpose.REGISTER,), only=Feature.NETWORK),
+    Warn(variables.warn_of_unreadable_variables, only=Feature.SECRETS),
     Warn(volumes.warn_of_mount_rights, (Purpose.PLAN,)),
-    Warn(csi.warn_of_host_volumes),
+    Warn(csi.warn_of_host_volumes, only=Feature.VOLUMES),
     Warn(place_steps.warn_of_memory_beyond_quota),
-    Warn(ingress.warn_of_routes),
-    Warn(job_steps.warn_of_deferred_changes),
+    Warn(ingress.warn_of_routes, only=Feature.SERVICES),
+    Warn(job_steps.warn_of_deferred_changes, only=Feature.UPDATE),
     Warn(pins.warn_of_unpinned_revert, (Purpose.REVERT,)),
-    Warn(job_steps.warn_of_undone_scaling),
-    Warn(job_steps.warn_of_repeated_work),
-    Warn(env_steps.warn_of_uncompared_values, (Purpose.PLAN, Purpose.DIFF)),
+    Warn(job_steps.warn_of_undone_scaling, only=Feature.UPDATE),
+    Warn(job_steps.warn_of_repeated_work, only=Feature.UPDATE),
+    Warn(env_steps.warn_of_uncompared_values, (Purpose.PLAN, Purpose.DIFF), only=Feature.UPDATE),
     Warn(env_steps.warn_of_overrides),
-    Warn(vault.warn_without_vault),
+    Warn(vault.warn_without_vault, only=Feature.SECRETS),
     Warn(outages.warn_of_outages, (Purpose.PLAN,)),
 )
+
+
+@cache
+def _steps_for(purpose: Purpose, features: frozenset[Feature]) -> tuple[Step, ...]:
+    return tuple(
+        step for step in ADMISSION_STEPS if purpose in step.purposes and step.only in (None, *features)
+    )
 
 
 class Admitted(NamedTuple):
@@ -152,21 +170,26 @@ class JobAdmission:
         self._context = context
         self._parts = parts
 
+    def _completed(self, purpose: Purpose, request: JobRequest, call: Call) -> Submission:
+        submission = Submission(purpose, request, call, self._context, self._parts, request.job)
+        for step in COMPLETING_STEPS:
+            if purpose in step.purposes:
+                submission.job = step.run(submission)
+        return submission
+
     def as_stored(self, request: JobRequest, call: Call) -> Job:
         """What a registration would make of the job, without any check. Raises: InvalidInput."""
-        submission = Submission(Purpose.DIFF, request, call, self._context, self._parts, request.job)
-        for step in ADMISSION_STEPS:
-            if isinstance(step, Change) and Purpose.DIFF in step.purposes:
+        submission = self._completed(Purpose.DIFF, request, call)
+        for step in _steps_for(Purpose.DIFF, submission.features):
+            if isinstance(step, Change):
                 submission.job = step.run(submission)
         return submission.job
 
     def admit(self, purpose: Purpose, request: JobRequest, call: Call) -> Admitted:
         """Raises: InvalidInput, PermissionDenied."""
-        submission = Submission(purpose, request, call, self._context, self._parts, request.job)
+        submission = self._completed(purpose, request, call)
         warnings: list[str] = []
-        for step in ADMISSION_STEPS:
-            if purpose not in step.purposes:
-                continue
+        for step in _steps_for(purpose, submission.features):
             if isinstance(step, Change):
                 submission.job = step.run(submission)
             elif isinstance(step, Check):

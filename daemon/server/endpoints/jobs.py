@@ -89,7 +89,7 @@ class JobEndpoints:
         if enclosure.tasks or files is not None:
             await self._tokens.need_key()
         job, source, warnings = self._prepare(request, call)
-        values = self._values.sealed(job, enclosure)
+        values = self._values.sealed(job, enclosure) if enclosure.tasks else ()
         if files is not None:
             job, of_files = with_files(self._context, self._values, job, files)
             values += of_files
