@@ -118,7 +118,9 @@ METRICS: dict[str, Metric] = {
     "encamp_route_requests_total": Metric("counter", "Requests for a route, on this ingress node", _ROUTE),
     "encamp_route_errors_total": Metric("counter", "Its responses with a 5xx status", _ROUTE),
     "encamp_route_timed_requests_total": Metric("counter", "Its requests other than WebSockets", _ROUTE),
-    "encamp_route_request_seconds_total": Metric("counter", "The time that those have taken", _ROUTE),
+    "encamp_route_request_seconds_total": Metric(
+        "counter", "The total duration of its timed requests", _ROUTE
+    ),
     "encamp_connect_open_connections": Metric("gauge", "Open connections in the service mesh", _LINK),
     "encamp_connect_connections_total": Metric(
         "counter", "Connections in the service mesh: `accepted`, `denied` or `failed`", (*_LINK, "result")
