@@ -91,6 +91,7 @@ class _WithJobFiles(_Product):
 class Encamp(_WithJobFiles):
     program = Path(sys.executable).with_name("encamp")
     workloads = (*_Product.workloads, "compose", "change", "upload", "reach", "private_network")
+    project_commands = (("encamp", "deploy compose.yaml"), ("encamp job run", "job run compose.yaml"))
 
     def __init__(self, machines, spare_machine):
         super().__init__(machines, partial(self._invited, spare_machine))
@@ -122,10 +123,6 @@ class Encamp(_WithJobFiles):
         token = self.command("cluster token -role server -uses 2").split()[-1]
         at_once(lambda machine: self.command(f"cluster join {token}", machine), others)
         self.wait_until_whole()
-
-    def deploy_project(self, version, check_s):
-        fill_in("compose.yaml", version=version, check_s=check_s)
-        self.command("job run compose.yaml")
 
     def remove_project(self):
         self.command("job stop -purge -yes shop")
@@ -218,6 +215,7 @@ class Docker(_Product):
 
     program = PEERS / "bin/docker-compose"
     workloads = ("start", "compose")
+    project_commands = (("Docker", "up --wait"),)
 
     def set_up(self):
         self._url = f"unix:///proc/{self.follower().processes()[0].pid}/root/run/docker.sock"
@@ -243,10 +241,6 @@ class Docker(_Product):
 
     def remove(self):
         self.follower().run("sh", "-c", "docker rm --force $(docker ps --quiet)")
-
-    def deploy_project(self, version, check_s):
-        fill_in("compose.yaml", version=version, check_s=check_s)
-        self.command("up --wait")
 
     def remove_project(self):
         self.command("down")
