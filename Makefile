@@ -16,7 +16,7 @@ INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no
 PLUGINS := --disable-plugin-autoload -p asyncio -p xdist -p randomly -p timeout -p hypothesispytest
 PYTEST = $(BIN)/python -m pytest $(PLUGINS) -q -n $(JOBS) --dist loadgroup -rsfE
 
-.PHONY: help demo cluster dist test test-system test-engine test-interop test-lowest test-guest test-pythons long check sim soak chaos mutate bench measure docs browser interop-tools pictures screens format clean
+.PHONY: help demo cluster dist release site test test-laptop test-system test-engine test-interop test-lowest test-guest test-pythons long check sim soak chaos mutate bench measure docs browser interop-tools pictures screens format clean
 
 help:  ## what can be made
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/'
@@ -49,8 +49,19 @@ $(VENV)/.dist: $(VENV)/.base
 	@$(INSTALL) -e '.[dist]'
 	@touch $@
 
-dist: $(VENV)/.dist  ## the wheel, the self-contained file and their checksums, in dist/; needs micromamba
+$(VENV)/.site: $(VENV)/.base
+	@$(INSTALL) -e '.[site]'
+	@touch $@
+
+dist: $(VENV)/.dist  ## the self-contained file, its list of components, both wheels and their checksums, in dist/; needs micromamba
 	@$(BIN)/python -m contrib.release.build "$(CACHE)/dist" $(or $(OUT),dist)
+
+release: $(VENV)/.dist  ## check the version, the changelog and the fixture, and then `make dist` into dist/VERSION
+	@$(BIN)/python -m contrib.release.checks
+	@$(MAKE) --no-print-directory dist OUT="dist/$$($(BIN)/python -c 'import encamp; print(encamp.__version__)')"
+
+site: $(VENV)/.site  ## the manual as a website, in build/site; fails for a broken link
+	@$(BIN)/python -m contrib.site.build $(or $(OUT),build/site)
 
 demo: $(VENV)/.base  ## install, run a real job on a development agent, show it, clean up
 	@$(BIN)/python contrib/demo/demo.py
@@ -62,6 +73,13 @@ QUICK := tests/stories tests/sim tests/unit
 # worksteal gives neighbouring tests to one worker, so fewer workers repeat a module's setup
 test: $(VENV)/.test  ## units, simulations and a few stories with real agents; needs no root, takes under 5 minutes
 	@$(PYTEST) --dist worksteal --hypothesis-profile sample -m "not long and not thorough" $(QUICK)
+
+LAPTOP := tests/unit/compose tests/unit/jobspec tests/unit/folders tests/unit/cli/views tests/unit/cli/test_contexts.py tests/unit/cli/test_manual.py
+# not the stamp .test, which imports the agent
+test-laptop: $(VENV)/.base  ## the tests of the command that need no agent, and so also run on macOS
+	@$(INSTALL) -e '.[test]'
+	@$(BIN)/encamp --help > /dev/null
+	@$(PYTEST) --hypothesis-profile sample -m "not long and not thorough" $(LAPTOP)
 
 # these tests wait even more
 test-system: JOBS = $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 4)))
@@ -78,7 +96,7 @@ browser: $(VENV)/.test  ## Chromium and Playwright, for the tests, the benchmark
 	@contrib/dev/prepare-machine chromium
 	@$(BIN)/python -c 'import playwright, PIL' 2>/dev/null || $(INSTALL) -e '.[browser]'
 
-interop-tools: browser
+interop-tools: browser $(VENV)/.site
 	@$(if $(SHORT),,contrib/dev/prepare-machine docker.io docker-registry busybox-static iproute2 nftables redis-server nginx libnginx-mod-stream postgresql \
 		caddy pebble lego gunicorn python3-django python3-socketio python3-aiohttp)
 	@contrib/dev/interop-tools "$(CACHE)/interop" $(if $(SHORT),,vault=2 redis-server nomad=1 consul=1 docker-compose -- python-nomad ansible schemathesis)
@@ -162,9 +180,10 @@ measure: $(VENV)/.test $(if $(filter web,$(or $(NAME),web)),browser)
 docs: $(VENV)/.base  ## write the pages of docs/reference from the code's tables
 	@$(BIN)/python -m daemon.cli.reference.pages docs/reference
 
-pictures: $(VENV)/.dev browser  ## draw the pictures of the terminal UI and the web UI again
+pictures: $(VENV)/.dev browser  ## draw the pictures of both UIs again, and record the README's deployment; needs root
 	@$(BIN)/python contrib/pictures/take.py
 	@$(BIN)/python -m contrib.pictures.web
+	@$(BIN)/python -m contrib.pictures.recording
 
 screens: $(VENV)/.dev browser  ## draw every screen of both UIs from a small and a large cluster: OUT=DIR, ONLY=REGEX; 20 minutes
 	@$(BIN)/python -m contrib.pictures.screens $(or $(OUT),build/screens) $(if $(ONLY),-only '$(ONLY)')

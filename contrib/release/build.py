@@ -1,4 +1,4 @@
-"""`make dist`: builds the wheel, the self-contained file and their checksums. Arguments: CACHE OUT.
+"""`make dist`: builds the self-contained file, its list of components, both wheels and checksums. Arguments: CACHE OUT.
 
 Theory: conda-pack makes a relocatable copy of an environment from conda-forge. pip adds encamp and its dependencies to
 that copy, which is then appended to a shell script. `daemon/cli/installer` does the rest on the target machine.
@@ -15,6 +15,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from contrib.release import components
 from contrib.release.runtime import BUNDLED, GLIBC, install
 from encamp import __version__
 from tests.support.wheels import copy_checkout
@@ -31,6 +32,8 @@ _UNUSED = (
     *("lib/python*/site-packages/bin", "lib/python*/site-packages/*.dist-info/direct_url.json"),
 )
 MACHINE = platform.machine()
+#: in the self-contained file.
+_COMPONENTS = "share/licenses/components.cdx.json"
 _PIP = ("-m", "pip", "--quiet", "--disable-pip-version-check")
 
 
@@ -57,12 +60,18 @@ def build_wheel(work: Path) -> Path:
     return next(work.glob("encamp-*.whl"))
 
 
+def _build_client(work: Path) -> Path:
+    source = copy_checkout(work / "client") / "contrib/client"
+    _run(sys.executable, *_PIP, "wheel", "--no-deps", "-w", work, source)
+    return next(work.glob("encamp_client-*.whl"))
+
+
 def build_tree(wheel: Path, cache: Path, work: Path) -> Path:
     """All that the file contains, as a directory in `work`."""
     conda, tree = work / "conda", work / "tree"
     # solved again for each build, so that a release has the latest security fixes
     install(conda)
-    _copy_environment(conda, tree)
+    bundled = _copy_environment(conda, tree)
     site = next(tree.glob("lib/python3.??/site-packages"))
     pip, wanted = (conda / "bin/python", "-I", *_PIP), (f"{wheel}[nvidia]", "--find-links", cache / "wheels")
     # --platform accepts only wheels, so dependencies that are published as source are built first
@@ -73,13 +82,15 @@ def build_tree(wheel: Path, cache: Path, work: Path) -> Path:
     for pattern in _UNUSED:
         for path in list(tree.glob(pattern)):
             _remove(path)
+    bundled += components.in_site_packages(site)
+    (tree / _COMPONENTS).write_text(components.bill_of_materials(__version__, bundled))
     # a server cannot write these files, and would compile every module at each start
     _run(conda / "bin/python", "-I", "-m", "compileall", "-q", "-j0", "-s", tree, site.parent)
     return tree
 
 
-def _copy_environment(conda: Path, tree: Path) -> None:
-    """Make a relocatable copy of the files that are needed, with their licenses."""
+def _copy_environment(conda: Path, tree: Path) -> list[components.Component]:
+    """Make a relocatable copy of the files that are needed, with their licenses. Returns their packages."""
     import conda_pack
 
     records = [json.loads(path.read_text()) for path in sorted(conda.glob("conda-meta/*.json"))]
@@ -106,6 +117,7 @@ def _copy_environment(conda: Path, tree: Path) -> None:
         if (texts := Path(each["extracted_package_dir"], "info/licenses")).exists():
             shutil.copytree(texts, tree / "share/licenses" / each["name"], dirs_exist_ok=True)
     (tree / "share/licenses/README").write_text("\n".join(lines) + "\n")
+    return [components.of_conda(record) for record in kept]
 
 
 def pack(tree: Path, version: str, out: Path, level: int = 6) -> Path:
@@ -135,7 +147,13 @@ def main(cache: Path, out: Path) -> None:
     out.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as work:
         wheel = build_wheel(Path(work))
-        files = pack(build_tree(wheel, cache, Path(work)), __version__, out), Path(shutil.copy(wheel, out))
+        tree = build_tree(wheel, cache, Path(work))
+        installer = pack(tree, __version__, out)
+        files = [
+            installer,
+            Path(shutil.copy(tree / _COMPONENTS, out / f"encamp-{__version__}-{MACHINE}.cdx.json")),
+        ]
+        files += [Path(shutil.copy(path, out)) for path in (wheel, _build_client(Path(work)))]
     (out / "SHA256SUMS").write_text("".join(f"{_sha256(each)}  {each.name}\n" for each in files))
     print(*files, out / "SHA256SUMS", sep="\n")
 

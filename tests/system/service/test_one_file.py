@@ -48,7 +48,7 @@ def test_a_virtual_environment_is_upgraded_and_stays_intact(machine):
     prepare = f"""
         apt-get install -y python3-venv
         python3 -m venv /opt/encamp
-        /opt/encamp/bin/pip install {OUT}/*.whl
+        /opt/encamp/bin/pip install {OUT}/encamp-*.whl
         ln -s /opt/encamp/bin/encamp /usr/local/bin/encamp
         encamp example example-driver /srv
         /opt/encamp/bin/pip install /srv/example-driver
