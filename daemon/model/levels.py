@@ -65,6 +65,8 @@ def newest_level(value: Wire, besides: str = "") -> int:
             if (values := read_newer(each)) != defaults:
                 used = (way.level for way, one in zip(newer, values, strict=True) if one != way.default)
                 level = max(level, *used)
+                if level == LEVEL:
+                    break
             pending += filter(None, read_inner(each))
         elif isinstance(each, dict):
             pending += each.values()

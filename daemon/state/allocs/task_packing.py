@@ -40,8 +40,9 @@ _RESTART = b"Restart"
 _MAX_RUN = EventType.MAX_RUN_DURATION.encode()
 _CHECK_FAILING = EventType.CHECK_FAILING.encode()
 _SETUP_FAILURE = EventType.SETUP_FAILURE.encode()
+_OOM_KILLS_KEY = encode(OOM_KILLS)
 #: the key with the first byte of a short string after it. A task of that name must not change how a log replays.
-_OOM_KILLS = re.compile(re.escape(encode(OOM_KILLS)) + rb"[\xa1-\xbf]")
+_OOM_KILLS = re.compile(re.escape(_OOM_KILLS_KEY) + rb"[\xa1-\xbf]")
 #: copied for each use, because loading the dictionary costs more.
 _DEFLATER = zlib.compressobj(9, zlib.DEFLATED, -_WINDOW_BITS, 1, zlib.Z_DEFAULT_STRATEGY, _USUAL)
 
@@ -104,7 +105,7 @@ def mentions_failure(data: bytes, *, of_any_kind: bool = False) -> bool:
     return (
         _RESTARTING in text
         or _MAX_RUN in text
-        or _OOM_KILLS.search(text) is not None
+        or (_OOM_KILLS_KEY in text and _OOM_KILLS.search(text) is not None)
         or older_texts.mentions_oom_kill(text)
         or (of_any_kind and (_CHECK_FAILING in text or _SETUP_FAILURE in text))
     )
