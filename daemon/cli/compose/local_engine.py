@@ -23,9 +23,8 @@ from daemon.model.enums import NodeStatus
 from daemon.model.errors import Conflict, PermissionDenied
 from daemon.model.job import Job
 from daemon.model.node import Node
+from daemon.scheduler.fit.node_values import value_on
 from daemon.scheduler.fit.operators import holds
-from daemon.scheduler.fit.targets import value_on
-from plugins.docker_driver.facts import ENGINE_ATTRIBUTE, engine_id
 from plugins.docker_driver.grants import GRANTS_ATTRIBUTE, missing_settings
 from plugins.docker_driver.settings import DockerSettings
 
@@ -58,6 +57,8 @@ class Nodes:
     @cached_property
     def local(self) -> list[Node]:
         """Those with the user's engine."""
+        from plugins.docker_driver.facts import ENGINE_ATTRIBUTE, engine_id
+
         ours = engine_id(json.loads(docker("info", "--format", "{{json .}}")))
         return [each for each in self.all if each.attributes.get(ENGINE_ATTRIBUTE) == ours]
 

@@ -322,6 +322,8 @@ class Follower:
     def _await_change_of(self, deployment: Deployment) -> None:
         """Wait for the deployment instead of the allocations, which do not change when it ends."""
         self._index = deployment.modify_index
+        # one row needs no pause
+        self._fetched_s = 0.0
         with suppress(NotFound):
             self.changed(DEPLOYMENT_GET, id=deployment.id)
         self._index = 0

@@ -12,7 +12,8 @@ import numpy as np
 from daemon.fleet.columns import Mask
 from daemon.fleet.fleet import Fleet
 from daemon.model.resources import Port
-from daemon.scheduler.fit.targets import column_of, key_of
+from daemon.scheduler.fit.node_values import key_of
+from daemon.scheduler.fit.targets import column_of
 
 _OWN = ("", "default")
 

@@ -12,33 +12,11 @@ import numpy as np
 
 from daemon.fleet.columns import Codes, Column, Mask
 from daemon.fleet.fleet import Fleet
-from daemon.model.node import Node
-from daemon.model.policies import NODE_TARGETS, Constraint
+from daemon.model.policies import Constraint
+from daemon.scheduler.fit.node_values import NODE_COLUMNS, key_of
 from daemon.scheduler.fit.operators import canonical, holds
 
 _CACHED = 512
-_NODE_COLUMNS = dict(
-    zip(NODE_TARGETS, ("node_id", "node_name", "datacenter", "node_class", "pool"), strict=True)
-)
-
-
-def key_of(target: str) -> str | None:
-    """The text between `${` and `}`; None for a literal."""
-    if target.startswith("${") and target.endswith("}"):
-        return target[2:-1]
-    return None
-
-
-def value_on(node: Node, target: str) -> str | None:
-    """What a target or a literal is on one node; None: absent."""
-    key = key_of(target)
-    if key is None:
-        return target
-    own = (node.id, node.name, node.datacenter, node.node_class, node.node_pool)
-    kind, _, name = key.partition(".")
-    if kind in ("attr", "meta"):
-        return (node.attributes if kind == "attr" else node.meta).get(name)
-    return dict(zip(_NODE_COLUMNS, own, strict=True)).get(key)
 
 
 def escapes(constraint: Constraint) -> bool:
@@ -49,8 +27,8 @@ def escapes(constraint: Constraint) -> bool:
 def column_of(fleet: Fleet, target: str) -> Column | None:
     """Column of a `${...}` target; None: absent on every node."""
     key = key_of(target) or ""
-    if key in _NODE_COLUMNS:
-        column: Column = getattr(fleet, _NODE_COLUMNS[key])
+    if key in NODE_COLUMNS:
+        column: Column = getattr(fleet, NODE_COLUMNS[key])
         return column
     return fleet.column(key) if key.startswith(("attr.", "meta.")) else None
 

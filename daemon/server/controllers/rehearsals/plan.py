@@ -25,8 +25,8 @@ from daemon.model.volume import (
     source_of,
 )
 from daemon.model.wording import some_names
+from daemon.scheduler.fit.node_values import value_on
 from daemon.scheduler.fit.operators import holds
-from daemon.scheduler.fit.targets import value_on
 from daemon.server.controllers.rehearsals.copy import (
     copied_groups,
     copy_name,

@@ -26,8 +26,8 @@ from daemon.model.volume import (
     plugin_attribute,
 )
 from daemon.scheduler.fit.nat import names_its_nodes
+from daemon.scheduler.fit.node_values import value_on
 from daemon.scheduler.fit.operators import holds
-from daemon.scheduler.fit.targets import value_on
 from daemon.state.state import State
 
 #: as lists show ids. A name such as `db` must not stand for another volume whose id begins with it.
