@@ -196,7 +196,9 @@ def _group(out: Writer, service: Service, services: list[Service], needs: Needs,
     count, once, scheduled = service.replicas, _ends(service, services), is_scheduled(service)
     _write_lifetime(out, service, services)
     for each in members:
-        _dependencies(out, each, {other.name: other.group for other in services})
+        _dependencies(
+            out, each, {other.name: other.group for other in services}, is_restarted=not (once or scheduled)
+        )
         deploy.placement(out, each)
         if each.get("x-encamp.route") and (once or network.mode != "bridge"):
             each.error(
@@ -303,8 +305,9 @@ def _check(service: Service) -> None:
         service.warn("build", "the image is not built: nodes pull it")
 
 
-def _dependencies(out: Writer, service: Service, known: dict[str, str]) -> None:
-    """`known`: the group of each service."""
+def _dependencies(out: Writer, service: Service, known: dict[str, str], *, is_restarted: bool) -> None:
+    """`known`: the group of each service. `is_restarted`: a start that comes too early is no failure for good."""
+    starts_early = is_restarted and service.edition >= RELEASES_EDITION
     linked = {each.partition(":")[0]: {"restart": True} for each in service.get("links", [])}
     for name, wanted in (linked | service.get("depends_on", {})).items():
         where, condition = f"depends_on.{name}", (wanted or {}).get("condition", "service_started")
@@ -323,6 +326,7 @@ def _dependencies(out: Writer, service: Service, known: dict[str, str]) -> None:
             with out.block("depends_on", place=service.at(where)):
                 out.set(group=known[name], condition=CONDITIONS[condition])
                 out.set(restart=(service.edition > 1 and (wanted or {}).get("restart")) or None)
+                out.set(skip_min_healthy_time=(starts_early and condition == "service_healthy") or None)
         elif (wanted or {}).get("required", True):
             service.error(
                 where, f'there is no service "{name}", or its profile is not enabled', nearest(name, known)

@@ -42,6 +42,7 @@ def unmet(
     now_ns: int,
     *,
     is_own: bool,
+    skips_min_healthy_time: bool,
 ) -> Unmet | None:
     """None if the condition holds. `allocs`: the group's. `is_own`: the group that waits is of the same job."""
     if not group.count:
@@ -77,13 +78,15 @@ def unmet(
         ready = list({alloc.id: alloc for alloc in (*ready, *untouched)}.values())
     if condition == "healthy":
         judged = deployment.id if deployment is not None and rollout is not None and not group.once else None
+        trusts_checks = skips_min_healthy_time and group.has_checks
         assessor = Assessor(state, job, group, Purpose.UPDATE, now_ns)
         proven = {alloc.id for alloc in untouched if assessor.of(alloc) is Availability.AVAILABLE}
         ready = [
             alloc
             for alloc in ready
             if assessor.satisfies_dependants(
-                alloc, needs_verdict=alloc.deployment_id == judged and alloc.id not in proven
+                alloc,
+                needs_verdict=alloc.deployment_id == judged and alloc.id not in proven and not trusts_checks,
             )
         ]
     ready = [*ready, *(alloc for alloc in allocs if stays_complete(group, alloc))]

@@ -125,7 +125,7 @@ class Gates:
             # of that group must not wait for it
             if condition == "complete" and has_begun and other.id != job.id:
                 continue
-            if (lack := self._lack(job, other, group, condition)) is None:
+            if (lack := self._lack(job, other, group, condition, dependency)) is None:
                 continue
             name = f'group "{group.name}"' + (f' of job "{other.id}"' if other.id != job.id else "")
             link = f"{name} is not {condition}: {lack.text}"
@@ -137,7 +137,9 @@ class Gates:
                 is_final = lack.is_final or (its_gate.is_final and other.ends(group))
                 yield Gate((link, *_shortened(its_gate.chain)), its_gate.cause, is_final)
 
-    def _lack(self, job: Job, other: Job, group: TaskGroup, condition: str) -> Unmet | None:
+    def _lack(
+        self, job: Job, other: Job, group: TaskGroup, condition: str, dependency: Dependency
+    ) -> Unmet | None:
         """Why a group of `other`, on which `job` depends, does not meet the condition; None if it does."""
         if other.periodic is not None or other.parameterized_job is not None:
             if other.id != job.id:
@@ -152,6 +154,7 @@ class Gates:
             condition,
             self._now_ns,
             is_own=other.id == job.id,
+            skips_min_healthy_time=dependency.skip_min_healthy_time,
         )
 
     def _has_current_allocs(self, job: Job, group: TaskGroup) -> bool:

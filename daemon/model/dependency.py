@@ -10,7 +10,7 @@ CONDITIONS = ("started", "healthy", "complete")
 class Dependency(Wire, frozen=True, kw_only=True):
     """A condition on another group, or on a job of the same namespace."""
 
-    newer: ClassVar[dict[str, int]] = {"restart": 4}
+    newer: ClassVar[dict[str, int]] = {"restart": 4, "skip_min_healthy_time": 6}
 
     #: "": this job.
     job: str = ""
@@ -22,3 +22,5 @@ class Dependency(Wire, frozen=True, kw_only=True):
     timeout_ns: int = 0
     #: an update that replaces the other group replaces this one, too.
     restart: bool = False
+    #: a group with checks is `healthy` as soon as they pass.
+    skip_min_healthy_time: bool = False

@@ -146,6 +146,7 @@ DEPENDS_ON = job_block("depends_on", Dependency, IN_PLACE,
         ALLOWED, default="complete for a group that ends, else healthy"),
     Key("timeout", "After this long, the deployment or the batch job fails.", ALLOWED, default="no limit"),
     Key("restart", "An update that replaces the other group of this job also replaces this one, afterwards.", ALLOWED),
+    Key("skip_min_healthy_time", "A group with checks is `healthy` as soon as they pass.", ALLOWED),
 )
 
 # Policies

@@ -100,3 +100,19 @@ def test_a_migration_has_a_deadline_only_with_a_timeout(tmp_path, edition):
 def test_a_wrong_timeout_is_refused(tmp_path, settings, words):
     result = read(tmp_path, one(f"x-encamp: {{{settings}}}"))
     assert result.job is None and words in render(result.diagnostics)
+
+
+@pytest.mark.parametrize(("edition", "expected"), [(2, set()), (3, {"web"})])
+def test_in_edition_3_a_service_starts_when_its_dependency_passes_its_check(tmp_path, edition, expected):
+    text = f"""
+x-encamp: {{edition: {edition}}}
+services:
+  db: {{image: db, healthcheck: {{test: "true"}}}}
+  migrate: {{image: app, x-encamp: {{once: true}}, depends_on: {{db: {{condition: service_healthy}}}}}}
+  web: {{image: app, depends_on: {{db: {{condition: service_healthy}}}}}}
+  worker: {{image: app, depends_on: [db]}}
+"""
+    result = read(tmp_path, text, lambda *_: Deployed(None, 6, common_level=6))
+    assert result.job is not None, render(result.diagnostics)
+    groups = [group for group in result.job.task_groups if group.depends_on]
+    assert {group.name for group in groups if group.depends_on[0].skip_min_healthy_time} == expected

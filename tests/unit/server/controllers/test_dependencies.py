@@ -290,3 +290,26 @@ async def test_a_replacement_waits_while_the_check_of_a_starting_database_only_w
     assert not site.of("s", "web")
     await check_says(Health.PASSING)
     assert site.of("s", "web"), await site.lines("s")
+
+
+@pytest.mark.parametrize("has_check", [True, False])
+async def test_only_a_passing_check_lets_a_group_skip_min_healthy_time(site, has_check):
+    check = Check(name="ready", type="script", command="true", interval_ns=SECOND, timeout_ns=SECOND)
+    (task,) = group("db").tasks
+    task = replace(task, services=(Service(name="db", checks=(check,) if has_check else ()),))
+    early = group("web", Dependency(group="db", skip_min_healthy_time=True))
+    await site.submit(job("s", replace(group("db"), tasks=(task,)), early, group("report", "db")))
+    await site.say("s", "db")
+    (db,) = site.of("s", "db")
+    assert not site.of("s", "web")
+
+    for status in (Health.FAILING, Health.WARNING, Health.PASSING):
+        await offer(site, site.machine, db, instance(db, "db", task=task.name, status=status))
+        await site.rest()
+        assert bool(site.of("s", "web")) is (has_check and status is Health.PASSING)
+    assert not site.of("s", "report")
+
+    await site.say("s", "db", healthy=True)
+    await offer(site, site.machine, db, instance(db, "db", task=task.name, status=Health.PASSING))
+    await site.rest()
+    assert site.of("s", "web") and site.of("s", "report")
