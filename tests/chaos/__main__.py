@@ -84,7 +84,7 @@ def _fetch_for_recipes(rounds: list[str], cache: Path) -> None:
         django_images.download_wheels(cache)
     if {"all", "self-hosting"} & {*rounds}:
         self_hosting.install_compose(cache)
-    if {"all", "ship"} & {*rounds}:
+    if {"all", "ship", "upgrade"} & {*rounds}:
         shutil.rmtree(cache / shipping.INSTALLER_FOLDER, ignore_errors=True)
         run("make", "-C", ROOT, "dist", f"OUT={cache.resolve() / shipping.INSTALLER_FOLDER}", timeout_s=1800)
 

@@ -101,6 +101,8 @@ class Cluster:
         #: by name: those of the machines that a round has removed again.
         self.journals: dict[str, str] = {}
         self.command = installation.command
+        #: the machines no longer run `installation`, but this checkout's self-contained file.
+        self.is_upgraded = False
         self._cleanup = cleanup
 
     def _new_machine(self, kind: type[Machine], number: int) -> Machine:

@@ -21,6 +21,7 @@ from tests.chaos import (
     shipping,
     spreading,
     teams,
+    upgrading,
 )
 from tests.chaos.cluster import Cluster
 
@@ -86,6 +87,8 @@ RECIPES = {
     **_actions(_EVERYTHING, recipes.remove_user, recipes.rehearse, teams.invitation, teams.teams),
     **_actions(_EVERYTHING, shipping.first_deploy, shipping.ship, shipping.ship_and_lose, shipping.week),
     **_actions(_EVERYTHING, spreading.spread, home.behind_nat, self_hosting.self_hosting, batch.batch),
+    # last, because a spare machine would lack the new installation
+    **_actions(_EVERYTHING, upgrading.upgrade),
 }
 ACTIONS = OPERATIONS | FAULTS | SIGNALS | ENDURANCE | RECIPES | _actions("", operations.quiet)
 

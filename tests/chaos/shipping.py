@@ -24,7 +24,7 @@ SITE = f"https://{JOB}.example.com/"
 _POSTGRES = f"{REGISTRY}/postgres:17"
 _PYTHON = f"{REGISTRY}/python:3.13-slim"
 _CHANGES = 10
-#: where `make chaos` leaves the self-contained file for the round `ship`.
+#: where `make chaos` leaves the self-contained file for the rounds `ship` and `upgrade`.
 INSTALLER_FOLDER = "chaos/dist"
 
 
@@ -144,7 +144,7 @@ def with_alice(cluster: Cluster, *, installs: bool) -> Iterator[Alice]:
         try:
             invite(cluster, "-management")
             alice = Alice(cluster, laptop)
-            alice.install(for_real=installs)
+            alice.install(for_real=installs or cluster.is_upgraded)
             yield alice
         finally:
             _clean_up(cluster)

@@ -5,7 +5,8 @@ snapshot beside the log, a backup, task logs, and a task that was running when i
 on there are also a variable, a dynamic volume, and a job with a service, a template and an identity. From level 3 on
 there are a namespace with a quota, an intention, and a job with the record that `apply` keeps of it. From level 4
 on there are a notifier, a silence, a join token, a route, and a volume with a file and a backup of it. From level 5 on
-there are a sticky route, a mount of a volume's subfolder, and a silence of one job.
+there are a sticky route, a mount of a volume's subfolder, and a silence of one job. From level 6 on there is a job with
+an uploaded folder and a value of `env set`.
 """
 
 from __future__ import annotations
@@ -106,6 +107,11 @@ MOUNTING = service(
     group='volume "data" {\n type = "host"\n source = "data"\n}',
     task='volume_mount {\n volume = "data"\n destination = "/data"\n subpath = "uploads"\n}',
 ).replace("config {", 'config {\nimage = "shop"')
+SHIPPED = service(
+    "shipped",
+    args='["-c", "echo $(cat local/page) $GREETING; exec sleep 300"]',
+    task='artifact {\n source = "./site"\n}',
+)
 #: the test of the data listens there.
 WEBHOOK = ("127.4.242.99", 18080)
 
@@ -194,6 +200,11 @@ def _work(cluster: LocalCluster, place: Path, version: dict[str, str], level: in
         submit(STICKY)
         submit(MOUNTING)
         run("alerts", "silence", "-job", "web", "-for", "7d")
+    if level >= 6:
+        (place / "site").mkdir()
+        (place / "site/page").write_text("uploaded")
+        run("env", "set", "-new", "shipped", "GREETING=encrypted")
+        submit(SHIPPED)
     run("job", "tag", "apply", "-name", "good", "-version", "0", "web")
     subprocess.run(
         [sys.executable, "-c", MANY_ENTRIES],

@@ -84,10 +84,25 @@ def check_level_5(cluster: LocalCluster) -> None:
     said(cluster, "volume", "accept", "data")
 
 
+def check_level_6(cluster: LocalCluster) -> None:
+    """A new allocation needs the upload and the encrypted value."""
+    said(cluster, "job", "restart", "-yes", "-reschedule", "shipped")
+    assert "uploaded encrypted" in said(cluster, "job", "logs", "shipped")
+
+
 def test_everything_is_there_and_goes_on(cluster: LocalCluster, level: int) -> None:
     # the log and the snapshot under it
     jobs = {job["ID"]: job for job in cluster.read("job", "status", "-json")}
-    since = {"web": 1, "done": 1, "clock": 1, "reader": 2, "routed": 4, "sticky": 5, "mounting": 5}
+    since = {
+        "web": 1,
+        "done": 1,
+        "clock": 1,
+        "reader": 2,
+        "routed": 4,
+        "sticky": 5,
+        "mounting": 5,
+        "shipped": 6,
+    }
     assert set(jobs) == {job for job, first in since.items() if first <= level}
     if level >= 2:
         assert said(cluster, "var", "get", "-item", "word", "app/word") == "kept"
@@ -107,6 +122,8 @@ def test_everything_is_there_and_goes_on(cluster: LocalCluster, level: int) -> N
             lambda: cluster.run("job", "status", "-namespace", "team", "declared").returncode,
             60,
         )
+    if level >= 6:
+        check_level_6(cluster)
     if level >= 5:
         check_level_5(cluster)
     if level >= 4:

@@ -12,8 +12,10 @@ from tests.released import stored
 from tests.released.sources import COMMITS, unpack
 
 
-def test_every_field_that_the_last_release_stores_is_known(tmp_path: Path) -> None:
-    released = unpack(tmp_path, max(COMMITS)) or pytest.skip("this clone has no history")
+# those before level 5 were compared with it
+@pytest.mark.parametrize("level", [level for level in COMMITS if level >= 5])
+def test_every_field_that_a_release_stores_is_known(tmp_path: Path, level: int) -> None:
+    released = unpack(tmp_path, level) or pytest.skip("this clone has no history")
     environment = os.environ | {"PYTHONPATH": str(released)}
     printed = subprocess.check_output([sys.executable, "-P", stored.__file__], env=environment)
     known = stored.stored_fields()
