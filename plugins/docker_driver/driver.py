@@ -29,7 +29,13 @@ from plugins.docker_driver import preflight
 from plugins.docker_driver.attached import ContainerAttachment
 from plugins.docker_driver.cgroups import SharedParent
 from plugins.docker_driver.config import DockerConfig
-from plugins.docker_driver.create import LABEL_ALLOC, LABEL_TASK, container_name, joins_allocation
+from plugins.docker_driver.create import (
+    LABEL_ALLOC,
+    LABEL_TASK,
+    container_name,
+    former_container_name,
+    joins_allocation,
+)
 from plugins.docker_driver.dangling import Dangling, own_tasks
 from plugins.docker_driver.direct_routing import CLOSED_NETWORKS_ATTRIBUTE, closed_networks
 from plugins.docker_driver.engine import Engine, pauses
@@ -242,7 +248,7 @@ class DockerDriver(Driver):
         known = self._tasks.get(task.id)
         if known is not None:
             return self._handle(task.id, known.state)
-        name = container_name(task.id)
+        name = container_name(task.id) if task.is_first_start else await self._name_of(task.id)
         found = await self._begin_start(name, task)
         image_id = str(found["Image"]) if found else await self._image(task, config)
         self.images.hold(image_id, task.id)
@@ -315,6 +321,11 @@ class DockerDriver(Driver):
             owner = ImageOwner(namespace=task.namespace, job_id=task.job_id)
             await self.image_store.keep_while_running(config.image, owner, image_id)
         return image_id
+
+    async def _name_of(self, task_id: str) -> str:
+        """For a container without a handle, which an agent before an upgrade may have created."""
+        former = former_container_name(task_id)
+        return former if await self.launcher.owned_id(former, task_id) else container_name(task_id)
 
     async def _begin_start(self, name: str, task: TaskConfig) -> dict[str, Any] | None:
         """Remove what must not run beside the task. Returns the container that an interrupted start has started."""
@@ -453,7 +464,7 @@ class DockerDriver(Driver):
     async def _stop_orphan(self, task_id: str, signal: str, timeout_s: float) -> None:
         """Stop a container that `held` has listed, and whose handle is lost."""
         if task_id not in self._held or not (
-            container := await self.launcher.owned_id(container_name(task_id), task_id)
+            container := await self.launcher.owned_id(await self._name_of(task_id), task_id)
         ):
             return
         try:
@@ -519,11 +530,12 @@ class DockerDriver(Driver):
             await self._leftovers.add(task_id)
             # these mounts would keep the allocation's volumes in use
             await self.launcher.let_go(container_name(task_id))
+            await self.launcher.let_go(former_container_name(task_id))
             raise Stranded(error.message) from error
 
     async def _remove(self, task_id: str) -> None:
         tracked = self._tasks.get(task_id)
-        name = container_name(task_id)
+        name = tracked.state.name if tracked is not None else await self._name_of(task_id)
         if tracked is not None:
             if task_id in self._leftovers and tracked.has_ended():
                 # its last output can be read only now

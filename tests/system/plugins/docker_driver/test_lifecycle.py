@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import itertools
 import threading
 from collections.abc import Callable
@@ -119,6 +120,22 @@ async def test_a_container_that_was_only_made_is_made_again(
     )
     handle = await driver.start(task)
     assert handle.state["container_id"] != left["Id"]
+
+
+@pytest.mark.parametrize("is_started_again", [True, False])
+async def test_a_container_with_the_name_of_version_0_5_is_still_the_tasks(
+    driver, make_task, client, is_started_again
+):
+    task = make_task()
+    alloc_id, name, attempt = task.id.split("/")
+    digest = hashlib.sha256(task.id.encode()).hexdigest()[:8]
+    body = {"Image": BUSYBOX, "Cmd": ["sleep", "300"], "Labels": {"encamp.task_id": task.id}}
+    left = client.create_container_from_config(body, f"{name}-{alloc_id}-{attempt}-{digest}")
+    client.start(left["Id"])
+    if is_started_again:
+        assert (await driver.start(task)).state["container_id"] == left["Id"]
+    await driver.destroy(task.id)
+    assert not client.containers(all=True, filters={"id": left["Id"]})
 
 
 async def test_a_foreign_container_with_the_name_is_an_error(

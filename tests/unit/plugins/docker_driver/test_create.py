@@ -525,6 +525,13 @@ def test_names_are_one_to_one_and_fit_the_engine() -> None:
         assert set(name) <= set("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-")
 
 
+def test_a_nomad_client_does_not_take_a_container_for_its_own():
+    """Nomad removes the unknown containers whose names have a hyphen and then a UUID."""
+    alloc_id = "0d701696-95db-2e9f-064d-10124e74d593"
+    name = container_name(f"{alloc_id}/web-/1")
+    assert alloc_id in name and f"-{alloc_id}" not in name
+
+
 def test_the_error_for_tmpfs_names_the_mount_block() -> None:
     with pytest.raises(ConfigError, match='mount { type = "tmpfs"'):
         decode(DockerConfig, {"image": "a", "tmpfs": ["/run"]})
