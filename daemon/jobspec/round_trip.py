@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 from msgspec.structs import replace
@@ -98,12 +99,17 @@ def _with_stored_defaults(group: TaskGroup, stored: TaskGroup) -> TaskGroup:
 
 def without_nomad_only(job: Job) -> Job:
     """The job as servers before level 3 would store it."""
+    return _with_services(job, lambda service: replace(service, nomad_only=False))
 
-    def cleared(services: tuple[Service, ...]) -> tuple[Service, ...]:
-        return tuple(replace(each, nomad_only=False) for each in services)
 
-    def plain(group: TaskGroup) -> TaskGroup:
-        tasks = tuple(replace(task, services=cleared(task.services)) for task in group.tasks)
-        return replace(group, services=cleared(group.services), tasks=tasks)
+def with_nomad_only(job: Job) -> Job:
+    """For a job that Nomad has stored. Its default provider is `consul`, so the file has named any other."""
+    return _with_services(job, lambda service: replace(service, nomad_only=service.provider == "nomad"))
 
-    return replace(job, task_groups=tuple(map(plain, job.task_groups)))
+
+def _with_services(job: Job, change: Callable[[Service], Service]) -> Job:
+    def changed(group: TaskGroup) -> TaskGroup:
+        tasks = tuple(replace(task, services=tuple(map(change, task.services))) for task in group.tasks)
+        return replace(group, services=tuple(map(change, group.services)), tasks=tasks)
+
+    return replace(job, task_groups=tuple(map(changed, job.task_groups)))

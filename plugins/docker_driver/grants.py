@@ -53,12 +53,12 @@ def missing_settings(
             extend(
                 "volumes.allowed_paths",
                 allowed,
-                (path for path in _paths(config) if not _is_below(path, allowed)),
+                (path for path in host_paths(config) if not _is_below(path, allowed)),
             )
             has_driver = any(
                 each.volume_options and each.volume_options.driver_config for each in config.mount
             )
-            if has_driver or "/" in _paths(config) or (config.devices and not settings.allow_privileged):
+            if has_driver or "/" in host_paths(config) or (config.devices and not settings.allow_privileged):
                 missing["volumes.enabled"] = True
         if not settings.allow_privileged:
             if config.privileged or config.cgroupns not in ("", "private"):
@@ -75,7 +75,7 @@ def missing_settings(
     return missing
 
 
-def _paths(config: DockerConfig) -> list[str]:
+def host_paths(config: DockerConfig) -> list[str]:
     sources = [text.partition(":")[0] for text in config.volumes]
     sources += [mount.source for mount in config.mount if mount.type == "bind"]
     return [os.path.normpath(source) for source in sources if source.startswith("/")]

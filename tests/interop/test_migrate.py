@@ -85,6 +85,7 @@ def test_varied_jobs_are_moved_and_run(source, agent, client):
         scope = ("-namespace", "team" if id_ == "secret" else "default")
         assert agent.run("job", "inspect", *scope, "-hcl", id_).stdout.strip() == job_file(id_).strip()
         agent.run("job", "start", *scope, "-detach", id_)
+    assert "NomadOnly" not in agent.run("job", "plan", agent.job(job_file("offered")), check=False).stdout
     agent.run("job", "periodic", "force", "-detach", "nightly")
     agent.run("job", "dispatch", "-detach", "asked")
 

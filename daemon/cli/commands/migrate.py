@@ -63,7 +63,10 @@ def migrate(
             elif items:
                 console.lines(table(header, [(*item[:3], item.why or "-") for item in items]))
     if not starts_jobs and any(item.kind == "job" and item.outcome == "copied" for item in items):
-        console.note("Stop each job in Nomad, then start it here with `encamp job start JOB`.")
+        console.note(
+            "Provide what the remarks name. Then stop each job in Nomad, and start it here with "
+            "`encamp job start JOB@NAMESPACE`."
+        )
     return INCOMPLETE if any(item.outcome == "refused" for item in items) else 0
 
 

@@ -15,9 +15,11 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.operation import Operation
+from daemon.cli.migration.needs import needs
 from daemon.cli.migration.source import Nomad
 from daemon.cli.session import Session
 from daemon.jobspec.policy_file import read_policy
+from daemon.jobspec.round_trip import with_nomad_only
 from daemon.jobspec.validate import validate_job
 from daemon.model.acl import ANONYMOUS, Policy
 from daemon.model.defaults import canonicalize
@@ -151,11 +153,20 @@ class Copier(NamedTuple):
         existing = self._existing(api.JOB_LIST, "jobs", lambda each: f"{each.namespace}/{each.id}")
         stubs = [each for each in self.nomad.listed("jobs", namespace="*") if not each.get("ParentID")]
         keys = [(each["Namespace"], each["ID"]) for each in stubs]
-        return self._each(kind, existing, {"/".join(key): partial(self._job, *key) for key in keys})
+        drivers = self._drivers()
+        return self._each(kind, existing, {"/".join(key): partial(self._job, drivers, *key) for key in keys})
 
-    def _job(self, namespace: str, id_: str) -> str:
+    def _drivers(self) -> set[str] | None:
+        """Those that work on a node; None: the token may not list the nodes."""
+        try:
+            nodes = [node for page in self.session.pages(api.NODE_LIST) for node in page.nodes]
+        except PermissionDenied:
+            return None
+        return {name for node in nodes for name, driver in node.drivers.items() if driver.healthy}
+
+    def _job(self, drivers: set[str] | None, namespace: str, id_: str) -> str:
         found, remarks, source = self.nomad.get(f"job/{id_}", namespace=namespace), list[str](), None
-        job = read_job(found, remarks)
+        job = with_nomad_only(read_job(found, remarks))
         job = canonicalize(replace(job, region="", stop=job.stop or not self.starts_jobs))
         if problems := [str(each) for each in validate_job(job) if not each.is_warning]:
             raise InvalidInput("; ".join(problems))
@@ -165,6 +176,7 @@ class Copier(NamedTuple):
             )
             source = from_nomad(text, JobSource, [])
         self._write(api.JOB_REGISTER, namespace=namespace, job=job, submission=source, enforce_index=True)
+        remarks += needs(job, drivers)
         return "; ".join(["stopped"] * job.stop + ["without its job file"] * (source is None) + remarks)
 
     def _tokens(self, kind: str) -> Iterator[Item]:

@@ -60,7 +60,7 @@ def nomad():
 
 @pytest.fixture
 def migrate(agent, encamp, nomad):
-    for operation in (api.NODE_POOL_LIST, api.NAMESPACE_LIST, api.POLICY_LIST):
+    for operation in (api.NODE_POOL_LIST, api.NAMESPACE_LIST, api.POLICY_LIST, api.NODE_LIST):
         agent.on(operation, operation.response())
     agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(id="there"),)))
     agent.on(
@@ -93,6 +93,21 @@ def test_a_job_arrives_stopped_with_its_source_and_overwrites_nothing(agent, mig
     assert (sent.job.stop, sent.job.region, sent.submission.source) == (not options, "global", "text")
     assert (sent.enforce_index, sent.job_modify_index, variable.check_index) == (True, 0, 0)
     assert variable.items == {"k": "the secret"} and "the secret" not in result.out + result.err
+
+
+def test_a_dry_run_says_what_a_job_needs_before_it_can_start(migrate, monkeypatch):
+    container = {"Name": "c", "Driver": "docker", "Config": {"image": "a", "volumes": ["/srv/files:/files"]}}
+    group = {
+        "Name": "g",
+        "Tasks": [TASK, container],
+        "Volumes": {"v": {"Name": "v", "Type": "host", "Source": "pg"}},
+    }
+    monkeypatch.setitem(ANSWERS, "job/web", {"ID": "web", "TaskGroups": [group]})
+    (remark,) = [
+        row["Remark"] for row in json.loads(migrate("-dry-run", "-json").out) if row["Name"] == "default/web"
+    ]
+    for need in ("the driver raw_exec", "the volumes pg", "/srv/files", "encamp node allow"):
+        assert need in remark
 
 
 def test_no_token_reaches_the_other_cluster(agent, nomad, migrate, monkeypatch):
