@@ -29,7 +29,7 @@ def stop(session: Session, alloc: str, detach: bool, no_delay: bool, verbose: bo
     found = resolve.allocation(session, alloc)
     answer = session.call(ALLOC_STOP, id=found.id, namespace=found.namespace, no_shutdown_delay=no_delay)
     if detach or not answer.eval_id:
-        session.console.line(f"Evaluation ID: {answer.eval_id}")
+        session.console.line(f"Evaluation ID: {answer.eval_id or '<none>'}")
         return 0
     return follow.evaluation(session, answer.eval_id, found.namespace, verbose=verbose).exit_code
 

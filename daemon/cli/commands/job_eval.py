@@ -27,6 +27,6 @@ def evaluate(session: Session, job: str, force: bool, detach: bool, verbose: boo
         session.console.json(answer)
     if detach or not answer.eval_id:
         if not as_json:
-            session.console.line(f"Evaluation ID: {answer.eval_id}")
+            session.console.line(f"Evaluation ID: {answer.eval_id or '<none>'}")
         return 0
     return follow.evaluation(session, answer.eval_id, stub.namespace, verbose=verbose).exit_code

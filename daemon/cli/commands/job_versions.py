@@ -170,7 +170,7 @@ def _bring_back(
     session.console.progress([f'Job "{stub.id}": version {version} is restored as version {answer.version}'])
     if detach or not answer.eval_id:
         if not as_json:
-            session.console.line(f"Evaluation ID: {answer.eval_id}")
+            session.console.line(f"Evaluation ID: {answer.eval_id or '<none>'}")
         return 0
     follower = Follower(session, stub.namespace, verbose=verbose)
     verdict = follower.evaluation(answer.eval_id)

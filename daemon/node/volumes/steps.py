@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import shlex
 import sqlite3
 from collections.abc import Iterator
 from contextlib import suppress
@@ -153,7 +154,14 @@ class Steps:
             images = page.images
         for task in grant.tasks:
             digests = images.get(str(task.config.get("image")), ())
-            await require_startable(task, self._site.driver, digests)
+            try:
+                await require_startable(task, self._site.driver, digests)
+            except Conflict as error:
+                if step is not Step.RESTORE:
+                    raise
+                # what the job lacks may be in the very data, as a Dockerfile is
+                stop = f"encamp job stop {shlex.quote(task.job_id)}"
+                raise Conflict(f"{error.message}. To restore only the data, first run `{stop}`") from None
 
     async def _run_restic(self, step: Step, grant: api.StepGrant) -> None:
         """Perform a step of a backup or restore, and add its snapshots and warnings to the report."""
