@@ -27,10 +27,19 @@ def _tasks(cluster):
     }
 
 
+def _move_to_opt(cluster, machine):
+    """The installer upgrades only a service whose program is in its own directory. The agent is not restarted."""
+    program = "/opt/encamp/bin/encamp"
+    machine.run("install", "-D", cluster.command, program)
+    machine.shell(f"sed -i s,{cluster.command},{program}, /etc/systemd/system/encamp*.service")
+    machine.run("systemctl", "daemon-reload")
+
+
 def _upgrade(cluster, machine, installer):
     cluster.timeline.remark(f"{machine.name}: ./{installer} install")
     # the rest of /usr is this computer's, and read-only
     machine.run("mount", "-t", "tmpfs", "none", "/usr/local/bin")
+    _move_to_opt(cluster, machine)
     machine.run(f"./{installer}", "install", timeout_s=900)
     retry(lambda: machine.run(_COMMAND, "operator", "autopilot", "health"), 120)
     if "/opt/encamp/" not in machine.shell("readlink /proc/$(systemctl show --value -p MainPID encamp)/exe"):
@@ -48,6 +57,8 @@ def upgrade(cluster):
             _upgrade(cluster, machine, installer.name)
         cluster.command = _COMMAND
         cluster.is_upgraded = True
+        # 0.5 has probed with GET
+        cluster.clients.outside.strangers.clear()
         pause(_WATCH_S)
         cluster.encamp("cluster status")
     for process, job in before.items():
