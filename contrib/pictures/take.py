@@ -49,6 +49,8 @@ async def take(name: str, nodes: int, keys: tuple[str, ...]) -> None:
         app.is_paused = False
         app.page.draw()
         picture = app.export_screenshot(title="encamp tui")
+    # Rich's pictures would load their font from another host
+    picture = re.sub(r" *@font-face \{.*?\}\n", "", picture, flags=re.DOTALL)
     # the same picture gets the same names of styles each time
     for number, each in enumerate(dict.fromkeys(re.findall(r"terminal-\d+", picture))):
         picture = picture.replace(each, f"terminal-{name}-{number}")
