@@ -35,6 +35,7 @@ A = TypeVar("A")
 
 #: a stream is dead when nothing has come on it for this long, not even a ping.
 IDLE_TIMEOUT_S = 20.0
+_UNIT_FILE = "/etc/systemd/system/encamp.service"
 
 
 class Calls(ABC):
@@ -187,10 +188,11 @@ class Connection(Calls):
                     connection.others = others(target.target)
                 return connection
         forbidden = forbidden_socket(address, environment)
-        # without a key, a server's port refuses everybody; the socket is the way in
-        if refused is not None and (key_file or not forbidden):
-            raise refused
         is_named = bool(address or environment.get("ENCAMP_ADDR"))
+        has_service = not is_named and os.path.exists(_UNIT_FILE)
+        # without a key, a server's port refuses everybody, and it may be Nomad's; the socket is the way in
+        if refused is not None and (key_file or not (forbidden or has_service)):
+            raise refused
         own_agents = [] if is_named else live_sockets(default_socket(environment))
         if forbidden and not own_agents:
             kind = Unavailable if refused is None else PermissionDenied
@@ -209,7 +211,7 @@ class Connection(Calls):
             raise Unavailable(
                 f"no agent responds at {tried}, but you have other agents running on this machine: use {found}"
             )
-        if os.path.exists("/etc/systemd/system/encamp.service"):
+        if has_service:
             raise Unavailable(
                 f"no agent responds at {tried}, although this machine has the service: `journalctl -u encamp -n 20` "
                 "shows why, and `systemctl start encamp` starts it"
