@@ -8,7 +8,7 @@ from pathlib import PurePosixPath
 
 from daemon.model.job import TaskGroup
 from daemon.model.local_data import data_paths
-from daemon.model.volume import DELETING, READY, DynamicVolume
+from daemon.model.volume import DELETING, FOLDER_SUFFIX, READY, DynamicVolume
 
 
 def is_reached_by_path(volume: DynamicVolume) -> bool:
@@ -58,11 +58,13 @@ def has_all_paths_in(group: TaskGroup, directories: Collection[str]) -> bool:
 def written_subpaths(group: TaskGroup, volume: DynamicVolume) -> set[str]:
     """The subpaths of the volume that the group mounts writable, in either way; "": all of it."""
     subpaths = written_by_path(group, volume)
-    for task in group.tasks:
-        for mount in task.volume_mounts:
-            request = group.volumes.get(mount.volume)
-            if request is None or request.read_only or mount.read_only:
-                continue
-            if (request.source or request.name) in (volume.name, volume.name.rpartition("[")[0]):
-                subpaths.add("/".join(PurePosixPath(mount.subpath).parts))
+    names = (volume.name, volume.name.rpartition("[")[0])
+    for label, request in group.volumes.items():
+        if request.read_only or (request.source or request.name) not in names:
+            continue
+        mounts = [mount for task in group.tasks for mount in task.volume_mounts if mount.volume == label]
+        subpaths |= {"/".join(PurePosixPath(mount.subpath).parts) for mount in mounts if not mount.read_only}
+        # raw_exec mounts nothing, and uses the path. A project also requests its folder only to stay on that node
+        if not mounts and not volume.name.endswith(FOLDER_SUFFIX):
+            subpaths.add("")
     return subpaths

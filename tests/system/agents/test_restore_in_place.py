@@ -474,3 +474,48 @@ def test_the_advice_for_volumes_that_are_backed_up_apart_returns_the_data_of_tha
         home.run(*command.split())
     for name in ("one", "two"):
         assert Path(home.volumes()[name]["HostPath"], "row").read_text() == "1\n"
+
+
+_REQUESTER = """
+job "viewer" {
+  group "g" {
+    volume "data" { source = "pictures" }
+    task "t" {
+      %s
+    }
+  }
+}
+"""
+_USES_THE_PATH = 'driver = "raw_exec"\nconfig {\ncommand = "sleep"\nargs = ["9999"]\n}'
+_ONLY_READS = f"""
+driver      = "docker"
+kill_signal = "SIGKILL"
+config {{
+  image = "{BUSYBOX}"
+  args  = ["sleep", "9999"]
+}}
+volume_mount {{
+  volume      = "data"
+  destination = "/data"
+  read_only   = true
+}}
+"""
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("task", "code", "content"),
+    [(_USES_THE_PATH, 0, "first"), (_ONLY_READS, 1, "damaged")],
+    ids=["no-mount", "read-only"],
+)
+def test_a_restore_succeeds_only_if_it_returns_data(home, task, code, content):
+    photo = home.root / "pictures/photo"
+    photo.parent.mkdir()
+    photo.write_text("first")
+    home.register(photo.parent)
+    home.run("job", "run", home.agent.job(_REQUESTER % task))
+    home.run("volume", "backup", "pictures")
+    photo.write_text("damaged")
+
+    home.run("volume", "restore", "-in-place", "pictures", code=code)
+    assert photo.read_text() == content

@@ -562,10 +562,9 @@ def _require_visible_restore(state: State, volume: DynamicVolume, *, in_place: b
             f'job "{job_ids[0]}" mounts the volume "{volume.name}" by its path {volume.host_path}, so it would not '
             "see a restore into a new directory; add -in-place"
         )
-    is_project = in_place and not volume.plugin_id and volume.name.endswith(FOLDER_SUFFIX)
-    if not is_project or out_of_reach(state, volume):
+    if not in_place or volume.plugin_id or out_of_reach(state, volume):
         return
-    if not state.volumes.jobs_with_data_in(volume):
+    if volume.name.endswith(FOLDER_SUFFIX) and not state.volumes.jobs_with_data_in(volume):
         raise Conflict(
             f"no job uses {volume.host_path}, so it is unknown which files are data; run the project first, or leave "
             f"the folder out with -exclude {volume.name}"
