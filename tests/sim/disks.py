@@ -11,6 +11,7 @@ import asyncio
 import errno
 import sqlite3
 import uuid
+import weakref
 from collections import deque
 
 from daemon.api.diagnosis import Disk
@@ -88,7 +89,10 @@ class SimNodeStore(NodeStore):
         return self
 
     def _file(self):
-        return sqlite3.connect(self._name, uri=True, isolation_level=None, check_same_thread=False)
+        connection = sqlite3.connect(self._name, uri=True, isolation_level=None, check_same_thread=False)
+        # a killed process closes nothing, and Python 3.13 warns about a connection that is collected while open
+        weakref.finalize(self, connection.close)
+        return connection
 
     def open(self):
         self._connection = self._connect()
