@@ -91,9 +91,21 @@ def test_the_update_of_a_compose_project_does_not_wait_for_the_engine(private_en
     project = tmp_path / "compose.yaml"
     project.write_text(PROJECT % (BUSYBOX, 998))
     agent.run("job", "run", str(project), limit_s=90)
-    project.write_text(PROJECT % (BUSYBOX, 999))
     with known_to_hang(private_engine, agent):
-        done = agent.run("job", "run", str(project), check=False, limit_s=30)
-    assert done.returncode == 1
-    assert "was not updated" in done.stderr
-    assert "driver docker is unhealthy" in done.stderr
+        project.write_text(PROJECT % ("absent:1", 998))
+        new_image = agent.run("job", "run", str(project), check=False, limit_s=30)
+        project.write_text(PROJECT % (BUSYBOX, 999))
+        same_image = agent.run("job", "run", str(project), check=False, limit_s=30)
+    assert new_image.returncode == 1, new_image.stdout + new_image.stderr
+    assert "was not updated" in new_image.stderr
+    assert "driver docker is unhealthy" in new_image.stderr
+    # the node keeps a pinned image, so this update only has to wait
+    assert same_image.returncode == 2
+    assert "driver docker is unhealthy" in same_image.stdout
+
+    def is_updated():
+        with closing(api(private_engine.endpoint)) as client:
+            commands = [container["Command"] for container in client.containers()]
+        return len(commands) == 2 and all(command.endswith("sleep 999") for command in commands)
+
+    wait_for("the update", is_updated, 90)
