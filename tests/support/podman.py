@@ -103,6 +103,8 @@ class Podman:
             self._process = subprocess.Popen(
                 ["podman", *storage, "system", "service", "--time=0", self.endpoint],
                 env=self.environment,
+                # conmon leaves a file here after an OOM kill
+                cwd=self.root,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,

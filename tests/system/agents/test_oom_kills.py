@@ -69,9 +69,11 @@ def failures(agent, name):
 
 def test_the_kill_is_recorded_and_fails_only_a_task_that_asks_for_it(agent, driver):
     strict = "fail_on_oom = true"
+    # Podman 4 reports no kill, so the task must live until the agent's next sample
+    ending = "sleep 15; exit 0" if driver == "podman" else "exit 0"
     cases = [
-        ("lenient", LOSES_A_CHILD + "exit 0", "", 0, True),
-        ("strict", LOSES_A_CHILD + "exit 0", strict, 1, True),
+        ("lenient", LOSES_A_CHILD + ending, "", 0, True),
+        ("strict", LOSES_A_CHILD + ending, strict, 1, True),
         ("hanging", LOSES_A_CHILD + "sleep 999", strict, 1, True),
         ("modest", "exit 0", strict, 0, False),
     ]
