@@ -5,7 +5,8 @@ import sys
 
 import pytest
 
-from tests.released.sources import COMMITS, unpack
+from daemon.model.levels import LEVEL
+from tests.released.sources import unpack
 from tests.support.compose_projects import one
 from tests.support.harness import environment, wait_for
 
@@ -16,7 +17,7 @@ def test_the_edition_follows_the_servers_even_if_the_token_may_only_submit(
 ):
     # without a node, no container starts
     agent = make_agent("server { enabled = true }\nacl { enabled = true }", dev=False)
-    if level in COMMITS:
+    if level < LEVEL:
         released = unpack(tmp_path / "released", level) or pytest.skip("this clone has no history")
         agent.prefix = ("env", f"PYTHONPATH={released}")
     agent.start(wait=False)
