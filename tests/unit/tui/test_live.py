@@ -215,7 +215,7 @@ async def test_a_suggested_command_has_the_namespace_of_its_page(kit):
     await kit.call(api.NAMESPACE_PUT, api.NamespacePutRequest(spec=Namespace(name="shop")))
     await kit.run_and_settle(replace(make_job("web"), namespace="shop"))
     async with watching(kit) as live:
-        await live.shows("web@shop")
+        await live.shows("web@shop", "enter open")
         await live.press("enter", "tab", "tab", "tab")
         await live.shows("Submit Date")
         assert "`encamp job why -namespace shop web`" in live.app.page.content.plain
@@ -229,7 +229,7 @@ async def test_a_failed_deployment_is_tried_again_with_one_key(kit):
     await kit.run_and_settle(with_updates(make_job("web")))
     await kit.call(api.DEPLOYMENT_FAIL, api.DEPLOYMENT_FAIL.request(deployment_id=deployments()[0].id))
     async with watching(kit) as live:
-        await live.shows("web")
+        await live.shows("web", "enter open")
         await live.press("enter")
         await live.shows("version 0", "Y retry")
         await live.press("Y")
@@ -300,7 +300,7 @@ async def test_the_editor_never_undoes_a_change_of_somebody_else_without_asking(
     async with watching(kit) as live:
         await submit(1)
         await live.press("2")
-        await live.shows("web")
+        await live.shows("web", "e edit")
         await live.press("e")
         await live.shows("count = 1")
         # the editor's own runs are no conflict

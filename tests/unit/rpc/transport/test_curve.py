@@ -504,6 +504,8 @@ async def test_a_friend_may_send_much_at_once(
 ) -> None:
     """Its first message is larger than any handshake, and on its way while the pre-authentication limit is checked."""
     monkeypatch.setattr(preauth_limit, "POLL_S", 0.001)
+    # no ping is answered while the message is encrypted and sent, which takes seconds on a busy machine
+    monkeypatch.setattr("daemon.rpc.transport.link.NODE_IDLE_S", 30)
     async with serving(cluster) as server, calling(server, credentials=cluster.credentials) as client:
         large = api.Query(prefix="x" * (48 << 20))
         answer = await client.call(api.STATUS_LEADER, large, timeout_s=30)
