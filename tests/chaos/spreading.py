@@ -45,6 +45,8 @@ def spread(cluster: Cluster) -> None:
                 pause(10)
             _judge_release(cluster, visits)
             _audit_database(cluster)
+            # a one-off run finds the database by its name too
+            alice.shell(f"encamp once {JOB}/web python manage.py migrate --check")
         _lose_a_replica(cluster)
 
 
