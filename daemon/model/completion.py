@@ -28,6 +28,7 @@ def stays_complete(group: TaskGroup, alloc: Allocation) -> bool:
 
 def _ended_itself(state: TaskState) -> bool:
     """True when the task ended by itself, or with the main tasks; not if it was killed or never started."""
-    said = {event.type for event in state.events}
-    cut_off = not state.started_at_ns or not said.isdisjoint(_KILLED)
-    return state.successful and not (cut_off and said.isdisjoint(_WITH_THE_REST))
+    if not state.successful:
+        return False
+    is_cut_off = not state.started_at_ns or any(event.type in _KILLED for event in state.last_run)
+    return not is_cut_off or any(event.type in _WITH_THE_REST for event in state.events)

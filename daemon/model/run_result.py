@@ -39,9 +39,9 @@ def result_of(alloc: Allocation, task: str) -> RunResult:
 
 def _stop_reason(alloc: Allocation, state: TaskState) -> str:
     """Why the node has ended the task; "": it has not."""
-    events = {event.type: event for event in state.events}
-    if EventType.MAX_RUN_DURATION in events:
+    if any(event.type == EventType.MAX_RUN_DURATION for event in state.events):
         return "it has reached its timeout"
+    events = {event.type: event for event in state.last_run}
     if EventType.KILLING not in events and state.last_end is not None:
         return ""
     if alloc.server_terminal:

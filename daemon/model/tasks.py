@@ -70,6 +70,12 @@ class TaskState(Wire, frozen=True, kw_only=True):
         return self.restarts - (int(others) if others.isdecimal() else 0)
 
     @property
+    def last_run(self) -> tuple[TaskEvent, ...]:
+        """The events since the task last started. What ended an earlier run says nothing about this one."""
+        starts = (at for at, event in enumerate(self.events) if event.type == EventType.STARTED)
+        return self.events[max(starts, default=0) :]
+
+    @property
     def last_end(self) -> TaskEvent | None:
         """The newest event with which a run of the task ended, or an attempt to start it failed."""
         ends = (event for event in reversed(self.events) if event.type in _ENDS)
@@ -96,8 +102,8 @@ class TaskState(Wire, frozen=True, kw_only=True):
 
     @property
     def had_oom_kill(self) -> bool:
-        """True when one of its events says that a process was killed for lack of memory."""
-        return any(OOM_KILLS in event.details or "oom_killed" in event.details for event in self.events)
+        """True when a process of its last run was killed for lack of memory."""
+        return any(OOM_KILLS in event.details or "oom_killed" in event.details for event in self.last_run)
 
     @property
     def ended_agent(self) -> bool:

@@ -115,6 +115,43 @@ async def status(kit, job_id="work"):
     return await kit.call(api.BATCH_STATUS, api.BatchStatusRequest(id=job_id, failures=True))
 
 
+def after_a_restart(*, exit_code):
+    """A task that was stopped for lack of memory, and then ran to its end."""
+    events = [
+        TaskEvent(type=EventType.STARTED, time_ns=1),
+        TaskEvent(type=EventType.DRIVER, time_ns=2, details={"oom_kills": "1"}),
+        TaskEvent(type=EventType.KILLING, time_ns=3),
+        TaskEvent(type=EventType.TERMINATED, time_ns=4, exit_code=130),
+        TaskEvent(type=EventType.RESTARTING, time_ns=5),
+        TaskEvent(type=EventType.STARTED, time_ns=6),
+        TaskEvent(
+            type=EventType.TERMINATED,
+            time_ns=7,
+            exit_code=exit_code,
+            display_message=f"Exit Code: {exit_code}",
+        ),
+    ]
+    return TaskState(
+        state=TaskStateName.DEAD, failed=bool(exit_code), restarts=1, started_at_ns=6, events=tuple(events)
+    )
+
+
+async def test_an_input_is_judged_by_its_last_run(kit, nodes):
+    await kit.run(with_inputs(2))
+    await nodes.settle()
+    first, second = sorted(kit.live("work"), key=lambda alloc: alloc.index)
+    await nodes.report(first, ClientStatus.COMPLETE, state=after_a_restart(exit_code=0))
+    await nodes.report(second, ClientStatus.FAILED, state=after_a_restart(exit_code=3))
+    await nodes.settle()
+    progress = await status(kit)
+    assert (progress.succeeded, progress.failed) == (1, 1)
+    assert [(failure.cause, failure.is_out_of_memory) for failure in progress.failures] == [
+        ("Exit Code: 3", False)
+    ]
+    await retry(kit)
+    assert await nodes.work() == ["g1"]
+
+
 async def warnings_of_plan(kit, job):
     return (await kit.call(api.JOB_PLAN, api.JobPlanRequest(job=job))).warnings
 
