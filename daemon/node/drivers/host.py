@@ -12,7 +12,8 @@ import asyncio
 import logging
 import threading
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from contextlib import suppress
+from typing import Any, Generic, TypeVar
 
 from daemon.model.errors import Unavailable
 
@@ -68,10 +69,8 @@ class DriverHost:
         if self._stopping or self._loop.is_closed():
             work.close()
             raise Unavailable("the drivers of this node are being shut down")
-        ours = asyncio.get_running_loop()
-        outcome: asyncio.Future[T] = ours.create_future()
-        outcome.add_done_callback(lambda done: done.cancelled() or done.exception())
-        carried = asyncio.run_coroutine_threadsafe(_carry(work, outcome, ours), self._loop)
+        carried = _Call(work, self._loop)
+        outcome = carried.outcome
         try:
             await asyncio.wait([outcome], timeout=timeout_s)
             if outcome.done():
@@ -99,32 +98,49 @@ class DriverHost:
             )
 
 
-async def _carry(
-    work: Coroutine[Any, Any, T], outcome: asyncio.Future[T], ours: asyncio.AbstractEventLoop
-) -> None:
-    """Await `work` on the drivers' loop and put its result into a future of the caller's loop."""
-    error: BaseException | None = None
-    value: Any = None
-    try:
-        value = await work
-    except asyncio.CancelledError:
-        error = Unavailable("the call to the driver was cancelled")
-    except (SystemExit, KeyboardInterrupt) as caught:
-        error = RuntimeError(
-            f"the driver tried to exit the agent's process ({type(caught).__name__}: {caught})"
-        )
-    except Exception as caught:
-        error = caught
+class _Call(Generic[T]):
+    """Runs a coroutine on the drivers' loop. However it ends, `outcome` is resolved on the caller's loop."""
 
-    def finish() -> None:
-        if outcome.done():
-            return
-        if error is None:
-            outcome.set_result(value)
+    _task: asyncio.Task[T]
+
+    def __init__(self, work: Coroutine[Any, Any, T], loop: asyncio.AbstractEventLoop) -> None:
+        self._work = work
+        self._loop = loop
+        self.outcome: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+        self.outcome.add_done_callback(lambda done: done.cancelled() or done.exception())
+        loop.call_soon_threadsafe(self._start)
+
+    def cancel(self) -> None:
+        # a loop that is closed has cancelled its tasks
+        with suppress(RuntimeError):
+            self._loop.call_soon_threadsafe(lambda: self._task.cancel())
+
+    def _start(self) -> None:
+        self._task = self._loop.create_task(_without_exit(self._work))
+        self._task.add_done_callback(self._on_end)
+
+    def _on_end(self, _task: asyncio.Task[T]) -> None:
+        # a task that is cancelled before its first step has not awaited it
+        self._work.close()
+        try:
+            self.outcome.get_loop().call_soon_threadsafe(self._resolve)
+        except RuntimeError:
+            log.debug("the loop that called a driver is gone")
+
+    def _resolve(self) -> None:
+        if self._task.cancelled():
+            self.outcome.set_exception(Unavailable("the call to the driver was cancelled"))
+        elif (error := self._task.exception()) is not None:
+            self.outcome.set_exception(error)
         else:
-            outcome.set_exception(error)
+            self.outcome.set_result(self._task.result())
 
+
+async def _without_exit(work: Coroutine[Any, Any, T]) -> T:
+    """In a task, these two exceptions would stop the loop."""
     try:
-        ours.call_soon_threadsafe(finish)
-    except RuntimeError:
-        log.debug("the loop that called a driver is gone")
+        return await work
+    except (SystemExit, KeyboardInterrupt) as caught:
+        raise RuntimeError(
+            f"the driver tried to exit the agent's process ({type(caught).__name__}: {caught})"
+        ) from None
