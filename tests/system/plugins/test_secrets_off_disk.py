@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import signal
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -29,6 +30,16 @@ def files_with(root, text=SECRET):
     return [path for path in files if text in path.read_text("latin-1")]
 
 
+@contextmanager
+def reserved_inode(directory):
+    """A file in memory is named after a directory's inode, which another test could get once it is free."""
+    descriptor = os.open(directory, os.O_RDONLY)
+    try:
+        yield
+    finally:
+        os.close(descriptor)
+
+
 async def test_a_new_supervisor_knows_the_environment_though_no_disk_does(tmp_path):
     task = spec_of(
         tmp_path, "w", "", argv=["/bin/sh", "-c", f"sleep 1000; echo {SECRET}"], env={"PASSWORD": SECRET}
@@ -42,10 +53,12 @@ async def test_a_new_supervisor_knows_the_environment_though_no_disk_does(tmp_pa
         io = ScriptedIO()
         await run_command(client, "w", CommandSpec(argv=["/bin/sh", "-c", "echo $PASSWORD"]), io)
         assert io.stdout.decode().strip() == SECRET
-        kept = memory_files.memory_path(str(tmp_path / "sup/tasks" / key_of("w")), "environment.json")
+        directory = tmp_path / "sup/tasks" / key_of("w")
+        kept = memory_files.memory_path(str(directory), "environment.json")
         assert SECRET in Path(kept).read_text()
-        await client.destroy("w")
-        assert not os.path.exists(kept)
+        with reserved_inode(directory):
+            await client.destroy("w")
+            assert not os.path.exists(kept)
 
 
 def test_the_environment_in_an_older_record_leaves_the_disk(tmp_path):
@@ -91,7 +104,8 @@ def test_a_container_and_its_commands_have_an_environment_that_no_disk_has(tmp_p
         assert io.stdout.decode().strip() == SECRET
         (link,) = tmp_path.rglob("config.json")
         kept = os.readlink(link)
-        await bench.driver.destroy(task.id)
-        assert not os.path.exists(kept) and not os.path.lexists(link)
+        with reserved_inode(link.parent):
+            await bench.driver.destroy(task.id)
+            assert not os.path.exists(kept) and not os.path.lexists(link)
 
     Exec().play(tmp_path, story)
