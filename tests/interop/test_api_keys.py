@@ -71,7 +71,8 @@ NOT_COMPARED = {
         acl/check alerts(/.*)? notifiers?(/.*)? openapi.json routes?(/.*)? ingress(/.*)? encamp/.* backup/.* connect/.*
         job/{}/(why|failures|usage|failure-usage|recommend|restart|rollout) node/{}/usage client/allocation/{}/traffic
         operator/(keys|key/{}|rebalance.*|audit|ca|ca/rotate|join-tokens|join-token/{})
-        volume/host/{}/(restore|move|backup|cancel|accept|confirm) volumes/(release|summaries)""",
+        volume/host/{}/(restore|move|backup|cancel|accept|confirm) volumes/(release|summaries)
+        network registry/logins? job/{}/(env|env/reveal|files/reveal)""",
     "only Nomad Enterprise has it": "quotas? quota/.* quota-usages deployment/unblock/{}",
     "encamp refuses it with status 501": r"DELETE\sevaluations acl/identity/client-introduction-token",
     "its body is an archive": "operator/snapshot",
