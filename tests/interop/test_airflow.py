@@ -15,7 +15,7 @@ from tests import ROOT
 from tests.interop.api_tour import BATCH, NO_RESCHEDULING, Api, job_file
 from tests.interop.conftest import cache
 from tests.interop.real_nomad import NO_ENGINES, NODE, NOMAD, needs_nomad, nomad_agent
-from tests.support.client_kit import ProtectedAgent, build_client, manual_blocks, write_files
+from tests.support.client_kit import ProtectedAgent, build_client, https_authority, manual_blocks, write_files
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
@@ -95,7 +95,7 @@ def cluster(request, make_agent, tmp_path):
     agent.config.write_text(agent.config.read_text().replace("http = 0", "http = 4646"))
     agent.start()
     authority = tmp_path / "ca.pem"
-    authority.write_text(agent.run("cluster", "ca").stdout)
+    authority.write_text(https_authority(agent))
     api = Api("https://127.0.0.1:4646", authority=str(authority))
     api.token = agent.json("acl", "bootstrap", "-json")["SecretID"]
     yield api, {"agent_verify": str(authority)}

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from contrib.cluster import local
 from tests import ROOT
-from tests.support.harness import environment
+from tests.support.harness import environment, wait_for
 from tests.support.wheels import copy_checkout
 
 CLIENT = ROOT / "contrib/client"
@@ -32,6 +32,11 @@ def build_client(folder):
     return next(folder.glob("*.tar.gz")), next(folder.glob("*.whl"))
 
 
+def https_authority(agent):
+    """The CA's certificate. The cluster creates it a moment after its first agent is up."""
+    return wait_for("the CA", lambda: agent.run("cluster", "ca", check=False).stdout, detail=agent.tail)
+
+
 class ProtectedAgent:
     """`config_home` has the context of a user with the policy of the manual."""
 
@@ -40,6 +45,7 @@ class ProtectedAgent:
 
     def __init__(self, agent):
         self.agent = agent
+        https_authority(agent)
         self.admin_token = agent.json("acl", "bootstrap", "-json")["SecretID"]
         agent.run("acl", "policy", "apply", "airflow", "-", stdin=manual_blocks("hcl")[0])
         invitation = agent.json("cluster", "invite", "alice", "-policy", "airflow", "-json")["Text"]
