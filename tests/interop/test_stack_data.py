@@ -125,33 +125,45 @@ volumes: {site: }
         site.expect(page, site.sh, "m/web", "wget -qO- http://web.m_default/")
 
 
-def test_an_image_from_another_engine_is_pushed_or_refused(encamp, tmp_path, monkeypatch):
-    (config := tmp_path / "registry.yaml").write_text(
-        "version: 0.1\nstorage: {inmemory: {}}\nhttp: {addr: '127.0.0.1:5000'}"
-    )
-    # the user's engine answers as the node's does, but under another name
+@pytest.fixture
+def another_engine(engine, tmp_path, monkeypatch):
+    """The user's engine answers as the node's does, but under another name."""
+    docker = shutil.which("docker")
+    renamed_info = f"""{docker} "$@" | sed 's/"ID":"/&another/'"""
     (shim := tmp_path / "docker").write_text(
-        f'#!/bin/sh\ntest $1 = info && exec echo {{}}\nexec {shutil.which("docker")} "$@"'
+        f'#!/bin/sh\nif test $1 = info; then {renamed_info}; else exec {docker} "$@"; fi'
     )
     shim.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    encamp.up("app", BUILT, WORD="one", POLICY="build", fails=True)
-    assert "uses a different Docker engine" in encamp.said
+
+
+def deploy_through_a_registry(encamp, tmp_path):
+    (config := tmp_path / "registry.yaml").write_text(
+        "version: 0.1\nstorage: {inmemory: {}}\nhttp: {addr: '127.0.0.1:5000'}"
+    )
     with subprocess.Popen(["docker-registry", "serve", config]) as registry:
         try:
-            encamp.up(
-                "app",
-                BUILT.replace("init: true", "init: true\n    image: 127.0.0.1:5000/built"),
-                WORD="two",
-                POLICY="build",
-            )
-            assert (
-                "Pushing" in encamp.said
-                and encamp.client.inspect_image("127.0.0.1:5000/built")["RepoDigests"]
-            )
+            project = BUILT.replace("init: true", "init: true\n    image: 127.0.0.1:5000/built")
+            encamp.up("app", project, WORD="two", POLICY="build")
+            assert "Pushing" in encamp.said
+            assert encamp.client.inspect_image("127.0.0.1:5000/built")["RepoDigests"]
             encamp.expect("two", encamp.sh, "app/a", "echo $WORD")
         finally:
             registry.kill()
+
+
+def test_an_image_from_another_engine_is_uploaded_or_pushed(encamp, another_engine, tmp_path):
+    encamp.up("app", BUILT, WORD="one", POLICY="build")
+    assert "Uploaded the image" in encamp.said
+    encamp.expect("one", encamp.sh, "app/a", "echo $WORD")
+    deploy_through_a_registry(encamp, tmp_path)
+
+
+@pytest.mark.parametrize("encamp", [5], indirect=True)
+def test_without_uploads_an_image_from_another_engine_is_pushed_or_refused(encamp, another_engine, tmp_path):
+    encamp.up("app", BUILT, WORD="one", POLICY="build", fails=True)
+    assert "uses a different Docker engine" in encamp.said
+    deploy_through_a_registry(encamp, tmp_path)
 
 
 def test_a_project_is_adopted_written_to_and_taken_back(compose, encamp, tmp_path):
