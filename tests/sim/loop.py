@@ -17,6 +17,8 @@ from collections import deque
 
 from tests.sim.process import CURRENT
 
+#: where the wall clocks begin: 2023-11-14 22:13:20 UTC.
+EPOCH_NS = 1_700_000_000 * 10**9
 #: virtual seconds that one step takes.
 STEP_S = 2e-6
 #: steps without a timer between them that mean that something turns in circles.

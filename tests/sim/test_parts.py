@@ -16,8 +16,8 @@ import pytest
 
 from tests.sim.fence import EscapeError, fence
 from tests.sim.linear import linearizable
-from tests.sim.loop import Stuck
-from tests.sim.world import EPOCH_NS, World
+from tests.sim.loop import EPOCH_NS, Stuck
+from tests.sim.world import World
 
 INF = float("inf")
 

@@ -17,12 +17,9 @@ from collections import defaultdict
 from random import Random
 
 from daemon.model.errors import EncampError, InvariantBroken
-from tests.sim.loop import VirtualLoop
+from tests.sim.loop import EPOCH_NS, VirtualLoop
 from tests.sim.network import Network
 from tests.sim.process import CURRENT, Machine
-
-#: where the wall clocks begin.
-EPOCH_NS = 1_700_000_000 * 10**9
 
 
 class World:

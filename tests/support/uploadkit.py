@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.cli import connect
+from daemon.cli.commands import images
 from daemon.cli.console import Console
 from daemon.cli.session import Session
 from daemon.cli.settings import Settings
@@ -244,6 +245,7 @@ def servers(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Servers
     servers = Servers(tmp_path / "servers")
     monkeypatch.setattr(connect, "connect", lambda *_: servers)
     monkeypatch.setattr(transfer, "time", SimpleNamespace(sleep=servers.sleep, monotonic=servers.loop.time))
+    monkeypatch.setattr(images, "time", servers.loop)
     monkeypatch.setattr(leases, "GRACE_S", DAY_S)
     monkeypatch.setattr(upload_rules, "GRACE_NS", DAY_S * NS_PER_S)
     monkeypatch.setattr(unused_uploads, "INTERVAL_S", 20.0)

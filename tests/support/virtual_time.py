@@ -1,7 +1,8 @@
 """The simulation's loop for single tests, and clocks that follow whichever loop is running.
 
 On a `TestLoop`, waiting takes no real time, and a busy machine changes nothing: no timer fires early relative to other
-work. It has no sockets and no subprocesses; a test that needs them has the marker `real_time`.
+work. Its wall clock always starts at the same instant, so the time of day cannot make a schedule fire in a test.
+It has no sockets and no subprocesses; a test that needs them has the marker `real_time`.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ import time
 import weakref
 
 from daemon.model.base import NS_PER_S
-from tests.sim.loop import VirtualLoop
+from tests.sim.loop import EPOCH_NS, VirtualLoop
 
 #: virtual seconds that work for a thread takes.
 THREAD_S = 0.001
@@ -27,7 +28,6 @@ class TestLoop(VirtualLoop):
         super().__init__(
             lambda context: asyncio.log.logger.error("%s", context, exc_info=context.get("exception"))
         )
-        self.started_ns = time.time_ns()
         self._generators = weakref.WeakSet()
 
     def run_until_complete(self, work):
@@ -64,6 +64,10 @@ class TestLoop(VirtualLoop):
     async def shutdown_default_executor(self, timeout=None):
         pass
 
+    def time_ns(self):
+        """The wall clock."""
+        return EPOCH_NS + int(self.time() * NS_PER_S)
+
     def set_debug(self, enabled):
         pass
 
@@ -84,5 +88,4 @@ def monotonic():
 
 def time_ns():
     """`time.time_ns` of the running loop."""
-    loop = asyncio.get_running_loop()
-    return loop.started_ns + int(loop.time() * NS_PER_S) if is_virtual() else time.time_ns()
+    return asyncio.get_running_loop().time_ns() if is_virtual() else time.time_ns()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 
 import pytest
 from msgspec.structs import replace
@@ -30,7 +29,9 @@ from daemon.server.views.tables import TABLES, Indexes
 from daemon.state.allocs.task_packing import mentions_restart, pack_states
 from daemon.state.commands import AllocClientUpdate, ClientUpdate
 from daemon.state.state import State
+from tests.sim.loop import EPOCH_NS
 from tests.support.serverkit import make_job, make_node
+from tests.support.virtual_time import time_ns
 
 HUGE = {"resources": Resources(cpu=100, memory_mb=900_000)}
 NEVER = ReschedulePolicy(attempts=0, unlimited=False)
@@ -266,14 +267,14 @@ def restarting(now_ns):
 
 
 def test_the_shortest_restart_is_found_in_packed_states():
-    assert mentions_restart(pack_states({"t": restarting(time.time_ns())}))
+    assert mentions_restart(pack_states({"t": restarting(EPOCH_NS)}))
 
 
 async def test_a_crash_loop_is_seen_also_after_a_snapshot_and_ends_by_itself(kit):
     node = await kit.node()
     await deployed(kit, node, make_job())
     [alloc], state = kit.live("web"), kit.server.context.state
-    crashed = restarting(time.time_ns())
+    crashed = restarting(time_ns())
     await kit.report(node, alloc, ClientStatus.RUNNING, state=crashed)
     assert await health(kit) == "restarting"
     later_ns = state.time_ns + 3600 * NS_PER_S
@@ -288,7 +289,7 @@ async def test_a_crash_loop_is_seen_also_after_a_snapshot_and_ends_by_itself(kit
 )
 async def test_a_requested_restart_is_no_crash_loop(kit, story, expected):
     """r: a user asks for a restart; c: a check does; e: the task ends, and starts again."""
-    node, now_ns = await kit.node(), time.time_ns()
+    node, now_ns = await kit.node(), time_ns()
     await deployed(kit, node, make_job())
     events = [task_events.started(now_ns)]
     for now_ns, step in enumerate(story, events[0].time_ns + 1):

@@ -340,8 +340,6 @@ class TestBackupsBesideScheduledRuns:
         assert cluster.state.volumes.all()[0].step is Step.PAUSED_BACKUP
 
     async def test_a_run_that_is_due_in_a_pause_starts_after_it(self, cluster):
-        for run in cluster.state.runs_of("default", "shop"):
-            await cluster.kit.purge(run.id)
         await self.back_up(cluster)
         await asyncio.sleep(601)
         assert not cluster.state.runs_of("default", "shop")

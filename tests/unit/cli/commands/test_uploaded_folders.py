@@ -208,7 +208,7 @@ def test_the_list_shows_what_keeps_each_upload_and_a_used_one_cannot_be_deleted(
     assert "site/dist folder 1.0 MiB" in folder
     assert folder.endswith("by site")
     assert "shop:1 image (amd64)" in new
-    assert " for 2" in new or " for 1d" in new
+    assert new.endswith("0s ago for 23h")
     assert "shop:1 (earlier)" in earlier
     assert encamp("image", "delete", "shop:1").code == 0
     assert "in use by versions of these jobs: web" in encamp("image", "delete", "shop:1").err
