@@ -33,7 +33,7 @@ def deploy(agent, services, **top):
 
 
 def nightly(script, **keys):
-    schedule = {"cron": "0 3 * * *", "time_zone": "Europe/Berlin"}
+    schedule = {"cron": "0 3 29 2 *", "time_zone": "Europe/Berlin"}
     return service(script, env_file=".env", restart="always", **{"x-encamp": schedule | keys})
 
 
@@ -42,7 +42,7 @@ def test_runs_get_the_names_secrets_and_volumes_of_their_project(agent, private_
     web = service("exec sleep 9999", env_file=".env", depends_on=["db"])
     report = 'echo "$$SECRET $$(wget -qO- db:5432/row)"; echo broken >&2; exit 3'
     output = deploy(agent, {"db": DB, "web": web, "report": nightly(report)})
-    assert "report  scheduled: 0 3 * * * (Europe/Berlin)" in output
+    assert "report  scheduled: 0 3 29 2 * (Europe/Berlin)" in output
     assert {alloc["TaskGroup"] for alloc in agent.allocs("shop")} == {"db", "web"}
 
     def once(*words):
