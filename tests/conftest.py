@@ -13,6 +13,7 @@ import pytest
 from _pytest.runner import runtestprotocol
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
+from hypothesis.internal.entropy import deterministic_PRNG
 
 from tests import ROOT
 from tests.support.banks import is_sample
@@ -114,6 +115,9 @@ def _folder(item: pytest.Item) -> str:
 
 def pytest_collection_finish() -> None:
     """Thousands of tests and their modules stay to the end: no search for garbage needs to go through them."""
+    # Hypothesis creates its generator for the first example, and checks that the collector sees what refers to it
+    with deterministic_PRNG():
+        pass
     gc.collect()
     gc.freeze()
     gc.enable()

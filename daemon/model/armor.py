@@ -15,7 +15,7 @@ CHARS_MAX = 32 * 1024
 
 def armor(prefix: str, value: object) -> str:
     data = msgspec.msgpack.encode(value)
-    return prefix + base64.urlsafe_b64encode(_checksum(data) + data).decode().rstrip("=")
+    return prefix + base64.urlsafe_b64encode(_checksum(data) + data, padded=False).decode()
 
 
 def unarmor(prefix: str, text: str, kind: type[T], noun: str) -> T:
@@ -24,7 +24,7 @@ def unarmor(prefix: str, text: str, kind: type[T], noun: str) -> T:
     if not found or len(word) > CHARS_MAX:
         raise InvalidInput(f"this is no {noun}: expected one word that begins with {prefix}")
     with suppress(ValueError, RecursionError, msgspec.DecodeError):
-        data = base64.urlsafe_b64decode(word + "==")
+        data = base64.b64decode(word, altchars=b"-_", validate=False, padded=False, ignorechars=b"")
         if data[:4] == _checksum(data[4:]):
             return msgspec.msgpack.decode(data[4:], type=kind)
     raise InvalidInput(f"the {noun} is incomplete or mistyped; copy it again")

@@ -84,7 +84,7 @@ def _parse(word: str, where: str) -> tuple[str, bytes]:
         kinds = ", ".join(f"encamp-{each.value}-..." for each in Kind)
         raise InvalidInput(f"{where}: this is not an encamp key; keys look like {kinds}")
     try:
-        key = base64.b64decode(letters + "=", altchars=b"-_", validate=True)
+        key = base64.b64decode(letters, altchars=b"-_", padded=False, ignorechars=b"")
     except ValueError:
         key = b""
     if len(key) != KEY_BYTES:

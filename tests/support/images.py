@@ -128,7 +128,9 @@ def with_programs(*names: str) -> _Tree:
             re.findall(r"(?:=> )?(/\S+) \(0x", subprocess.check_output(["ldd", path], text=True))
         )
     for library in sorted(libraries):
-        tree.file(library.lstrip("/"), Path(library).read_bytes(), 0o755)
+        # the image has no ld.so.conf, so its loader looks only in the default folders
+        place = library if library.startswith(("/lib", "/usr/lib")) else f"/usr/lib/{Path(library).name}"
+        tree.file(place.lstrip("/"), Path(library).read_bytes(), 0o755)
     return tree
 
 

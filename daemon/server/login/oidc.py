@@ -12,7 +12,7 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-from base64 import b64encode, urlsafe_b64decode
+from base64 import b64decode, b64encode
 from functools import partial
 from typing import Any
 from urllib.parse import quote_plus, urlencode
@@ -134,7 +134,9 @@ class Oidc:
     def _seed(self, bound_to: str, state: str) -> str:
         key_id, _, data = state[:_CHARS_MAX].partition(".")
         try:
-            sealed = Sealed(key_id=key_id, data=urlsafe_b64decode(f"{data}=="))
+            sealed = Sealed(
+                key_id=key_id, data=b64decode(data, altchars=b"-_", padded=False, ignorechars=b"")
+            )
             seed, until_ns = self._encrypter.open_secret("oidc", bound_to, sealed).split()
         except (ValueError, Unavailable):
             refuse("the state does not belong to this login; run `encamp login` again")

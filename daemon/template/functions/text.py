@@ -138,10 +138,7 @@ def base64_url_decode(text: str) -> str:
 
 
 def _decoded(text: str, signs: bytes) -> str:
-    data = bytes_of(text).replace(b"\r", b"").replace(b"\n", b"")
-    if set(data) & (set(b"+/-_") - set(signs)):
-        raise ValueError("this is the other kind of base64")
-    return text_of(base64.b64decode(data, altchars=signs, validate=True))
+    return text_of(base64.b64decode(bytes_of(text), altchars=signs, ignorechars=b"\r\n"))
 
 
 def md5sum(text: str) -> str:

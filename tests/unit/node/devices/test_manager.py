@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import logging
 import sys
 import threading
@@ -111,7 +112,7 @@ def broken(name_: str, answer: Any) -> type[DevicePlugin]:
         name = name_
 
         async def fingerprint(self) -> Any:
-            return await answer() if asyncio.iscoroutinefunction(answer) else answer()
+            return await answer() if inspect.iscoroutinefunction(answer) else answer()
 
     return Broken
 
