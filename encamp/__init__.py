@@ -63,7 +63,7 @@ if TYPE_CHECKING:
     from plugins.logs.writer import LogWriter
     from plugins.process_driver import Command, ProcessDriver
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 
 __all__ = [
     "Cache",

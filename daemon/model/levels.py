@@ -16,7 +16,7 @@ import msgspec
 from daemon.model.base import Wire
 
 #: the level of this version. It increases with every change in the form or the meaning of what is stored or sent.
-LEVEL = 6
+LEVEL = 7
 #: attribute of a node with the level of its agent; a node without it has level 1.
 ATTRIBUTE = "encamp.feature_level"
 

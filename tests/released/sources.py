@@ -10,7 +10,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 #: feature level -> the commit of its release.
-COMMITS = {1: "61c253f", 2: "82ec855", 3: "c6d74a7b", 4: "c79f8809", 5: "540f86ef", 6: "620073f4"}
+COMMITS = {1: "61c253f", 2: "82ec855", 3: "c6d74a7b", 4: "c79f8809", 5: "540f86ef", 6: "5dc2c57b"}
 
 
 def unpack(directory: Path, level: int = 1) -> Path | None:
