@@ -4,7 +4,7 @@ Theory: the tree has every token. Here most are dropped, and each grammar rule b
 plus `shift` is an offset in the source, because an expression inside a heredoc is parsed separately. The depth of the
 recursion is limited: the scanner limits nested brackets, and `level` limits everything else (chains of conditionals).
 
-Source: python-hcl2 8.1.4, `hcl2/hcl2.lark`.
+Source: python-hcl2 8.4.0, `hcl2/hcl2.lark`.
 """
 
 from __future__ import annotations
@@ -328,7 +328,7 @@ class _Builder:
         left, right = (_is_strip(item.children[at]) for at in (1, -2))
         inner = self.operands(item)
         if item.data == "interpolation":
-            return Piece("interp", place, node=self.expression(inner[0]))
+            return Piece("interp", place, node=self.expression(inner[0]), strip_left=left, strip_right=right)
         kind = str(item.data).removeprefix("template_").removesuffix("_start")
         piece = Piece(kind, place, strip_left=left, strip_right=right)
         if kind == "if":

@@ -5,7 +5,7 @@ its own code. That folder may be read-only, so we use the user's cache folder in
 itself reads. So it is used only from a folder that no other user can write. If there is no such folder, the tables are
 built once in each process.
 
-Source: python-hcl2 8.1.4, `hcl2/parser.py` (PARSER_FILE) and `hcl2/api.py`.
+Source: python-hcl2 8.4.0, `hcl2/parser.py` (PARSER_FILE) and `hcl2/api.py`.
 """
 
 from __future__ import annotations
@@ -79,13 +79,12 @@ def parse_tree(source: Source, text: str, shift: int = 0) -> Any:
     """
     from lark import LarkError, UnexpectedInput
 
-    heredocs: list[tuple[int, int]] = []
-    found = scan(text, heredocs=heredocs)
+    found = scan(text)
     if found.problem == "deep":
         place = source.range(found.offset + shift, found.offset + shift + 1)
         raise SyntaxFault(error(f"nested more than {DEPTH_MAX} deep", place))
     try:
-        return _tree(_tidy_markers(text, heredocs))
+        return _tree(text)
     except UnexpectedInput as failure:
         at = getattr(failure, "pos_in_stream", None)
         token = getattr(failure, "token", None)
@@ -94,18 +93,6 @@ def parse_tree(source: Source, text: str, shift: int = 0) -> Any:
         raise SyntaxFault(_explain(source, text, at, shift)) from None
     except (LarkError, RecursionError) as failure:
         raise SyntaxFault(error("cannot be read", source.range(shift, shift + 1))) from failure
-
-
-def _tidy_markers(text: str, heredocs: list[tuple[int, int]]) -> str:
-    """Move spaces after the closing marker of a heredoc to the front of its line. HCL allows them after it, python-hcl2
-    does not."""
-    for start, end in heredocs:
-        line = text[start:end]
-        if line.rstrip("\r") != line.rstrip():
-            kept = line[len(line.rstrip("\r")) :]
-            blanks = line.rstrip("\r")[len(line.rstrip()) :]
-            text = text[:start] + blanks + line.rstrip() + kept + text[end:]
-    return text
 
 
 _OPEN = {

@@ -32,13 +32,10 @@ class ScanResult(Struct, frozen=True):
     what: str = ""
 
 
-def scan(
-    text: str, at: int = 0, *, until_close: bool = False, heredocs: list[tuple[int, int]] | None = None
-) -> ScanResult:
+def scan(text: str, at: int = 0, *, until_close: bool = False) -> ScanResult:
     """Scan from `at` to the end, or to the `}` that closes a bracket opened before `at`.
 
-    A closing bracket without an opening one is not reported: the grammar has a better error for it. `heredocs` collects
-    the (start, end) of the lines with closing markers.
+    A closing bracket without an opening one is not reported: the grammar has a better error for it.
     """
     stack: list[tuple[str, int]] = [("}", at)] if until_close else []
     while True:
@@ -66,7 +63,7 @@ def scan(
             elif mark == '"':
                 stack.append(('"', at - 1))
             else:
-                at, problem = _skip(text, mark, found.start(), at, heredocs)
+                at, problem = _skip(text, mark, found.start(), at)
                 if problem:
                     return problem
         if len(stack) > DEPTH_MAX:
@@ -86,9 +83,7 @@ def _in_string(text: str, at: int, stack: list[tuple[str, int]]) -> tuple[int, S
     return at, None
 
 
-def _skip(
-    text: str, mark: str, start: int, at: int, heredocs: list[tuple[int, int]] | None
-) -> tuple[int, ScanResult | None]:
+def _skip(text: str, mark: str, start: int, at: int) -> tuple[int, ScanResult | None]:
     if mark in ("#", "//"):
         end = text.find("\n", at)
         return (end if end >= 0 else len(text)), None
@@ -102,8 +97,6 @@ def _skip(
     end_found = closing.search(text, marker.end())
     if end_found is None:
         return at, ScanResult("heredoc", start, marker.group(1))
-    if heredocs is not None:
-        heredocs.append((end_found.start(), end_found.end()))
     return end_found.end(), None
 
 
@@ -120,7 +113,7 @@ def verbatim_spans(text: str) -> Iterator[tuple[int, int]]:
                     at = scan(text, at, until_close=True).offset
                     stack.pop()
         elif mark not in "{}[]()":
-            at, _ = _skip(text, mark, found.start(), at, None)
+            at, _ = _skip(text, mark, found.start(), at)
         else:
             continue
         yield found.start(), at

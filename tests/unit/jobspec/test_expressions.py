@@ -85,6 +85,9 @@ VALUES: list[tuple[str, Any]] = [
     ("NOMAD_PORT_http", "${NOMAD_PORT_http}"),
     ('"${attr.x}-${var.text}"', "${attr.x}-hello"),
     ("upper(meta.x)", "${META.X}"),
+    ("!!true", True),
+    ("32-20", 12),
+    ("2 - -3 * --1", 5),
     # templates
     ('"${var.list}"', [1, 2, 3]),
     ('"a${1 + 1}b"', "a2b"),
@@ -94,6 +97,9 @@ VALUES: list[tuple[str, Any]] = [
     ('"%{ for x in var.list }${x};%{ endfor }"', "1;2;3;"),
     ('"%{ for k, v in var.map }${k}${v}%{ endfor }"', "a1b2"),
     ('"a  %{~ if true ~}  b  %{~ endif ~}  c"', "abc"),
+    ('"a  ${~ 1 ~}  b"', "a1b"),
+    ('"a  ${~ var.text}  ${var.text ~}  b"', "ahello  hellob"),
+    ('"${~ var.list ~}"', [1, 2, 3]),
     ('"${"nested ${"deep"}"}"', "nested deep"),
     (r'"\n\t\"\\\u00e9"', '\n\t"\\é'),
     # collections and for

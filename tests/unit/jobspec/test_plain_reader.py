@@ -22,7 +22,7 @@ def picture(held):
     if isinstance(held, Range):
         return (held.start, held.end)
     if isinstance(held, Unary) and held.operator == "-" and isinstance(held.operand, Literal):
-        # the grammar has a sign before one digit as an operator, before several as a part of the number
+        # the grammar has a sign as an operator, and the quick reader as a part of the number
         return ("Literal", {"value": picture(-held.operand.value), "range": picture(held.range)})
     if isinstance(held, Node | RawBody | RawBlock | RawAttribute):
         fields = held.__struct_fields__
@@ -83,6 +83,7 @@ VALUES = (
     ),
     *(
         "<<-A\n  x\n   A",
+        "<<A\n x\nA \t",
         "1 + 2",
         "f(1)",
         '"a" "b"',
