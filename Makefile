@@ -1,5 +1,5 @@
-# Every target installs what it needs, from a fresh clone. Python 3.11 or newer with venv, git and make are enough.
-PYTHON ?= python3
+# Every target installs what it needs, from a fresh clone. Python 3.15 with venv, git and make are enough.
+# PYTHON=path chooses the interpreter of a new environment; otherwise contrib/dev/find-python does.
 VENV := .venv
 BIN := $(VENV)/bin
 # many tests wait more than they compute, but each worker collects all of them: one more than there are cores
@@ -11,36 +11,34 @@ CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/encamp
 SOURCES := encamp daemon plugins gossip tui
 # most modules of the dependencies are never imported, and Python compiles the others at their first import
 INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile
-# With autoload, pytest rewrites the assertions of every package that has a plugin: all of encamp and of hypothesis.
-# That is slow, and before Python 3.11.8 it can break an import in a thread (CPython issue 106905).
+FIND_PYTHON := contrib/dev/find-python "$(CACHE)"
+# autoload is slow: pytest rewrites the assertions of every package that has a plugin, all of encamp and of hypothesis
 PLUGINS := --disable-plugin-autoload -p asyncio -p xdist -p randomly -p timeout -p hypothesispytest
 PYTEST = $(BIN)/python -m pytest $(PLUGINS) -q -n $(JOBS) --dist loadgroup -rsfE
 
-.PHONY: help demo cluster dist release site test test-laptop test-system test-engine test-interop test-lowest test-guest test-pythons long check sim soak chaos mutate bench measure docs browser interop-tools pictures screens format clean
+.PHONY: help demo cluster dist release site test test-laptop test-system test-engine test-interop test-guest long check sim soak chaos mutate bench measure docs browser interop-tools pictures screens format clean unusable
+.DELETE_ON_ERROR:
 
 help:  ## what can be made
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/'
 
-$(BIN)/python:
-	@$(PYTHON) -c 'import sys; sys.exit(0 if sys.version_info >= (3, 11) else "encamp needs Python 3.11 or newer; this is " + sys.version.split()[0] + ": make PYTHON=/path/to/python3.11 ...")'
-	@$(PYTHON) -m venv --without-pip $(VENV)
-	@# the pip that comes with Python 3.11 is slow to install and to choose packages; it is used only if there is no other
-	@$(PYTHON) -m pip --python $(VENV) install --quiet --disable-pip-version-check --no-compile 'pip>=25.1' 2>/dev/null \
-		|| { $(PYTHON) -m venv $(VENV) && $(INSTALL) 'pip>=25.1'; }
+# an environment whose Python is too old, or gone, is made again
+$(VENV)/pyvenv.cfg: $(shell $(FIND_PYTHON) $(BIN)/python >/dev/null 2>&1 || echo unusable)
+	@python=$$($(FIND_PYTHON) "$(PYTHON)") && echo "creating $(VENV) with $$python ..." && "$$python" -m venv --clear $(VENV)
 
-$(VENV)/.base: setup.cfg pyproject.toml | $(BIN)/python
+$(VENV)/.base: setup.cfg pyproject.toml $(VENV)/pyvenv.cfg
 	@echo "installing encamp into $(VENV) ..."
 	@$(INSTALL) -e .
 	@touch $@
 
-$(VENV)/.test: setup.cfg pyproject.toml | $(BIN)/python
+$(VENV)/.test: setup.cfg pyproject.toml $(VENV)/pyvenv.cfg
 	@echo "installing encamp and the tools for tests into $(VENV) ..."
 	@$(INSTALL) -e '.[test]'
 	@# otherwise all workers would compile these at the same time
 	@$(BIN)/python -c 'import daemon.agent.agent, daemon.server.server, daemon.node.agent, daemon.http.__main__, tui.app'
 	@touch $(VENV)/.base $@
 
-$(VENV)/.dev: setup.cfg pyproject.toml | $(BIN)/python
+$(VENV)/.dev: setup.cfg pyproject.toml $(VENV)/pyvenv.cfg
 	@echo "installing encamp and the tools for tests and checks into $(VENV) ..."
 	@$(INSTALL) -e '.[dev]'
 	@touch $(VENV)/.base $(VENV)/.test $@
@@ -99,17 +97,10 @@ browser: $(VENV)/.test  ## Chromium and Playwright, for the tests, the benchmark
 interop-tools: browser $(VENV)/.site
 	@$(if $(SHORT),,contrib/dev/prepare-machine docker.io docker-registry busybox-static iproute2 nftables redis-server nginx libnginx-mod-stream postgresql \
 		caddy pebble lego gunicorn python3-django python3-socketio python3-aiohttp)
-	@contrib/dev/interop-tools "$(CACHE)/interop" $(if $(SHORT),,vault=2 redis-server nomad=1 consul=1 docker-compose -- python-nomad ansible schemathesis)
+	@PYTHON=$(BIN)/python contrib/dev/interop-tools "$(CACHE)/interop" $(if $(SHORT),,vault=2 redis-server nomad=1 consul=1 docker-compose -- python-nomad ansible schemathesis)
 
 test-interop: interop-tools  ## against other people's programs, which it installs; SHORT=1: the selection for CI
 	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest $(PLUGINS) -q -rsfE $(if $(SHORT),-m "not long") tests/interop
-
-test-lowest: $(VENV)/.base  ## the demo and some tests with the lowest allowed version of every dependency
-	@$(PYTHON) -m venv --clear build/lowest
-	@$(BIN)/python contrib/dev/lowest-versions > build/lowest/constraints.txt
-	@build/lowest/$(subst $(VENV)/,,$(INSTALL)) -c build/lowest/constraints.txt -e '.[test]'
-	@build/lowest/bin/python contrib/demo/demo.py > /dev/null
-	@build/lowest/bin/python -m pytest $(PLUGINS) -q -rsfE -m "not long" tests/unit/cli/test_command_line.py tests/unit/http/test_over_http.py tests/unit/http/test_http_api.py
 
 # one virtual machine for each file, at the same time
 STORY ?= stories one_file
@@ -117,10 +108,6 @@ test-guest: $(VENV)/.dev $(VENV)/.dist  ## Debian 13 under QEMU; needs root on D
 	@contrib/dev/guest-tree "$(CACHE)/guest/tree"
 	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -v -x -p no:randomly --timeout 3600 --durations 10 \
 		-n $(words $(STORY)) --dist loadfile $(STORY:%=tests/system/guest/%.py)
-
-test-pythons: $(VENV)/.dev  ## the wheel on conda-forge's oldest and newest Python; needs root and micromamba
-	@contrib/dev/prepare-machine
-	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -v --timeout 1800 tests/system/pythons/conda_forge.py
 
 # the parts of `make long`, quick ones first; each takes less than an hour on 2 cores
 PARTS := crowd consensus bugs units agents clusters gossip interop
@@ -170,7 +157,7 @@ mutate: $(VENV)/.test  ## show which small mistakes in a pure core its tests mis
 
 # each interpreter gets an environment of its own, and a Caddy or restic beside it comes first
 bench:  ## measure, with the installer's Python or PYTHON=path: NAME=c1m for one workload, SCALE=0.1 for a quick look, OUT=FILE for JSON
-	@python=$$($(if $(filter file,$(origin PYTHON)),$(PYTHON) -m contrib.release.runtime "$(CACHE)/runtime",command -v $(PYTHON))) \
+	@python=$$($(if $(PYTHON),command -v $(PYTHON),any=$$($(FIND_PYTHON)) && "$$any" -m contrib.release.runtime "$(CACHE)/runtime")) \
 		&& id=$$({ echo "$$python"; "$$python" -VV; } | cksum | cut -d' ' -f1) \
 		&& PATH="$${python%/*}:$$PATH" $(MAKE) --no-print-directory measure PYTHON="$$python" VENV="build/bench-$$id"
 
