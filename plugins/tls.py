@@ -53,9 +53,9 @@ def configure_libraries() -> None:
 
 
 def _lenient(context: ssl.SSLContext) -> ssl.SSLContext:
-    # Python 3.13 made strict checks the default. They reject the CA that a plain `openssl req -x509` creates, because
+    # strict checks are Python's default. They reject the CA that a plain `openssl req -x509` creates, because
     # it has no key usage extension; curl, git and Go programs accept it.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    # also a default since 3.13: a trusted intermediate CA is enough
+    # a trusted intermediate CA is enough
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     return context

@@ -92,8 +92,7 @@ class Scope:
                 self._tasks.pop(task)
                 continue
             while not task.done():
-                # again if necessary: some waits of the standard library swallow a cancellation that arrives
-                # at the moment at which they complete (asyncio.wait_for before Python 3.12)
+                # again if necessary: an error in a `finally` replaces the cancellation, and a loop may catch it
                 task.cancel()
                 until_s = loop.time() + RECANCEL_S
                 while not task.done() and (left_s := until_s - loop.time()) > 0:

@@ -13,7 +13,6 @@ import os
 import sys
 from collections.abc import Sequence
 
-OLDEST_PYTHON = (3, 11)
 INTERRUPTED = 130
 PIPE_CLOSED = 141
 
@@ -38,9 +37,6 @@ def main(args: Sequence[str] | None = None) -> int:
 
 
 def _guarded(args: Sequence[str]) -> int:
-    if sys.version_info < OLDEST_PYTHON:  # pragma: no cover
-        sys.stderr.write("encamp needs Python 3.11 or newer; this is Python %d.%d\n" % sys.version_info[:2])  # noqa: UP031
-        return 1
     _open_closed()
     _leave_ascii()
     from daemon.cli.console import PipeClosed

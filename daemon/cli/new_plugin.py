@@ -11,7 +11,7 @@ build-backend = "setuptools.build_meta"
 name = "encamp-{name}"
 version = "0.1.0"
 description = "The task driver {name} for encamp"
-requires-python = ">=3.11"
+requires-python = ">=3.15"
 dependencies = ["msgspec"]
 
 [project.optional-dependencies]

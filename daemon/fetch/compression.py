@@ -11,16 +11,12 @@ from __future__ import annotations
 import bz2
 import lzma
 import re
-import sys
 import zlib
 from collections.abc import Callable
 from functools import partial
 from typing import BinaryIO, Protocol
 
-if sys.version_info >= (3, 14):
-    from compression import zstd as zstd
-else:
-    from backports import zstd as zstd
+from compression import zstd
 
 #: what the decompressors raise; that of bz2 raises OSError.
 CORRUPT = (zlib.error, lzma.LZMAError, zstd.ZstdError)

@@ -98,7 +98,7 @@ def wrap(context: ssl.SSLContext, sock: socket.socket, server_name: str | None =
 def clear_error_queue() -> None:
     """Call this after an error of a TLS socket, before any other is used.
 
-    Python 3.13 leaves a failed write in OpenSSL's queue, and then fails each connection whose read would block
+    Python 3.15.1 leaves a failed write in OpenSSL's queue, and then fails each connection whose read would block
     (CPython issue 148594). It has no call that only clears the queue, but a refused list of ciphers does so.
     """
     with suppress(ssl.SSLError):

@@ -6,7 +6,8 @@ Source: RFC 8878.
 
 from __future__ import annotations
 
-from daemon.fetch.compression import zstd
+from compression import zstd
+
 from daemon.model.errors import InvalidInput
 
 #: the uncompressed bytes in one request that uploads, and in one answer to a node or server.

@@ -137,7 +137,7 @@ class Engine:
         class Tls(docker.TLSConfig):
             def configure_client(self, client: Any) -> None:
                 super().configure_client(client)
-                # the context that urllib3 would create rejects a usual private CA on Python 3.13 and newer
+                # the context that urllib3 would create rejects a usual private CA
                 pools = client.get_adapter("https://").poolmanager
                 pools.connection_pool_kw["ssl_context"] = client_context(ca_file=address.ca)
 

@@ -22,7 +22,7 @@ from tests.support import images
 JOB = "guestbook"
 SITE = f"https://{JOB}.example.com/"
 _POSTGRES = f"{REGISTRY}/postgres:17"
-_PYTHON = f"{REGISTRY}/python:3.13-slim"
+_PYTHON = f"{REGISTRY}/python:3.15-slim"
 _CHANGES = 10
 #: where `make chaos` leaves the self-contained file for the rounds `ship` and `upgrade`.
 INSTALLER_FOLDER = "chaos/dist"
@@ -60,7 +60,7 @@ class Alice:
     def deploy_first(self) -> None:
         self.follow("2. Describe the project")
         self.shell(f"sed -i s,postgres:17,{_POSTGRES}, compose.yaml")
-        self.shell(f"sed -i s,python:3.13-slim,{_PYTHON}, Dockerfile")
+        self.shell(f"sed -i s,python:3.15-slim,{_PYTHON}, Dockerfile")
         self.follow("3. Deploy")
         retry(lambda: self.require_greeting("Hello"), 60)
 

@@ -1,4 +1,4 @@
-"""What differs between builds and versions of Python is used in one module only."""
+"""What differs between builds of Python is used in one module only."""
 
 import ast
 from pathlib import Path
@@ -7,7 +7,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 SOURCES = [path for top in ("daemon", "plugins", "gossip", "tui") for path in (ROOT / top).rglob("*.py")]
-#: prefixes of names that depend on the headers that Python was compiled with, or that Python 3.11 does not have.
+#: prefixes of names that depend on the headers that Python was compiled with.
 OPTIONAL = (
     *("ctypes", "os.pidfd_", "os.P_PIDFD", "os.PIDFD_", "signal.pidfd_", "os.memfd_create", "os.MFD_"),
     *(

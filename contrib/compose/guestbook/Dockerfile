@@ -1,4 +1,4 @@
-FROM python:3.13-slim
+FROM python:3.15-slim
 ENV PYTHONUNBUFFERED=1 DJANGO_SETTINGS_MODULE=guestbook.settings
 WORKDIR /app
 # before the code, so that a change of the code leaves this layer as it is

@@ -14,9 +14,9 @@ import zipfile
 import zlib
 
 import pytest
+from compression import zstd
 
 from daemon.fetch.archives import Unpacker
-from daemon.fetch.compression import zstd
 from daemon.fetch.order import FetchError, Limits
 from tests.support.artifactkit import tarball
 

@@ -8,10 +8,10 @@ import io
 import zlib
 
 import pytest
+from compression import zstd
 
 from daemon.fetch.addresses import Gate
 from daemon.fetch.checksums import find_sums
-from daemon.fetch.compression import zstd
 from daemon.fetch.order import FetchError, Limits, Order
 from daemon.fetch.web import Web as Download
 from daemon.fetch.work import carry_out

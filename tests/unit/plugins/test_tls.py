@@ -28,23 +28,8 @@ def certificate(subject, key, issuer, issuer_key, extension):
     )
 
 
-@pytest.fixture
-def strict_defaults(monkeypatch):
-    """The defaults of Python 3.13 and newer, and those of urllib3 there."""
-    for path in ("ssl.create_default_context", "urllib3.connection.create_urllib3_context"):
-        module, _, name = path.rpartition(".")
-        plain = getattr(pytest.importorskip(module), name)
-
-        def strict(*arguments, plain=plain, **options):
-            context = plain(*arguments, **options)
-            context.verify_flags |= ssl.VERIFY_X509_STRICT
-            return context
-
-        monkeypatch.setattr(path, strict)
-
-
 @pytest.mark.parametrize("trusted", ["ca", "other"])
-async def test_both_clients_of_the_engine_trust_exactly_the_given_ca(strict_defaults, tmp_path, trusted):
+async def test_both_clients_of_the_engine_trust_exactly_the_given_ca(tmp_path, trusted):
     keys = {name: ec.generate_private_key(ec.SECP256R1()) for name in ("ca", "other", "server")}
     is_ca = x509.BasicConstraints(ca=True, path_length=None)
     (tmp_path / "ca.pem").write_bytes(certificate(trusted, keys[trusted], trusted, keys[trusted], is_ca))

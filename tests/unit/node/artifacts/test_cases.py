@@ -11,8 +11,8 @@ import os
 import zipfile
 
 import pytest
+from compression import zstd
 
-from daemon.fetch.compression import zstd
 from daemon.model.artifact import Artifact
 from daemon.node.runner.hooks.artifacts import ArtifactError
 from plugins.driver import Capabilities
