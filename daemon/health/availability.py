@@ -11,7 +11,7 @@ from enum import Enum, auto
 
 from daemon.health.conditions import condition_of
 from daemon.health.vacancies import vacant_nodes
-from daemon.model.alloc import Allocation
+from daemon.model.alloc import Allocation, AllocOutline
 from daemon.model.condition import CHECK_CAUSES, CRASH_SETTLE_NS, Cause, Condition, Phase
 from daemon.model.disruption import Availability, Grant, GroupAvailability
 from daemon.model.enums import ClientStatus, JobType
@@ -46,7 +46,7 @@ def group_availability(
 
 
 class Assessor:
-    """Judges the instances of one group at one moment. Outlines of their allocations are enough."""
+    """Judges the instances of one group at one moment."""
 
     def __init__(
         self,
@@ -84,7 +84,7 @@ class Assessor:
         self._hanging = state.hanging_allocs if self._is_routed and is_planning else ()
         self._grants = state.grants(job.key) if is_planning else {}
 
-    def of_group(self, allocs: Iterable[Allocation]) -> GroupAvailability:
+    def of_group(self, allocs: Iterable[AllocOutline]) -> GroupAvailability:
         """`allocs`: all of the group."""
         allocs = list(allocs)
         availability = self._judge(allocs)
@@ -96,12 +96,12 @@ class Assessor:
             self._tolerated = tolerated
         return availability
 
-    def unavailable(self, allocs: list[Allocation]) -> list[Allocation]:
+    def unavailable[A: AllocOutline](self, allocs: list[A]) -> list[A]:
         """The live allocations whose own tasks or checks keep them from being available."""
         statuses = (Availability.FAILING, Availability.STARTING, Availability.SETTLING)
         return [alloc for alloc in allocs if self.of(alloc) in statuses]
 
-    def _judge(self, allocs: list[Allocation]) -> GroupAvailability:
+    def _judge(self, allocs: list[AllocOutline]) -> GroupAvailability:
         is_system = self._job.type is JobType.SYSTEM
         instances: dict[str, Availability] = {}
         wanted = self._group.count
@@ -131,7 +131,7 @@ class Assessor:
             handing_over=self._handing_over(allocs),
         )
 
-    def _overdue(self, allocs: list[Allocation], instances: dict[str, Availability]) -> list[str]:
+    def _overdue(self, allocs: list[AllocOutline], instances: dict[str, Availability]) -> list[str]:
         """The available instances on which planned work must not rely, because their machines may have just failed."""
         overdue = self._state.overdue_nodes
         if not overdue or self._purpose is Purpose.HEALTH:
@@ -142,7 +142,7 @@ class Assessor:
             if alloc.node_id in overdue and instances.get(alloc.id) is Availability.AVAILABLE
         ]
 
-    def _handing_over(self, allocs: list[Allocation]) -> tuple[str, ...]:
+    def _handing_over(self, allocs: list[AllocOutline]) -> tuple[str, ...]:
         # a deployment has its own rule for them, and ends the handover
         if self._purpose is Purpose.UPDATE or len(self._job.task_groups) == 1:
             return ()
@@ -159,7 +159,7 @@ class Assessor:
         ids = restarting.keys() & self._state.routes.settings.approved.keys()
         return min((restarting[node_id] for node_id in ids), default="")
 
-    def of(self, alloc: Allocation) -> Availability:
+    def of(self, alloc: AllocOutline) -> Availability:
         """The availability of an allocation that is not terminal."""
         if self._is_absent(alloc.node_id) or alloc.client_status is ClientStatus.UNKNOWN:
             return Availability.SUSPECTED
@@ -181,10 +181,10 @@ class Assessor:
             return Availability.AVAILABLE
         return Availability.SETTLING
 
-    def condition(self, alloc: Allocation) -> Condition:
+    def condition(self, alloc: AllocOutline) -> Condition:
         return alloc.condition or condition_of(self._state, alloc, self._spec(alloc))
 
-    def satisfies_dependants(self, alloc: Allocation, *, needs_verdict: bool) -> bool:
+    def satisfies_dependants(self, alloc: AllocOutline, *, needs_verdict: bool) -> bool:
         """Whether the instance is healthy for `depends_on`, which accepts warnings once its start is over."""
         if self._job.rehearsal is not None:
             return alloc.is_healthy  # a copy registers no services
@@ -201,10 +201,10 @@ class Assessor:
             return self.of(alloc) is Availability.AVAILABLE
         return alloc.is_healthy or not needs_verdict
 
-    def _may_restart(self, alloc: Allocation) -> bool:
-        return is_outstanding(self._grants[alloc.id], self._state.alloc(alloc.id) or alloc, self._now_ns)
+    def _may_restart(self, alloc: AllocOutline) -> bool:
+        return is_outstanding(self._grants[alloc.id], self._state.whole_alloc(alloc), self._now_ns)
 
-    def _may_crash_again(self, alloc: Allocation, condition: Condition, serving_since_ns: int) -> bool:
+    def _may_crash_again(self, alloc: AllocOutline, condition: Condition, serving_since_ns: int) -> bool:
         """Whether an updated instance has just crashed. Each run of a crash loop may outlast `min_healthy_time`."""
         if self._purpose is not Purpose.UPDATE or alloc.job_version != self._job.version:
             return False
@@ -214,7 +214,7 @@ class Assessor:
         replaces_failed = stop is not None and stop.reason is StopReason.RESCHEDULE
         return replaces_failed and self._now_ns < serving_since_ns + CRASH_SETTLE_NS
 
-    def _serving_since_ns(self, alloc: Allocation, condition: Condition) -> int | None:
+    def _serving_since_ns(self, alloc: AllocOutline, condition: Condition) -> int | None:
         """None: it does not serve."""
         if alloc.id in self._hanging:
             return None
@@ -224,7 +224,7 @@ class Assessor:
             return condition.since_ns
         return condition.running_since_ns if condition.cause in self._tolerated else None
 
-    def _is_starting(self, alloc: Allocation, condition: Condition) -> bool:
+    def _is_starting(self, alloc: AllocOutline, condition: Condition) -> bool:
         """Whether an instance that does not serve may simply be slow."""
         if condition.phase is Phase.FAILING or alloc.id in self._hanging:
             return False
@@ -232,7 +232,7 @@ class Assessor:
             return True
         return self._now_ns < condition.since_ns + self._rules.healthy_deadline_ns
 
-    def _spec(self, alloc: Allocation) -> TaskGroup:
+    def _spec(self, alloc: AllocOutline) -> TaskGroup:
         """The group in the version that the allocation runs."""
         if alloc.job_version == self._job.version:
             return self._group
@@ -240,14 +240,14 @@ class Assessor:
         return version.group(alloc.task_group) or self._group
 
 
-def governing_version(state: State, job: Job, alloc: Allocation) -> Job:
+def governing_version(state: State, job: Job, alloc: AllocOutline) -> Job:
     """The job, or the allocation's version of it if its group only runs until it has handed over its routes."""
     if job.running_group(alloc.task_group) is not None:
         return job
     return state.job_version(*job.key, alloc.job_version) or job
 
 
-def handing_over(state: State, job: Job, group: TaskGroup, allocs: Sequence[Allocation]) -> list[Allocation]:
+def handing_over[A: AllocOutline](state: State, job: Job, group: TaskGroup, allocs: Sequence[A]) -> list[A]:
     """The group's allocations that still have a route which the job has moved to another group."""
     older = {alloc.job_version for alloc in allocs} - {job.version}
     versions = filter(None, (state.job_version(*job.key, number) for number in older))
@@ -265,6 +265,6 @@ def is_outstanding(grant: Grant | None, alloc: Allocation, now_ns: int) -> bool:
     return grant is not None and not grant.is_expired(now_ns) and not grant.is_used(alloc)
 
 
-def _was_healthy_after(alloc: Allocation, time_ns: int) -> bool:
+def _was_healthy_after(alloc: AllocOutline, time_ns: int) -> bool:
     verdict = alloc.deployment_status
     return alloc.is_healthy and verdict is not None and verdict.timestamp_ns >= time_ns

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from daemon.health.deadlines import Deadlines
 from daemon.health.doubts import why_in_doubt
 from daemon.jobspec.cron import next_launch_ns
-from daemon.model.alloc import Allocation
+from daemon.model.alloc import AllocOutline
 from daemon.model.base import NS_PER_S
 from daemon.model.completion import did_its_work
 from daemon.model.enums import ClientStatus, EvalStatus, JobStatus
@@ -37,14 +37,14 @@ def is_unfinished(state: State, job: Job) -> bool:
     return any(_may_be_unfinished(job, alloc) and not did_its_work(alloc) for alloc in latest.values())
 
 
-def _may_be_unfinished(job: Job, alloc: Allocation) -> bool:
+def _may_be_unfinished(job: Job, alloc: AllocOutline) -> bool:
     if alloc.next_allocation or alloc.job_version != job.version:
         return False
     has_failed = alloc.client_status in (ClientStatus.FAILED, ClientStatus.LOST)
     return has_failed or alloc.desired_transition.migrate_disable_placement
 
 
-def stuck_allocations(state: State, job: Job, deadlines: Deadlines) -> list[Allocation]:
+def stuck_allocations(state: State, job: Job, deadlines: Deadlines) -> list[AllocOutline]:
     """Those that nothing observes, or whose main tasks have not started in time."""
     stuck = []
     for alloc in state.alloc_outlines(*job.key):
@@ -56,14 +56,14 @@ def stuck_allocations(state: State, job: Job, deadlines: Deadlines) -> list[Allo
         elif alloc.client_status is ClientStatus.RUNNING and len(group.tasks) == 1:
             continue
         elif deadlines.has_passed(alloc.create_time_ns + max(START_NS, _preparation_ns(alloc, group))):
-            states = (state.alloc(alloc.id) or alloc).task_states
+            states = state.whole_alloc(alloc).task_states
             main = (states.get(task.name) for task in group.tasks if task.lifecycle is None)
             if not all(task is not None and task.started_at_ns for task in main):
                 stuck.append(alloc)
     return stuck
 
 
-def _preparation_ns(alloc: Allocation, group: TaskGroup) -> int:
+def _preparation_ns(alloc: AllocOutline, group: TaskGroup) -> int:
     """A prestart task may do much of the work, and `max_run_duration` says how long that may take."""
     return group.max_run_duration_ns if alloc.client_status is ClientStatus.RUNNING else 0
 

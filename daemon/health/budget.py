@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 
-from daemon.model.alloc import Allocation
+from daemon.model.alloc import AllocOutline
 from daemon.model.disruption import Availability, GroupAvailability
 
 #: candidates stop in this order.
@@ -41,17 +41,17 @@ class Budget:
         self._instances = dict(group.instances)
         self.counts = Counter(self._instances.values())
 
-    def status(self, alloc: Allocation) -> Availability | None:
+    def status(self, alloc: AllocOutline) -> Availability | None:
         """The availability of an instance; None for an allocation that has ended or is a canary."""
         return self._instances.get(alloc.id)
 
-    def set_status(self, alloc: Allocation, status: Availability) -> None:
+    def set_status(self, alloc: AllocOutline, status: Availability) -> None:
         if (before := self.status(alloc)) is not None:
             self.counts[before] -= 1
             self.counts[status] += 1
             self._instances[alloc.id] = status
 
-    def remove(self, alloc: Allocation) -> None:
+    def remove(self, alloc: AllocOutline) -> None:
         """Forget an instance that ends without a replacement."""
         if (before := self._instances.pop(alloc.id, None)) is not None:
             self.counts[before] -= 1
@@ -66,19 +66,19 @@ class Budget:
         changing = (Availability.STOPPING, Availability.STARTING, Availability.SETTLING)
         return sum(self.counts[status] for status in changing)
 
-    def ordered(self, candidates: Iterable[Allocation]) -> list[Allocation]:
+    def ordered[A: AllocOutline](self, candidates: Iterable[A]) -> list[A]:
         """The least available first. Equal ones keep their order."""
         return sorted(candidates, key=lambda alloc: _RANK[self.status(alloc) or Availability.FAILING])
 
-    def reserve(
-        self, candidates: Iterable[Allocation], max_parallel: int, *, awaits_starts: bool = False
-    ) -> list[Allocation]:
+    def reserve[A: AllocOutline](
+        self, candidates: Iterable[A], max_parallel: int, *, awaits_starts: bool = False
+    ) -> list[A]:
         """Choose the candidates that may stop now, at most `max_parallel`. From then on they count as stopping.
 
         With `awaits_starts`, starting instances are left alone, and hold up the failing ones. That suits an operation
         that has no other way to pace itself, and that would only start the same again.
         """
-        chosen: list[Allocation] = []
+        chosen: list[A] = []
         for alloc in self.ordered(candidates):
             if len(chosen) >= max_parallel:
                 break
@@ -87,7 +87,7 @@ class Budget:
                 chosen.append(alloc)
         return chosen
 
-    def may_stop(self, alloc: Allocation, max_parallel: int, *, awaits_starts: bool = False) -> bool:
+    def may_stop(self, alloc: AllocOutline, max_parallel: int, *, awaits_starts: bool = False) -> bool:
         """Whether this one instance may stop now."""
         if max_parallel < self.wanted and self._is_last_of_route(alloc):
             return False
@@ -103,7 +103,7 @@ class Budget:
                 # an instance in transition may be about to serve, so it stops only if enough others are available
                 return not awaits_starts and self.spare(max_parallel) >= 0
 
-    def _is_last_of_route(self, alloc: Allocation) -> bool:
+    def _is_last_of_route(self, alloc: AllocOutline) -> bool:
         """Whether the instance serves a route that another group has yet to take over, and no available peer does."""
         if alloc.id not in self._handing_over or self.status(alloc) in (None, Availability.FAILING):
             return False

@@ -15,7 +15,7 @@ from daemon.health.doubts import why_in_doubt
 from daemon.health.migrations import running_migrations
 from daemon.health.vacancies import SETTLE_NS, waits_for_volume
 from daemon.model import absence
-from daemon.model.alloc import Allocation
+from daemon.model.alloc import Allocation, AllocOutline
 from daemon.model.base import NS_PER_S
 from daemon.model.completion import stays_complete
 from daemon.model.condition import Condition, Phase
@@ -40,7 +40,7 @@ class Census:
     #: allocations for which there is no room, except those that planned work still has time for.
     unplaced: int = 0
     #: the allocations that should serve, but do not.
-    failing: list[Allocation] = field(default_factory=list)
+    failing: list[AllocOutline] = field(default_factory=list)
 
     @property
     def missing(self) -> int:
@@ -83,8 +83,8 @@ class GroupCensus:
             return Census(wanted=group.count, available=group.count)
         return None
 
-    def by_allocations(self, allocs: list[Allocation]) -> Census:
-        """`allocs`: the outlines of all of the group's."""
+    def by_allocations(self, allocs: list[AllocOutline]) -> Census:
+        """`allocs`: all of the group's."""
         live = [alloc for alloc in allocs if not alloc.terminal and self._is_instance(alloc)]
         census = Census(unplaced=self.queued())
         self._count_live(census, live)
@@ -107,16 +107,16 @@ class GroupCensus:
 
     # ---- the allocations that exist ----
 
-    def _is_instance(self, alloc: Allocation) -> bool:
+    def _is_instance(self, alloc: AllocOutline) -> bool:
         if not self._is_system:
             return not alloc.is_canary
         # nothing can replace it, and its node has an alert of its own
         node = self._state.node(alloc.node_id)
         return node is not None and not node.lost
 
-    def _count_live(self, census: Census, live: list[Allocation]) -> None:
+    def _count_live(self, census: Census, live: list[AllocOutline]) -> None:
         assessor = Assessor(self._state, self._job, self._group, Purpose.HEALTH, self._deadlines.now_ns)
-        changing: list[Allocation] = []
+        changing: list[AllocOutline] = []
         for alloc in live:
             status = assessor.of(alloc)
             if why_in_doubt(self._state, alloc, self._group, self._deadlines):
@@ -136,7 +136,7 @@ class GroupCensus:
             else:
                 census.failing.append(alloc)
 
-    def _is_expected(self, alloc: Allocation, condition: Condition, *, is_group_down: bool) -> bool:
+    def _is_expected(self, alloc: AllocOutline, condition: Condition, *, is_group_down: bool) -> bool:
         """Whether an instance that is stopping or starting is within its deadlines."""
         deadlines_ns = [absence_deadline_ns(self._state, alloc, condition, self._group)]
         if condition.phase is Phase.STARTING:
@@ -145,12 +145,13 @@ class GroupCensus:
         deadlines_ns.append(absence.stalled_at_ns(alloc, condition, is_urgent=is_group_down))
         return not self._deadlines.has_passed(min(deadlines_ns))
 
-    def _has_time_to_move(self, alloc: Allocation) -> bool:
+    def _has_time_to_move(self, alloc: AllocOutline) -> bool:
         """It keeps serving while its drain or restart finds no room for it."""
         if not alloc.is_leaving:
             return False
         node = self._state.node(alloc.node_id)
-        since_ns = node.drain_strategy.started_at_ns if node and node.drain_strategy else alloc.modify_time_ns
+        drain = node.drain_strategy if node else None
+        since_ns = drain.started_at_ns if drain else self._state.whole_alloc(alloc).modify_time_ns
         return not self._deadlines.has_passed(since_ns + self._group.stop_limit_ns + self._start_limit_ns)
 
     # ---- those that do not ----
@@ -161,23 +162,26 @@ class GroupCensus:
         is_waiting = any(each.status in (EvalStatus.BLOCKED, EvalStatus.PENDING) for each in evals)
         return self._counters.queued if is_waiting else 0
 
-    def _vacated(self, allocs: list[Allocation], live: list[Allocation]) -> list[Allocation]:
+    def _vacated(self, allocs: list[AllocOutline], live: list[AllocOutline]) -> list[Allocation]:
         """The last allocation of each index, or of each node of a system group, that has no live one."""
         if not self._is_system and len(live) >= self._group.count:
             return []
-        ended = [self._whole(alloc) for alloc in allocs if alloc.terminal and self._is_instance(alloc)]
+        ended = [
+            self._state.whole_alloc(alloc) for alloc in allocs if alloc.terminal and self._is_instance(alloc)
+        ]
         if not ended:
             return []
         ended.sort(key=lambda alloc: alloc.create_index)
-        latest = {self._slot(alloc): alloc for alloc in ended}
-        for alloc in live:
-            latest.pop(self._slot(alloc), None)
         if self._is_system:
-            return [alloc for alloc in latest.values() if self._should_return(alloc)]
-        return [alloc for alloc in latest.values() if alloc.index < self._group.count]
-
-    def _slot(self, alloc: Allocation) -> str:
-        return alloc.node_id if self._is_system else alloc.name or self._whole(alloc).name
+            by_node = {alloc.node_id: alloc for alloc in ended}
+            occupied = {alloc.node_id for alloc in live}
+            vacated = (alloc for node_id, alloc in by_node.items() if node_id not in occupied)
+            return list(filter(self._should_return, vacated))
+        by_index = {alloc.index: alloc for alloc in ended}
+        taken = {self._state.whole_alloc(alloc).index for alloc in live}
+        return [
+            alloc for index, alloc in by_index.items() if index < self._group.count and index not in taken
+        ]
 
     def _should_return(self, alloc: Allocation) -> bool:
         """Whether the node of a system group's allocation is still meant to run one."""
@@ -231,6 +235,3 @@ class GroupCensus:
         if running_migrations(self._state, self._job, self._deadlines.now_ns):
             return self._deadlines.now_ns
         return deployment.modify_time_ns
-
-    def _whole(self, outline: Allocation) -> Allocation:
-        return self._state.alloc(outline.id) or outline

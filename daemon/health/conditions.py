@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from daemon.model.absence import excused_until_ns, start_limit_ns
-from daemon.model.alloc import Allocation
+from daemon.model.alloc import Allocation, AllocOutline
 from daemon.model.condition import Condition, Phase
 from daemon.model.job import TaskGroup
 from daemon.model.older import conditions as older
@@ -11,18 +11,18 @@ from daemon.model.stops import StopReason
 from daemon.state.state import State
 
 
-def condition_of(state: State, alloc: Allocation, group: TaskGroup) -> Condition:
-    """An outline of the allocation is enough. `group`: in the version that it runs."""
+def condition_of(state: State, alloc: AllocOutline, group: TaskGroup) -> Condition:
+    """`group`: in the version that it runs."""
     if alloc.condition is not None:
         return alloc.condition
     # reading the task states of a large group would be slow, and nearly all of them say nothing more
     is_plain = alloc.is_healthy and not group.has_checks and not alloc.awaits_probe
     if is_plain and alloc.id not in state.restarted((alloc.namespace, alloc.job_id)):
         return Condition(phase=Phase.READY, since_ns=alloc.create_time_ns, has_been_ready=True)
-    return older.condition_of(state.alloc(alloc.id) or alloc, group, state.services.of_alloc(alloc.id))
+    return older.condition_of(state.whole_alloc(alloc), group, state.services.of_alloc(alloc.id))
 
 
-def absence_deadline_ns(state: State, alloc: Allocation, condition: Condition, group: TaskGroup) -> int:
+def absence_deadline_ns(state: State, alloc: AllocOutline, condition: Condition, group: TaskGroup) -> int:
     """Until when planned work excuses an allocation that is stopping or starting; 0: it does not."""
     if deadline_ns := excused_until_ns(alloc, condition, group):
         return deadline_ns

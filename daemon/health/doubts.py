@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from daemon.health.deadlines import Deadlines
-from daemon.model.alloc import Allocation
+from daemon.model.alloc import AllocOutline
 from daemon.model.base import NS_PER_S
 from daemon.model.job import TaskGroup
 from daemon.model.node import (
@@ -48,7 +48,7 @@ def is_doubtful(state: State, node: Node) -> bool:
     )
 
 
-def why_in_doubt(state: State, alloc: Allocation, group: TaskGroup, deadlines: Deadlines) -> str:
+def why_in_doubt(state: State, alloc: AllocOutline, group: TaskGroup, deadlines: Deadlines) -> str:
     """The end of a sentence about it; "" if its tasks are being watched, and nothing keeps their clients away."""
     node = state.node(alloc.node_id)
     if node is None:
@@ -68,15 +68,15 @@ def why_in_doubt(state: State, alloc: Allocation, group: TaskGroup, deadlines: D
     if MESH_PROBLEM in node.attributes and group.connects:
         return f"on node {node.name}, {node.attributes[MESH_PROBLEM]}"
     if lost := node.attributes.get(LOST_ADDRESSES):
-        for port in (state.alloc(alloc.id) or alloc).allocated_resources.shared.ports:
+        for port in state.whole_alloc(alloc).allocated_resources.shared.ports:
             if port.host_ip in lost.split(","):
                 return f"node {node.name} no longer has the address {port.host_ip} of its ports"
     return _unwritable_volume(state, node, alloc, group) if group.volumes else ""
 
 
-def _unwritable_volume(state: State, node: Node, alloc: Allocation, group: TaskGroup) -> str:
+def _unwritable_volume(state: State, node: Node, alloc: AllocOutline, group: TaskGroup) -> str:
     for request in group.volumes.values():
-        name = source_of(request, (state.alloc(alloc.id) or alloc).index if request.per_alloc else 0)
+        name = source_of(request, state.whole_alloc(alloc).index if request.per_alloc else 0)
         static = node.host_volumes.get(name)
         dynamic = state.table("volumes").get((alloc.namespace, name, node.id))
         path = dynamic.host_path if dynamic else ""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from daemon.health.availability import Assessor, Purpose
 from daemon.jobspec.updates import leaves_alone
-from daemon.model.alloc import Allocation
+from daemon.model.alloc import AllocOutline
 from daemon.model.disruption import Availability
 from daemon.model.enums import ClientStatus
 from daemon.model.job import Job, TaskGroup
@@ -44,7 +44,7 @@ def needed_by_change(current: Job, changed: Job) -> set[str]:
     return {dependency.group for dependency in dependencies if dependency.job in ("", changed.id)}
 
 
-def _instances(state: State, job: Job, group: TaskGroup) -> list[Allocation]:
+def _instances(state: State, job: Job, group: TaskGroup) -> list[AllocOutline]:
     """The allocations that run, or have failed and are not replaced."""
     allocs = (alloc for alloc in state.alloc_outlines(*job.key) if alloc.task_group == group.name)
     wanted = (alloc for alloc in allocs if not (alloc.server_terminal or alloc.next_allocation))
@@ -59,7 +59,7 @@ def _is_being_released(state: State, job: Job, group: TaskGroup) -> bool:
     return not leaves_alone(newest_stable(state.job_versions(*job.key)), job, group.name)
 
 
-def _is_failing(assessor: Assessor, alloc: Allocation) -> bool:
+def _is_failing(assessor: Assessor, alloc: AllocOutline) -> bool:
     """Also between two crashes."""
     if alloc.client_status is ClientStatus.FAILED:
         return True

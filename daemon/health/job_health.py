@@ -20,7 +20,7 @@ from daemon.health.crash_loops import FAILURES, PERIOD_MINUTES, looping_instance
 from daemon.health.deadlines import Deadlines
 from daemon.health.migrations import running_migrations
 from daemon.model.absence import start_limit_ns
-from daemon.model.alloc import Allocation
+from daemon.model.alloc import AllocOutline
 from daemon.model.base import NS_PER_S
 from daemon.model.deployment import Deployment
 from daemon.model.enums import (
@@ -157,7 +157,7 @@ def _of_service(state: State, job: Job, deadlines: Deadlines, trusts_counters: b
 
 def _censuses(state: State, job: Job, deadlines: Deadlines, trusts_counters: bool) -> dict[str, Census]:
     groups = {}
-    allocs: defaultdict[str, list[Allocation]] = defaultdict(list)
+    allocs: defaultdict[str, list[AllocOutline]] = defaultdict(list)
     for group in job.task_groups:
         taker = GroupCensus(state, job, group, deadlines)
         if group.once:

@@ -40,7 +40,7 @@ def running_migrations(state: State, job: Job, now_ns: int) -> list[Migration]:
         group = version.group(outline.task_group) if version is not None else None
         if version is None or group is None or not group.once or outline.terminal:
             continue
-        alloc = state.alloc(outline.id) or outline
+        alloc = state.whole_alloc(outline)
         node = state.node(alloc.node_id)
         if (
             node is not None

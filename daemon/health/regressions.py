@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from daemon.health.availability import Assessor, Purpose
 from daemon.health.conditions import is_paused
-from daemon.model.alloc import Allocation
+from daemon.model.alloc import Allocation, AllocOutline
 from daemon.model.deployment import Deployment
 from daemon.model.disruption import BUDGET_SINCE, Availability
 from daemon.model.job import Job, TaskGroup
@@ -38,7 +38,7 @@ def regressions(state: State, deployment: Deployment, now_ns: int) -> list[Regre
     job = state.job_version(deployment.namespace, deployment.job_id, deployment.job_version)
     if job is None or state.feature_level < BUDGET_SINCE:
         return []
-    counted: defaultdict[str, list[Allocation]] = defaultdict(list)
+    counted: defaultdict[str, list[AllocOutline]] = defaultdict(list)
     for alloc in state.alloc_outlines(*job.key):
         # the replacement of a drained allocation can complete the counters in place of an unhealthy one
         is_judged = alloc.is_healthy or alloc.is_unhealthy
@@ -60,9 +60,9 @@ def regressions(state: State, deployment: Deployment, now_ns: int) -> list[Regre
     return found
 
 
-def unavailable_allocs(
-    state: State, job: Job, group: TaskGroup, allocs: list[Allocation], now_ns: int
-) -> list[Allocation]:
+def unavailable_allocs[A: AllocOutline](
+    state: State, job: Job, group: TaskGroup, allocs: list[A], now_ns: int
+) -> list[A]:
     """The live allocations that do not meet the conditions of the `update` block now."""
     health_check = (group.update or UpdateStrategy()).health_check
     # the availability of a routed group always includes its checks

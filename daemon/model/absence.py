@@ -1,6 +1,6 @@
 """For how long an instance that is not ready may be absent before it counts as missing. Pure."""
 
-from daemon.model.alloc import Allocation
+from daemon.model.alloc import AllocOutline
 from daemon.model.base import NS_PER_S
 from daemon.model.condition import NEVER_NS, Cause, Condition
 from daemon.model.health import slowest_rules
@@ -19,7 +19,7 @@ def absence_limit_ns(group: TaskGroup) -> int:
     return max(group.stop_limit_ns, start_limit_ns(group))
 
 
-def excused_until_ns(alloc: Allocation, condition: Condition, group: TaskGroup) -> int:
+def excused_until_ns(alloc: AllocOutline, condition: Condition, group: TaskGroup) -> int:
     """The recorded deadline of an allocation that is stopping or starting; 0: nothing has planned its absence."""
     if condition.has_been_ready:
         return condition.stop.until_ns if condition.stop is not None else 0
@@ -30,7 +30,7 @@ def excused_until_ns(alloc: Allocation, condition: Condition, group: TaskGroup) 
     return alloc.predecessor_stop.until_ns if alloc.predecessor_stop is not None else 0
 
 
-def stalled_at_ns(alloc: Allocation, condition: Condition, *, is_urgent: bool) -> int:
+def stalled_at_ns(alloc: AllocOutline, condition: Condition, *, is_urgent: bool) -> int:
     """From when on something is known to be wrong with its start. `is_urgent`: being slower than usual suffices."""
     times_ns = [NEVER_NS]
     # the first instance of a job may be waiting for another job to be deployed
@@ -43,14 +43,14 @@ def stalled_at_ns(alloc: Allocation, condition: Condition, *, is_urgent: bool) -
     return min(times_ns)
 
 
-def usual_start_ns(alloc: Allocation, condition: Condition) -> int | None:
+def usual_start_ns(alloc: AllocOutline, condition: Condition) -> int | None:
     """The quickest start of the instance in this version, so that one slow start does not excuse the next."""
     inherited_ns = alloc.predecessor_stop.usual_start_ns if alloc.predecessor_stop is not None else None
     durations = (condition.usual_start_ns, inherited_ns)
     return min((duration for duration in durations if duration is not None), default=None)
 
 
-def started_at_ns(alloc: Allocation, condition: Condition) -> int:
+def started_at_ns(alloc: AllocOutline, condition: Condition) -> int:
     """When the first attempt to fill the instance's present gap was launched; 0: none was."""
     if alloc.predecessor_stop is None or condition.has_been_ready:
         return condition.started_at_ns

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any
 
-from daemon.model.alloc import Allocation, AllocBlock, AllocHealth
+from daemon.model.alloc import Allocation, AllocBlock, AllocHealth, AllocOutline
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.base import decode
 from daemon.model.deployment import Deployment
@@ -455,9 +455,15 @@ class State:
         """What nodes have reported about a job, without creating its allocations."""
         return self._tables.allocs.reports(key)
 
-    def alloc_outlines(self, namespace: str, job_id: str) -> Iterator[Allocation]:
-        """A job's allocations. Of what nodes report, use only status, condition and health; and no names or ports."""
+    def alloc_outlines(self, namespace: str, job_id: str) -> Iterator[AllocOutline]:
+        """A job's allocations, several times faster than by `allocs_by_job`."""
         return self._tables.allocs.outlines((namespace, job_id))
+
+    def whole_alloc(self, outline: AllocOutline) -> Allocation:
+        """The allocation with all its fields. The outline must be of the state as it is now."""
+        alloc = self._tables.allocs.get(outline.id)
+        assert alloc is not None, f"the outline of {outline.id} is outdated"
+        return alloc
 
     def allocs_by_node(self, node_id: str) -> Iterator[Allocation]:
         """A node's allocations, ended ones too."""

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from daemon.health.availability import Assessor, Purpose
 from daemon.health.budget import Budget
-from daemon.model.alloc import Allocation
+from daemon.model.alloc import AllocOutline
 from daemon.model.disruption import Availability
 from daemon.model.enums import JobType
 from daemon.model.health import migrate_rules
@@ -24,13 +24,13 @@ class Movable(NamedTuple):
     """`at_once` of these allocations may begin to move now. `reason`: why the others of the group stay."""
 
     reason: str
-    allocs: tuple[Allocation, ...] = ()
+    allocs: tuple[AllocOutline, ...] = ()
     at_once: int = 0
 
 
-def live_by_group(state: State, job: Job) -> dict[str, list[Allocation]]:
-    """The outlines of a job's allocations that shall run."""
-    found: defaultdict[str, list[Allocation]] = defaultdict(list)
+def live_by_group(state: State, job: Job) -> dict[str, list[AllocOutline]]:
+    """A job's allocations that shall run."""
+    found: defaultdict[str, list[AllocOutline]] = defaultdict(list)
     for alloc in state.alloc_outlines(*job.key):
         if not alloc.terminal:
             found[alloc.task_group].append(alloc)
@@ -40,7 +40,7 @@ def live_by_group(state: State, job: Job) -> dict[str, list[Allocation]]:
 def movable(
     state: State,
     job: Job,
-    live: list[Allocation],
+    live: list[AllocOutline],
     now_ns: int,
     *,
     is_automatic: bool,

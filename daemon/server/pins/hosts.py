@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from daemon.api.pins import ImageHost, TaskImage
 from daemon.fleet.fleet import Fleet
-from daemon.model.alloc import Allocation
+from daemon.model.alloc import AllocOutline
 from daemon.model.enums import ClientStatus, NodeStatus
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.node import Node
@@ -93,7 +93,7 @@ class Hosts:
         last = [alloc.node_id for alloc in self._allocs[:1] if self._job.colocate]
         return [node for node in nodes if node.id in last] or nodes
 
-    def _running(self, group: TaskGroup) -> list[Allocation]:
+    def _running(self, group: TaskGroup) -> list[AllocOutline]:
         return [
             alloc
             for alloc in self._allocs
@@ -133,7 +133,7 @@ class Hosts:
         return same and replace(same, was_running=False)
 
 
-def _runs(alloc: Allocation) -> bool:
+def _runs(alloc: AllocOutline) -> bool:
     return alloc.client_status is ClientStatus.RUNNING and not alloc.terminal
 
 

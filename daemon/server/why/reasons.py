@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from daemon.api.jobs import GroupWhy
 from daemon.fleet.deltas import DISK_FULL, STATE_WORDS, state_of
-from daemon.model.alloc import Allocation
+from daemon.model.alloc import Allocation, AllocOutline
 from daemon.model.base import NS_PER_S
 from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, JobStatus
@@ -38,7 +38,7 @@ from plugins.durations import format_duration
 UNHEALTHY_MAX = 3
 
 
-def is_behind(job: Job, allocs: Iterable[Allocation], group: str = "") -> bool:
+def is_behind(job: Job, allocs: Iterable[AllocOutline], group: str = "") -> bool:
     """True when allocations of an older version run, in one group or in any."""
     return not job.stop and any(
         not alloc.terminal and alloc.job_version != job.version and group in ("", alloc.task_group)

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
-from daemon.model.alloc import Allocation, AllocBlock, AllocHealth
+from daemon.model.alloc import Allocation, AllocBlock, AllocHealth, AllocOutline
 from daemon.model.enums import CLIENT_TERMINAL, ClientStatus
 from daemon.state.allocs.block_ids import BlockIds
 from daemon.state.allocs.node_codes import NodeCodes
@@ -116,7 +116,7 @@ class AllocTable:
         if found is not None:
             yield from self._of(found.blocks, found.rows, brief)
 
-    def outlines(self, key: JobKey) -> Iterator[Allocation]:
+    def outlines(self, key: JobKey) -> Iterator[AllocOutline]:
         """Like `by_job`, but several times faster; see `State.alloc_outlines`."""
         found = self._jobs.get(key) or JobAllocs()
         for entry in map(self._block, found.blocks):

@@ -10,8 +10,8 @@ from daemon.state.state import State
 
 def with_deadlines_after_outages(state: State, row: Deployment) -> Deployment:
     """A group has no progress deadline while it waits for such a node, and a new one when that returns."""
-    allocs = sorted(state.alloc_outlines(row.namespace, row.job_id), key=lambda alloc: alloc.create_index)
-    newest = {alloc.name: alloc for alloc in allocs}
+    allocs = state.allocs_by_job(row.namespace, row.job_id, brief=True)
+    newest = {alloc.name: alloc for alloc in sorted(allocs, key=lambda alloc: alloc.create_index)}
     groups = dict(row.task_groups)
     for alloc in newest.values():
         progress = groups.get(alloc.task_group)

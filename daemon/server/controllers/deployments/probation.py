@@ -17,7 +17,7 @@ from daemon.health.conditions import condition_of
 from daemon.health.deadlines import Deadlines
 from daemon.health.doubts import why_in_doubt
 from daemon.jobspec.updates import leaves_alone
-from daemon.model.alloc import Allocation
+from daemon.model.alloc import Allocation, AllocOutline
 from daemon.model.condition import Phase
 from daemon.model.deployment import Deployment
 from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus
@@ -53,8 +53,8 @@ class Release:
         )
 
     @cached_property
-    def outlines(self) -> list[Allocation]:
-        """The outlines of all allocations of the job."""
+    def outlines(self) -> list[AllocOutline]:
+        """Of all allocations of the job."""
         return list(self._state.alloc_outlines(*self.job.key))
 
     def failure(self) -> Fail | None:
@@ -96,7 +96,7 @@ class Release:
         if not all(self._is_ready(needed, began_ns) for needed in self._unchanged_dependencies(group)):
             return ""
         observed = (
-            self._state.alloc(alloc.id) or alloc for alloc in troubled if not self._is_in_doubt(alloc, group)
+            self._state.whole_alloc(alloc) for alloc in troubled if not self._is_in_doubt(alloc, group)
         )
         crashes: Counter[str] = Counter()
         for alloc in sorted(observed, key=lambda alloc: (alloc.create_index, alloc.name)):
@@ -114,7 +114,7 @@ class Release:
                 return f"{where} is unhealthy: {condition.trial.failed_check}"
         return ""
 
-    def _has_trouble(self, alloc: Allocation) -> bool:
+    def _has_trouble(self, alloc: AllocOutline) -> bool:
         """Whether it belongs to the release, and its node has something to report about that time."""
         trial = alloc.condition.trial if alloc.condition is not None else None
         if (
@@ -160,12 +160,12 @@ class Release:
 
     # ---- who is to blame ----
 
-    def _of(self, group: TaskGroup) -> list[Allocation]:
+    def _of(self, group: TaskGroup) -> list[AllocOutline]:
         return self._by_group.get(group.name, [])
 
     @cached_property
-    def _by_group(self) -> dict[str, list[Allocation]]:
-        by_group: dict[str, list[Allocation]] = {}
+    def _by_group(self) -> dict[str, list[AllocOutline]]:
+        by_group: dict[str, list[AllocOutline]] = {}
         for alloc in self.outlines:
             by_group.setdefault(alloc.task_group, []).append(alloc)
         return by_group
@@ -173,7 +173,7 @@ class Release:
     def _has_changed(self, group: TaskGroup) -> bool:
         return not leaves_alone(self.fallback, self.job, group.name)
 
-    def _is_in_doubt(self, alloc: Allocation, group: TaskGroup) -> bool:
+    def _is_in_doubt(self, alloc: AllocOutline, group: TaskGroup) -> bool:
         return bool(why_in_doubt(self._state, alloc, group, Deadlines(self._now_ns)))
 
     def _unchanged_dependencies(self, group: TaskGroup) -> list[TaskGroup]:

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from daemon.health.availability import Purpose, group_availability
 from daemon.health.budget import Budget
 from daemon.health.regressions import regressions
-from daemon.model.alloc import Allocation
+from daemon.model.alloc import AllocOutline
 from daemon.model.disruption import Disruption
 from daemon.model.enums import DeploymentStatus
 from daemon.model.job import Job
@@ -103,7 +103,7 @@ def _moving_volume(state: State, job: Job) -> str:
     return ""
 
 
-def restarting_agent(state: State, alloc: Allocation) -> str:
+def restarting_agent(state: State, alloc: AllocOutline) -> str:
     """The name of the allocation's node, while that can take no orders because its agent restarts."""
     return state.restarting_nodes.get(alloc.node_id, "")
 

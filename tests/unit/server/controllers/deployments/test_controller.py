@@ -21,6 +21,7 @@ from daemon.model.tasks import EventType, TaskEvent, TaskState
 from daemon.server.controllers.deployments.controller import RESYNC_S, DeploymentController
 from daemon.state.commands import DeploymentStatusUpdate
 from tests.support.serverkit import Kit, make_job
+from tests.support.servicekit import new_node
 
 FAST = {"min_healthy_time_ns": 0, "healthy_deadline_ns": 5 * NS_PER_S, "progress_deadline_ns": 60 * NS_PER_S}
 
@@ -331,3 +332,14 @@ async def test_a_new_leader_evaluates_only_what_the_old_one_has_missed(kit, monk
     await successor.reconcile()
     assert bool(seen) == bool(missed)
     assert state.alloc(second.id).desired_transition.reschedule == (missed == ClientStatus.FAILED)
+
+
+@pytest.mark.parametrize("count", [1, 3])
+async def test_a_release_with_probation_fails_at_its_deadline_if_an_instance_stays_pending(kit, count):
+    node = await new_node(kit)
+    await kit.run_and_settle(web(count=count, probation_ns=60 * NS_PER_S, progress_deadline_ns=6 * NS_PER_S))
+    for alloc in kit.live("web"):
+        await kit.report(node, alloc, ClientStatus.PENDING)
+    await asyncio.sleep(6)
+    row = await reached(kit, DeploymentStatus.FAILED, 0)
+    assert "no progress within its progress_deadline" in row.status_description
