@@ -6,11 +6,11 @@ import os
 import re
 import shutil
 import sys
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from importlib.metadata import Distribution, PathDistribution
 from pathlib import Path
 
-from daemon.cli.installer.rules import is_portable
+from daemon.cli.installer.rules import foreign_module
 from plugins import packages as plugin_packages
 from plugins.damage import damage, wrong_libraries
 
@@ -20,7 +20,11 @@ _SITE = "lib/python3.*/site-packages"
 def installed(home: Path) -> dict[str, Distribution]:
     """The packages of a Python environment, by their normalized names."""
     found = (PathDistribution(path.parent) for path in sorted(home.glob(f"{_SITE}/*.dist-info/METADATA")))
-    return {re.sub(r"[-_.]+", "-", each.name).lower(): each for each in found}
+    return {_normalized(each.name): each for each in found}
+
+
+def _normalized(name: str) -> str:
+    return re.sub(r"[-_.]+", "-", name).lower()
 
 
 def plugins(home: Path) -> set[str]:
@@ -32,10 +36,13 @@ def plugins(home: Path) -> set[str]:
 
 def carry_plugin_folders(old: Path, new: Path) -> Iterator[str]:
     root = plugin_packages.root_of(new)
+    present = plugin_packages.installed(new)
     for folder, manifest in plugin_packages.installed(old).items():
         target = root / folder.name
         theirs, ours = folder / plugin_packages.MANIFEST, target / plugin_packages.MANIFEST
-        if ours.exists() and ours.stat().st_mtime_ns >= theirs.stat().st_mtime_ns:
+        is_up_to_date = ours.exists() and ours.stat().st_mtime_ns >= theirs.stat().st_mtime_ns
+        is_other_build = present.get(target) == manifest and _foreign_module_in(folder)
+        if is_up_to_date or is_other_build:
             yield f"Kept {folder.name}, which {new} already has"
             continue
         partial = root / ".work"
@@ -44,6 +51,38 @@ def carry_plugin_folders(old: Path, new: Path) -> Iterator[str]:
         shutil.rmtree(target, ignore_errors=True)
         partial.rename(target)
         yield f"Carried over {folder.name} {manifest.version}"
+
+
+def _foreign_module_in(folder: Path) -> str | None:
+    files = sorted(str(path.relative_to(folder)) for path in folder.rglob("*.so"))
+    return foreign_module(files, sys.implementation.cache_tag)
+
+
+def incomplete_plugins(old: Path, new: Path, bundled: Collection[str]) -> dict[str, str]:
+    """The plugins that lack a library in `new`, with the reasons. They may load, and fail only when they import it."""
+    reasons = {}
+    added = {name: package for name, package in installed(old).items() if name not in bundled}
+    left_behind = added.keys() - installed(new).keys()
+    for name, package in added.items():
+        for point in package.entry_points.select(group="encamp.plugins"):
+            if missing := _needed_by(name, added) & left_behind:
+                reasons[point.name] = f"its library {min(missing)} was not carried over"
+    # a folder takes the place of a package of pip
+    for folder, manifest in plugin_packages.installed(new).items():
+        module = _foreign_module_in(folder)
+        for name in manifest.points:
+            reasons[name] = f"{module} is compiled for another Python" if module else ""
+    return {name: reason for name, reason in reasons.items() if reason}
+
+
+def _needed_by(name: str, among: Mapping[str, Distribution]) -> set[str]:
+    """A package, and all that it requires, directly or not, with any extra."""
+    needed, waiting = set(), [name]
+    while waiting:
+        if (each := waiting.pop()) in among and each not in needed:
+            needed.add(each)
+            waiting += [_normalized(re.split(r"[^\w.-]", line)[0]) for line in among[each].requires or ()]
+    return needed
 
 
 def _use_python(script: Path, old: Path, new: Path) -> None:
@@ -63,7 +102,7 @@ def carry_over(old: Path, new: Path, bundled: Collection[str]) -> Iterator[str]:
             yield f"Kept {name} {present[name].version}, which {new} already has"
             continue
         files = [str(each) for each in package.files or () if "__pycache__" not in each.parts]
-        if files and is_portable(files, sys.implementation.cache_tag):
+        if files and not foreign_module(files, sys.implementation.cache_tag):
             if name in present:
                 _remove(present[name], new)
             _copy(package, files, old, new)

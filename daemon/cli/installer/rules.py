@@ -54,9 +54,10 @@ def rollback_risk(old: Release, new: Release) -> str:
     return "its data formats are unknown" if old.formats is None else downgrade_risk(new, old)
 
 
-def is_portable(files: Iterable[str], cache_tag: str) -> bool:
-    """Whether none of a package's files is compiled for another Python than that of `cache_tag`."""
-    return all(tag == cache_tag for name in files for tag in re.findall(r"\.(cpython-\w+)-[\w-]+\.so$", name))
+def foreign_module(files: Iterable[str], cache_tag: str) -> str | None:
+    """The first of a package's files that is compiled for another Python than that of `cache_tag`."""
+    matches = (re.fullmatch(r".*\.(cpython-\w+)-[\w-]+\.so", name) for name in files)
+    return next((match[0] for match in matches if match and match[1] != cache_tag), None)
 
 
 class Unit(msgspec.Struct, frozen=True):

@@ -58,7 +58,8 @@ class Installer:
 
     def _prepare(self, old: Installed, new: Installed) -> None:
         """Carry packages over, and find the failures that can be known while the old agent still runs."""
-        for message in packages.carry_over(old.home, new.home, old.release.bundled + new.release.bundled):
+        bundled = old.release.bundled + new.release.bundled
+        for message in packages.carry_over(old.home, new.home, bundled):
             echo(message)
         earlier = self.versions.previous()
         # 0.4 has not taken them along, if the operator has gone back to it
@@ -68,11 +69,15 @@ class Installer:
         if self.force:
             return
         unchanged = f"encamp {old.release.version} stays in use"
-        if broken := _lost_plugins(old, new):
+        broken = dict.fromkeys(_lost_plugins(old, new), "it does not load")
+        broken |= packages.incomplete_plugins(old.home, new.home, bundled)
+        if broken:
+            reasons = "".join(f"  {name}: {reason}\n" for name, reason in sorted(broken.items()))
             raise Conflict(
-                f"the new version cannot load these plugins: {', '.join(sorted(broken))}; {unchanged}. Install them "
-                f"with `{new.command} plugin install PACKAGE`, check them with `{new.command} plugin "
-                "doctor`, and run this command again. -force upgrades without them"
+                f"these plugins would not work in the new version, so {unchanged}:\n{reasons}"
+                "Install each again from its folder, wheel or package index, and then repeat this command:\n"
+                f"  {new.command} plugin install PACKAGE\n"
+                "-force upgrades even if they do not work"
             )
         # also if the old version rejects it: its agent may have started before the mistake was made
         if self._owns_service() and (errors := _configuration_errors(new)):

@@ -3,6 +3,7 @@
 import os
 import shutil
 import subprocess
+import sys
 
 import pytest
 
@@ -12,7 +13,9 @@ from daemon.cli.installer.steps import Installer
 from daemon.cli.installer.versions import Versions
 from daemon.model.errors import EncampError
 
-SITE = "lib/python3.13/site-packages"
+SITE = "lib/python3.15/site-packages"
+#: a module that only another Python can import.
+FOREIGN = "fast.cpython-313-x86_64-linux-gnu.so"
 PYTHON = """#!/bin/sh
 case "$*" in
   *" plugin list "*) echo '[{"Name": "good", "Drivers": ["good"]},
@@ -77,10 +80,12 @@ def machine(tmp_path):
     return machine
 
 
-def add_package(home, name, *files, is_plugin=False):
+def add_package(home, name, *files, is_plugin=False, requires=()):
     info = f"{name}-1.dist-info"
     texts = dict.fromkeys(files, f"#!{home}/bin/python3\n") | {
-        f"{info}/METADATA": f"Name: {name}\nVersion: 1\n"
+        f"{info}/METADATA": "\n".join(
+            [f"Name: {name}", "Version: 1", *map("Requires-Dist: {}".format, requires)]
+        )
     }
     if is_plugin:
         texts[f"{info}/entry_points.txt"] = f"[encamp.plugins]\n{name} = {name}\n"
@@ -89,6 +94,16 @@ def add_package(home, name, *files, is_plugin=False):
     for path, text in texts.items():
         (home / SITE / path).write_text(text)
         (home / SITE / path).chmod(0o600)
+
+
+def add_plugin_folder(home, *files):
+    """As `encamp plugin install` leaves the package of the plugin `good`."""
+    folder = home / "share/encamp/plugins/encamp-good"
+    shutil.rmtree(folder, ignore_errors=True)
+    (folder / "library").mkdir(parents=True)
+    for name in files:
+        (folder / "library" / name).touch()
+    (folder / "encamp-plugin.json").write_text('{"version": "1", "points": {"good": "good"}}')
 
 
 def test_only_unused_versions_are_removed(machine):
@@ -193,8 +208,47 @@ def test_added_packages_are_carried_over(machine):
 
 def test_a_plugin_that_does_not_load_stops_the_upgrade(machine):
     add_package(machine.prefix / "versions/1", "bad", is_plugin=True)
-    machine.fails("cannot load these plugins: bad", "2")
+    machine.fails("bad: it does not load", "2")
     assert (machine.current, machine.calls) == ("1", [])
+
+
+def test_a_plugin_that_loads_but_cannot_import_its_library_stops_the_upgrade_until_it_is_reinstalled(machine):
+    old, new = machine.prefix / "versions/1", machine.prefix / "versions/2"
+    add_plugin_folder(old, FOREIGN)
+    for _ in range(2):
+        machine.fails(f"(?s)good: library/{FOREIGN} is compiled.*{new}/bin/encamp plugin install", "2")
+    assert (machine.current, machine.calls) == ("1", [])
+    add_plugin_folder(new, "fast.abi3.so", f"fast.{sys.implementation.cache_tag}-x86_64-linux-gnu.so")
+    machine.install("2")
+    assert machine.current == "2"
+
+
+def test_going_back_keeps_the_plugin_that_is_compiled_for_that_version(machine):
+    old, new = machine.prefix / "versions/1", machine.prefix / "versions/2"
+    add_plugin_folder(old, "fast.abi3.so")
+    os.utime(next(old.rglob("encamp-plugin.json")), (1, 1))
+    machine.install("2")
+    add_plugin_folder(new, FOREIGN)
+    machine.install("1", force=True)
+    assert [path.name for path in old.rglob("*.so")] == ["fast.abi3.so"]
+
+
+def test_a_plugin_of_pip_whose_library_stays_behind_stops_the_upgrade_until_it_is_reinstalled(machine):
+    old = machine.prefix / "versions/1"
+    add_package(old, "good", "good.py", is_plugin=True, requires=["Wrapper[binary]>=1"])
+    add_package(old, "wrapper", "wrapper.py", requires=["good", 'wrapper.binary; extra == "binary"'])
+    add_package(old, "wrapper_binary", FOREIGN)
+    machine.fails("good: its library wrapper-binary was not carried over", "2")
+    add_plugin_folder(machine.prefix / "versions/2")
+    machine.install("2")
+
+
+def test_what_only_the_libraries_of_encamp_needed_does_not_stop_the_upgrade(machine):
+    old = machine.prefix / "versions/1"
+    add_package(old, "good", "good.py", is_plugin=True, requires=["bundled"])
+    add_package(old, "bundled", "bundled.py", requires=["backport"])
+    add_package(old, "backport", FOREIGN)
+    machine.install("2")
 
 
 def test_a_plugin_that_provided_nothing_before_does_not_stop_the_upgrade(machine, capsys):
@@ -210,7 +264,7 @@ def test_a_plugin_that_provided_nothing_before_does_not_stop_the_upgrade(machine
 def test_a_plugin_that_may_have_provided_something_stops_the_upgrade(machine, script):
     add_package(machine.prefix / "versions/1", "empty", is_plugin=True)
     (machine.prefix / "versions/1/bin/python").write_text(script)
-    machine.fails("cannot load these plugins: empty", "2")
+    machine.fails("empty: it does not load", "2")
 
 
 def test_there_is_no_rollback_to_a_virtual_environment(tmp_path):
