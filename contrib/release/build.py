@@ -22,7 +22,7 @@ from tests.support.wheels import copy_checkout
 
 #: dependencies of Python that only compilers, windows and its interactive prompt need; and GCC's runtime, which
 #: every distribution has.
-LEFT_OUT = ("ld_impl", "tk", "readline", "ncurses", "libpython", "libgcc", "libgomp", "_openmp_mutex")
+LEFT_OUT = ("ld_impl", "tk", "libedit", "ncurses", "libpython", "libgcc", "libgomp", "_openmp_mutex")
 _UNUSED = (
     *("compiler_compat", "etc", "man", "share/man", "share/doc", "share/info", "ssl/certs", "**/__pycache__"),
     *("lib/*.a", "lib/cmake", "lib/pkgconfig", "lib/libpython*", "lib/python3.1"),
@@ -73,20 +73,32 @@ def build_tree(wheel: Path, cache: Path, work: Path) -> Path:
     install(conda)
     bundled = _copy_environment(conda, tree)
     site = next(tree.glob("lib/python3.??/site-packages"))
-    pip, wanted = (conda / "bin/python", "-I", *_PIP), (f"{wheel}[nvidia]", "--find-links", cache / "wheels")
+    pip, wanted = (
+        (conda / "bin/python", "-I", *_PIP),
+        (f"{wheel}[nvidia,batch]", "--find-links", cache / "wheels"),
+    )
     # --platform accepts only wheels, so dependencies that are published as source are built first
     _run(*pip, "wheel", "--wheel-dir", cache / "wheels", *wanted)
     tags = ["2014", *(f"_2_{minor}" for minor in range(17, GLIBC + 1))]
     platforms = [f"--platform=manylinux{tag}_{MACHINE}" for tag in tags]
     _run(*pip, "install", "--no-compile", "--only-binary=:all:", *platforms, "--target", site, *wanted)
+    bundled += components.in_site_packages(site)
+    _keep_uv_as_program(site, tree)
     for pattern in _UNUSED:
         for path in list(tree.glob(pattern)):
             _remove(path)
-    bundled += components.in_site_packages(site)
     (tree / _COMPONENTS).write_text(components.bill_of_materials(__version__, bundled))
     # a server cannot write these files, and would compile every module at each start
     _run(conda / "bin/python", "-I", "-m", "compileall", "-q", "-j0", "-s", tree, site.parent)
     return tree
+
+
+def _keep_uv_as_program(site: Path, tree: Path) -> None:
+    """It comes from its makers' wheel, which the tests use too; conda-forge may lag behind."""
+    (site / "bin/uv").rename(tree / "bin/uv")
+    next(site.glob("uv-*.dist-info/licenses")).rename(tree / "share/licenses/uv")
+    for path in (site / "uv", *site.glob("uv-*.dist-info")):
+        _remove(path)
 
 
 def _copy_environment(conda: Path, tree: Path) -> list[components.Component]:

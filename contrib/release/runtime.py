@@ -1,4 +1,4 @@
-"""The programs that the self-contained file bundles.
+"""The programs that the self-contained file takes from conda-forge.
 
 As a program, for `make bench`: installs them into the given directory, and prints the path of their Python. If that is
 impossible, it says why, and prints its own. It needs only the standard library.
@@ -14,10 +14,9 @@ from pathlib import Path
 
 #: conda-forge's packages in the file, and the programs that are kept of each.
 BUNDLED = {
-    "python=3.13": ("python", "python3", "python3.13"),
+    "python=3.15": ("python", "python3", "python3.15"),
     "pip": (),
     "restic": ("restic",),
-    "uv": ("uv",),
     # exactly the version that `make test-interop` tests, because even patch releases change what reaches a service:
     # 2.11.4 drops headers with an underscore. Later ones may limit stalled transfers, and drop `root_ca_pool`
     "caddy=2.11.2": ("caddy",),
