@@ -1,7 +1,6 @@
 """The distributions of the Python client work without a checkout, and bring only httpx."""
 
 import os
-import shutil
 import subprocess
 import sys
 import tarfile
@@ -13,7 +12,7 @@ import pytest
 from tests import ROOT
 from tests.support.client_kit import ProtectedAgent, build_client, manual_blocks, write_files
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.timeout(600), pytest.mark.xdist_group("python-client-wheel")]
 
 
 @pytest.fixture(scope="module")
@@ -35,10 +34,15 @@ def installed(base_python, folder, *requirements):
     return python
 
 
-def oldest_python():
+def oldest_python(prefix):
+    """pyenv's, or else conda-forge's in `prefix`. No other test runs the client on it, so this one is never skipped."""
     pyenv = Path(os.environ.get("PYENV_ROOT") or Path.home() / ".pyenv")
-    python = next(pyenv.glob("versions/3.10.*/bin/python"), None) or shutil.which("python3.10")
-    return python or pytest.skip("needs Python 3.10")
+    if python := next(pyenv.glob("versions/3.10.*/bin/python"), None):
+        return python
+    output_of(
+        "micromamba", "create", "-y", "-p", prefix, "--override-channels", "-c", "conda-forge", "python=3.10"
+    )
+    return prefix / "bin/python"
 
 
 def test_both_have_files_in_place_of_the_links(built):
@@ -57,6 +61,7 @@ def test_both_have_files_in_place_of_the_links(built):
     assert [line for line in metadata if line.startswith("Requires-Dist")] == ["Requires-Dist: httpx>=0.25"]
 
 
+@pytest.mark.long
 def test_it_installs_from_git_with_its_types(tmp_path):
     """Git has only what is committed."""
     requirement = manual_blocks("shell")[0].split('"')[1].replace("URL", ROOT.as_uri())
@@ -71,7 +76,7 @@ def test_it_installs_from_git_with_its_types(tmp_path):
 @pytest.mark.root
 @pytest.mark.runc
 def test_it_runs_on_the_oldest_python_with_the_oldest_httpx(built, make_agent, tmp_path):
-    python = installed(oldest_python(), tmp_path / "venv", built[1], "httpx==0.25.0")
+    python = installed(oldest_python(tmp_path / "conda"), tmp_path / "venv", built[1], "httpx==0.25.0")
     cluster = ProtectedAgent(make_agent(ProtectedAgent.CONFIG).start())
     script = "import shutil, sys\nshutil.copy(sys.argv[1], 'results')\n"
     write_files({"main.py": script, "inputs/a": "1"}, tmp_path / "project")
