@@ -12,6 +12,7 @@ import re
 import shutil
 import signal
 import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -24,6 +25,8 @@ from tests.support.harness import wait_for
 
 #: what a reboot keeps.
 KEPT = ("/etc/systemd/system", "/etc/encamp", "/etc/default", "/var/lib/encamp")
+#: for virtual environments in the machine, whose own Python may be too old.
+PYTHON = str(Path(sys._base_executable).resolve())
 #: commands of the system itself, as root has them on a new machine.
 _PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 #: variables that pip and the like need to reach packages.

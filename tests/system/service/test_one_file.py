@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from tests.support.jobs import service
-from tests.system.service.booted import ROOT, booted, why_not
+from tests.system.service.booted import PYTHON, ROOT, booted, why_not
 
 pytestmark = [
     pytest.mark.root,
@@ -46,8 +46,7 @@ def test_a_virtual_environment_is_upgraded_and_stays_intact(machine):
     machine.write("/etc/encamp/raw.hcl", 'plugin "raw_exec" {\n  config { enabled = true }\n}\n')
     machine.write("/etc/default/web.hcl", service("web", args='["-c", "sleep 3000; true"]'))
     prepare = f"""
-        apt-get install -y python3-venv
-        python3 -m venv /opt/encamp
+        {PYTHON} -m venv /opt/encamp
         /opt/encamp/bin/pip install {OUT}/encamp-*.whl
         ln -s /opt/encamp/bin/encamp /usr/local/bin/encamp
         encamp example example-driver /srv

@@ -7,14 +7,12 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.harness import wait_for
-from tests.system.service.booted import ROOT, Booted, booted, why_not
+from tests.system.service.booted import PYTHON, ROOT, Booted, booted, why_not
 from tests.system.service.page import block, single_server
 
 SOURCE = "/srv/encamp"
-INSTALL = """
-apt-get update
-apt-get install -y python3-venv
-python3 -m venv /opt/encamp
+INSTALL = f"""
+{PYTHON} -m venv /opt/encamp
 /opt/encamp/bin/pip install .
 ln -s /opt/encamp/bin/encamp /usr/local/bin/encamp
 """
@@ -40,7 +38,7 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Booted]:
     with booted(tmp_path_factory.mktemp("page")) as machine:
         machine.run("git", "clone", "-q", "--no-hardlinks", str(ROOT), SOURCE)
         if "Saved" not in machine.run(
-            *("python3", "-m", "pip", "download", "--no-deps", "-d", "/tmp/probe", "pluggy"),
+            *(PYTHON, "-m", "pip", "download", "--no-deps", "-d", "/tmp/probe", "pluggy"),
             check=False,
             online=True,
         ):
