@@ -11,6 +11,8 @@ from tests.support.wheels import copy_checkout
 #: the newest release whose units have no slice.
 RELEASE = "82ec855"
 SOURCE = "/srv/encamp"
+#: conda-forge's. Debian's own is too old for this checkout, but runs the older release.
+PYTHON = "/srv/python/bin/python3"
 #: the guest has no network.
 OFFLINE = "PIP_NO_INDEX=1 PIP_FIND_LINKS=/srv/wheels PIP_DISABLE_PIP_VERSION_CHECK=1"
 _RUNNER = f"""[Service]
@@ -39,16 +41,24 @@ def _run(*words, **options):
     subprocess.run(list(map(str, words)), check=True, timeout=1800, **options)
 
 
-def _download_wheels(source: Path, wheels: Path) -> Path:
-    """Get the dependencies for the guest's Python, and return encamp's wheel."""
+def _download_wheels(source: Path, wheels: Path, python: str, *more: str) -> Path:
+    """Get the dependencies for a version of Python, and return encamp's wheel."""
     # those without a wheel are pure Python, and are built here first
     pip = (sys.executable, "-m", "pip", "--quiet")
     _run(*pip, "wheel", "-w", wheels, "-f", wheels, source)
     (own,) = wheels.glob("encamp-*.whl")
-    target = ("--python-version", "3.13", "--only-binary", ":all:")
-    # pip evaluates markers for the Python that runs it, which may be too new to need backports.zstd
-    _run(*pip, "download", "-d", wheels, "-f", wheels, *target, own, "setuptools", "wheel", "backports.zstd")
+    target = ("--python-version", python, "--only-binary", ":all:")
+    _run(*pip, "download", "-d", wheels, "-f", wheels, *target, own, *more)
     return Path(shutil.move(own, source))
+
+
+def _add_checkout(cache: Path, work: Path) -> None:
+    """Its wheel, the dependencies, and their Python."""
+    srv = work / "srv"
+    shutil.move(_download_wheels(copy_checkout(work / "source"), cache / "wheels", "3.15"), srv)
+    shutil.copytree(cache / "wheels", srv / "wheels")
+    place = ("--prefix", srv / "python", "--relocate-prefix", "/srv/python", "--always-copy")
+    _run("micromamba", "create", "-yq", *place, "--override-channels", "-c", "conda-forge", "python=3.15")
 
 
 def with_older_release(cache: Path, work: Path) -> Path:
@@ -57,24 +67,23 @@ def with_older_release(cache: Path, work: Path) -> Path:
     (srv / "release").mkdir(parents=True)
     archive = subprocess.check_output(["git", "archive", RELEASE], cwd=ROOT)
     _run("tar", "-xC", srv / "release", input=archive)
+    # pip evaluates markers for the Python that runs it, which does not need backports.zstd
+    _download_wheels(srv / "release", cache / "wheels", "3.13", "backports.zstd")
     copy_checkout(srv / "encamp")
-    shutil.move(_download_wheels(copy_checkout(work / "source"), cache / "wheels"), srv)
-    shutil.copytree(cache / "wheels", srv / "wheels")
-    return build(cache, work, _installing("/srv/release"))
+    _add_checkout(cache, work)
+    return build(cache, work, _installing("python3", "/srv/release/encamp-*.whl"))
 
 
 def with_checkout(cache: Path, work: Path, prepare: str) -> Path:
     """A disk with this checkout's wheel in a virtual environment. `prepare`: as for `build`."""
-    srv = work / "srv"
-    (srv / "encamp").mkdir(parents=True)
-    shutil.move(_download_wheels(copy_checkout(work / "source"), cache / "wheels"), srv)
-    shutil.copytree(cache / "wheels", srv / "wheels")
-    return build(cache, work, _installing("/srv/encamp-*.whl") + prepare)
+    (work / "srv/encamp").mkdir(parents=True)
+    _add_checkout(cache, work)
+    return build(cache, work, _installing(PYTHON, "/srv/encamp-*.whl") + prepare)
 
 
-def _installing(package: str) -> str:
+def _installing(python: str, package: str) -> str:
     return f"""
-        python3 -m venv /opt/encamp
+        {python} -m venv /opt/encamp
         {OFFLINE} /opt/encamp/bin/pip install {package}
         ln -s /opt/encamp/bin/encamp /usr/local/bin/encamp
     """

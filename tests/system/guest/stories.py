@@ -157,9 +157,10 @@ def test_the_older_release_runs_all_drivers(guest):
 
 def test_an_upgrade_with_the_old_units_recovers_tasks_and_starts_new_ones(guest):
     before = pids(guest, "old")
-    guest.run(
-        "/opt/encamp/bin/pip install --no-compile --upgrade /srv/encamp-*.whl; systemctl restart encamp"
-    )
+    guest.run(f"{image.PYTHON} -m venv --clear /opt/encamp")
+    # to upgrade in place, the supervisor executes its program again from the same path
+    guest.run("ln -s python3.15 /opt/encamp/lib/python3.13")
+    guest.run("/opt/encamp/bin/pip install --no-compile /srv/encamp-*.whl; systemctl restart encamp")
     assert_recovered(guest, "old", before)
     tasks = start(guest, "between")
     assert "/system.slice/encamp-tasks.service/" in cgroup(guest, tasks["exec"])
@@ -347,8 +348,8 @@ def test_an_agent_without_root_uses_its_delegated_cgroup(guest):
 
 
 def test_a_server_runs_without_root(guest):
-    guest.run("python3 -m venv --without-pip ~/venv; touch ~/venv/bin/encamp")
-    private = "PYTHONPATH=$(echo /opt/encamp/lib/*/site-packages) ~/venv/bin/python -P -m daemon.cli.main"
+    guest.run(f"{image.PYTHON} -m venv --without-pip ~/venv; touch ~/venv/bin/encamp")
+    private = "PYTHONPATH=/opt/encamp/lib/python3.15/site-packages ~/venv/bin/python -P -m daemon.cli.main"
     assert "cannot access /root" in guest.run(f"{private} operator install-service -role server", check=False)
     follow(guest, *block("Three servers and their nodes", "shell keys"), single_server())
     assert shown(guest, "User") == "encamp"
