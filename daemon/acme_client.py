@@ -105,7 +105,7 @@ def check(asked: Json) -> Json:
             return {
                 "problem": f"{host} resolves to {address}, where a server redirects the challenge {error}"
             }
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             continue
         if body != f"{token}.{asked['thumbprint']}".encode():
             return {

@@ -276,7 +276,7 @@ class _Reader:
                 number = int(value)
                 if isinstance(value, float) and not value.is_integer():
                     raise ValueError
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             return self.wrong(path, f"expected a {name}, found {_shown(value)}")
         if not -(2**63) <= number < 2**63:
             return self.wrong(path, f"expected a {name} of 64 bits, found {_shown(value)}")

@@ -18,7 +18,7 @@ def raise_own(most: int) -> int:
     if soft < most:
         try:
             resource.setrlimit(_KIND, (most, max(most, hard)))
-        except (ValueError, OSError):  # only root may exceed the hard limit
+        except ValueError, OSError:  # only root may exceed the hard limit
             resource.setrlimit(_KIND, (min(most, hard), hard))
     return resource.getrlimit(_KIND)[0]
 
@@ -32,7 +32,7 @@ def share_own(pid: int) -> None:
             resource.prlimit(pid, _KIND, own)
         elif soft < own[0]:
             resource.prlimit(pid, _KIND, (own[0], hard))
-    except (ValueError, OSError):
+    except ValueError, OSError:
         pass  # the process has just ended, or only root may do this
 
 

@@ -205,7 +205,7 @@ class Runner:
         def work() -> A:
             try:
                 return asking()
-            except (Unavailable, DeadlineExceeded):
+            except Unavailable, DeadlineExceeded:
                 self._forget()
                 raise
 
@@ -267,7 +267,7 @@ class Runner:
 
     async def follow(
         self, argv: Sequence[str], namespace: str = "", *, check: bool = False, secret: str = ""
-    ) -> AsyncGenerator[list[str], None]:
+    ) -> AsyncGenerator[list[str]]:
         """Lines of a command's output as they come, in batches; the process ends with the iteration.
 
         `check`: the result matters, so the process goes on when the terminal is closed or the UI is killed.

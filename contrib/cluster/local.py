@@ -77,7 +77,7 @@ def relatives(directory: Path) -> list[psutil.Process]:
         try:
             words = process.info["cmdline"] or []
             place = process.cwd()
-        except (psutil.NoSuchProcess, psutil.AccessDenied):
+        except psutil.NoSuchProcess, psutil.AccessDenied:
             continue
         if any(marker in word for word in words) or place.startswith(marker):
             found.add(process)

@@ -23,7 +23,7 @@ class Response(NamedTuple):
 
 async def read_response(
     connection: h11.Connection, reader: asyncio.StreamReader, *, bytes_max: int
-) -> AsyncGenerator[h11.Response | h11.InformationalResponse | bytes, None]:
+) -> AsyncGenerator[h11.Response | h11.InformationalResponse | bytes]:
     """The head of the final response, then the pieces of its body. A switch to another protocol (101) is final.
 
     Raises: OSError; OverflowError, after `bytes_max`; h11.ProtocolError.

@@ -99,7 +99,7 @@ def servers(ctx: click.Context, param: click.Parameter, incomplete: str) -> list
     try:
         with connect.session(settings_of(ctx), is_typed=False) as session:
             found = session.call(SERVER_MEMBERS, allow_stale=True, timeout_s=1.0).servers
-    except (EncampError, OSError):
+    except EncampError, OSError:
         return []
     return [word for each in found for word in (each.name, each.id) if word and word.startswith(incomplete)]
 
@@ -111,5 +111,5 @@ def _ids(
         with connect.session(settings_of(ctx), is_typed=False) as session:
             answer = session.call(method, prefix=incomplete, per_page=_MOST, timeout_s=1.0)
             return [getattr(each, key) for each in getattr(answer, field)]
-    except (EncampError, OSError):
+    except EncampError, OSError:
         return []

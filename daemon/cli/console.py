@@ -145,5 +145,5 @@ def write_raw(stream: TextIO, data: bytes) -> None:
 def _is_terminal(stream: TextIO) -> bool:
     try:
         return stream.isatty()
-    except (AttributeError, ValueError):
+    except AttributeError, ValueError:
         return False

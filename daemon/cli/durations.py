@@ -45,7 +45,7 @@ class _Since(click.ParamType[int]):
         try:
             ago_s = seconds(value)
             at_s = datetime.fromisoformat(value).timestamp() if ago_s is None else time.time() - ago_s
-        except (ValueError, OverflowError, OSError):
+        except ValueError, OverflowError, OSError:
             self.fail(
                 f"{value!r} is neither a duration such as 10m, nor a time such as 2026-01-31T14:00",
                 param,

@@ -43,7 +43,7 @@ def _guarded(args: Sequence[str]) -> int:
 
     try:
         return _flush(_run(args))
-    except (BrokenPipeError, PipeClosed):
+    except BrokenPipeError, PipeClosed:
         _drop_stdout()
         return PIPE_CLOSED
     except KeyboardInterrupt:
@@ -122,7 +122,7 @@ def _drop_stdout() -> None:
     """Prevent the interpreter's error message about the closed pipe at exit."""
     try:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return
 
 

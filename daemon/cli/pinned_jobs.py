@@ -72,7 +72,7 @@ def _pinned(session: Session, lost: VolumeSummary, job_ids: Collection[str]) -> 
     for job_id in sorted(job_ids) if lost.is_lost and lost.node_name else ():
         try:
             job = session.call(JOB_GET, id=job_id, namespace=lost.volume.namespace).job
-        except (NotFound, PermissionDenied):
+        except NotFound, PermissionDenied:
             continue
         if with_node(job, lost.node_name, "") != job:
             pinned.append(job)

@@ -152,7 +152,7 @@ def submit(
 def noting_interruption(session: Session, job_id: str) -> Iterator[None]:
     try:
         yield
-    except (KeyboardInterrupt, NotLeader, Unavailable, DeadlineExceeded):
+    except KeyboardInterrupt, NotLeader, Unavailable, DeadlineExceeded:
         session.console.note(
             f'\nJob "{job_id}" stays submitted, and the servers go on with it; '
             f"`encamp job status {shlex.quote(job_id)}` shows it"

@@ -16,7 +16,7 @@ def vacant_ids(session: Session, names: Iterable[str], namespace: str) -> set[st
         return set()
     try:
         pages = list(session.pages(VOLUME_SUMMARIES, namespace=namespace))
-    except (InvalidInput, PermissionDenied):
+    except InvalidInput, PermissionDenied:
         # older servers, or a token that may only list backups
         return set()
     return {summary.volume.id for page in pages for summary in page.summaries if summary.is_vacant}

@@ -102,7 +102,7 @@ def has_files(path: str | Path) -> bool:
         return bool({each.name for each in Path(path).iterdir()} - _PLACEHOLDERS)
     except FileNotFoundError:
         return False
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return True
 
 

@@ -14,7 +14,7 @@ _OF_THE_KERNEL = "it is a file system of the kernel"
 _SPECIAL = "it is not a file, a folder or a link"
 
 
-def send(path: bytes, side: Side, chunk_bytes: int) -> Generator[bytes, None, None]:
+def send(path: bytes, side: Side, chunk_bytes: int) -> Generator[bytes]:
     """The stream, in chunks of at most `chunk_bytes`. Raises: CopyError."""
     waiting = bytearray()
     for piece in _Sender(side, chunk_bytes).top(path):

@@ -13,10 +13,9 @@ import lzma
 import re
 import zlib
 from collections.abc import Callable
+from compression import zstd
 from functools import partial
 from typing import BinaryIO, Protocol
-
-from compression import zstd
 
 #: what the decompressors raise; that of bz2 raises OSError.
 CORRUPT = (zlib.error, lzma.LZMAError, zstd.ZstdError)

@@ -63,7 +63,7 @@ class Relay:
             self.trouble = str(error)
             with client, suppress(OSError):
                 client.sendall(_answer(_FORBIDDEN))
-        except (OSError, EOFError):
+        except OSError, EOFError:
             client.close()
         else:
             self._ways |= {client: server, server: client}

@@ -99,7 +99,7 @@ def _may_name_region(exchange: Exchange) -> bool:
 def _region_in(body: bytearray) -> str:
     try:
         found = msgspec.json.decode(body, type=_Submission)
-    except (msgspec.DecodeError, ValueError, RecursionError):
+    except msgspec.DecodeError, ValueError, RecursionError:
         return ""
     return found.named() or (found.Job or found.job or found).named()
 

@@ -78,7 +78,7 @@ def abort_vanished(connections: Iterable[Any]) -> None:
 def _unanswered(transport: asyncio.Transport) -> int:
     try:
         info = transport.get_extra_info("socket").getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 4)
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         return 0  # it is closing, or not TCP
     _state, _congestion_state, retransmits, window_probes = info
     return int(max(retransmits, window_probes))

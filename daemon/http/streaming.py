@@ -18,7 +18,7 @@ from daemon.aio import scope as tasks
 from daemon.model.errors import EncampError
 from daemon.rpc.stream import Stream
 
-Chunks = AsyncGenerator[bytes, None]
+Chunks = AsyncGenerator[bytes]
 
 JSON = "application/json"
 TEXT = "text/plain; charset=utf-8"

@@ -208,5 +208,5 @@ class AccessLog:
 def _nanoseconds(milliseconds: str) -> int | None:
     try:
         return int(float(milliseconds) * 1e6) if milliseconds else None
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None

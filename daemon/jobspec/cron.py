@@ -96,7 +96,7 @@ def zone_problem(name: str) -> str:
     """What is wrong with the name of a time zone; "" when it is known."""
     try:
         _zone(name)
-    except (ValueError, OSError, KeyError):
+    except ValueError, OSError, KeyError:
         return f"there is no time zone {name!r}; use a name like Europe/Berlin or UTC"
     return ""
 

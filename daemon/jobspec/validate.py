@@ -133,7 +133,7 @@ def _content(group: TaskGroup) -> bytes | None:
     """Everything that the rules check in a group, except its name. None if it has a value that cannot be encoded."""
     try:
         return encode(replace(group, name=""))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

@@ -46,7 +46,7 @@ class Workload(Wire, frozen=True, kw_only=True):
     group: str = ""
     task: str = ""
 
-    def includes(self, task: "Workload") -> bool:
+    def includes(self, task: Workload) -> bool:
         """Whether a task is one of these."""
         parts = ((self.job_id, task.job_id), (self.group, task.group), (self.task, task.task))
         return self.namespace == task.namespace and all(ours in ("", theirs) for ours, theirs in parts)

@@ -87,7 +87,7 @@ class Alert(Wire, frozen=True, kw_only=True):
         ids = filter(None, (self.cause, self.id))
         return " ".join(f"{KINDS.index(id_.partition('/')[0])}{id_}" for id_ in ids)
 
-    def with_namespace_in_commands(self) -> "Alert":
+    def with_namespace_in_commands(self) -> Alert:
         """The alert as it is read among those of other namespaces."""
         details = tuple(in_namespace(line, self.namespace) for line in self.details)
         return replace(self, summary=in_namespace(self.summary, self.namespace), details=details)

@@ -109,7 +109,7 @@ class BackupRepository(Wire, frozen=True, kw_only=True):
             f"run `encamp volume confirm -namespace {self.namespace} {self.volume_id[:8]}`"
         )
 
-    def with_details(self, listing: Sequence[Snapshot], writer: BackupWriter) -> "BackupRepository":
+    def with_details(self, listing: Sequence[Snapshot], writer: BackupWriter) -> BackupRepository:
         """Keeps the sizes that the listing lacks, and compares this cluster's new snapshots with their predecessors."""
         measured = {each.id: each for each in self.details if each.size_bytes is not None}
         details = tuple(replace(measured.get(each.id, each), releases=each.releases) for each in listing)

@@ -302,7 +302,7 @@ class NodeMounts(Wire, frozen=True, kw_only=True):
     targets: dict[str, bool] = {}
 
     @classmethod
-    def of(cls, row: CSIAttachment) -> "NodeMounts":
+    def of(cls, row: CSIAttachment) -> NodeMounts:
         """The record before the first call for an attachment."""
         return cls(**{name: getattr(row, name) for name in cls.__struct_fields__ if name != "targets"})
 

@@ -62,7 +62,7 @@ class Grant(Wire, frozen=True, kw_only=True):
     restarts: int = 0
 
     @classmethod
-    def of(cls, alloc: Allocation, now_ns: int) -> "Grant":
+    def of(cls, alloc: Allocation, now_ns: int) -> Grant:
         return cls(time_ns=now_ns, restarts=_restarts(alloc))
 
     def is_used(self, alloc: Allocation) -> bool:

@@ -73,6 +73,6 @@ class Evaluation(Wire, frozen=True, kw_only=True):
         """True when room on nodes cannot unblock it."""
         return self.waits_only_for_quota or (bool(self.awaited) and not self.failed_tg_allocs)
 
-    def covers(self, other: "Evaluation") -> bool:
+    def covers(self, other: Evaluation) -> bool:
         """True when this evaluation includes everything that the other evaluation of the same job is about."""
         return self.only_node in ("", other.only_node)

@@ -624,7 +624,7 @@ class Job(Wire, frozen=True, kw_only=True):
         """By the name of the group."""
         return {group.name: group.schedule for group in self.task_groups if group.schedule is not None}
 
-    def running_group(self, name: str) -> "TaskGroup | None":
+    def running_group(self, name: str) -> TaskGroup | None:
         """The group, unless it was removed or has a count of 0."""
         group = self.group(name)
         return group if group is not None and group.count else None
@@ -646,7 +646,7 @@ class Job(Wire, frozen=True, kw_only=True):
         """Of all groups."""
         return [task for group in self.task_groups for task in group.tasks]
 
-    def with_tasks(self, change: Callable[[TaskGroup, Task], Task]) -> "Job":
+    def with_tasks(self, change: Callable[[TaskGroup, Task], Task]) -> Job:
         """A copy in which `change` has replaced each task."""
         groups = (
             replace(group, tasks=tuple(change(group, task) for task in group.tasks))
@@ -654,7 +654,7 @@ class Job(Wire, frozen=True, kw_only=True):
         )
         return replace(self, task_groups=tuple(groups))
 
-    def without_inputs(self) -> "Job":
+    def without_inputs(self) -> Job:
         """For messages that are sent once for each input, and so must not grow with their number."""
         if not self.has_inputs:
             return self
@@ -742,7 +742,7 @@ class JobSource(Wire, frozen=True, kw_only=True):
     #: group -> the count that the text says, for groups that have another one in this version.
     written_counts: dict[str, int] = {}
 
-    def recounted(self, before: Job, after: Job) -> "JobSource":
+    def recounted(self, before: Job, after: Job) -> JobSource:
         """The source of `before`, for a version that differs from it only in counts."""
         written = {group.name: group.count for group in before.task_groups} | self.written_counts
         differing = {

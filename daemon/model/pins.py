@@ -40,7 +40,7 @@ class ImagePin(Wire, frozen=True, kw_only=True):
     def for_driver(self, owner: ImageOwner) -> PinnedImage:
         return PinnedImage(owner=owner, contents=tuple(self.contents.values()), digest=self.digest)
 
-    def is_same_image(self, other: "ImagePin") -> bool:
+    def is_same_image(self, other: ImagePin) -> bool:
         """Whether a container of one may stand for a container of the other."""
         if self.digest and self.digest == other.digest:
             return True

@@ -32,7 +32,7 @@ class General(Wire, frozen=True, kw_only=True):
     unsized: tuple[str, ...] = ()
 
     @classmethod
-    def of(cls, job: Job) -> "General":
+    def of(cls, job: Job) -> General:
         """From a job as it was submitted."""
         unsized = tuple(each.name for each in job.task_groups if not each.count)
         return cls(datacenters=job.datacenters, node_pool=job.node_pool, meta=job.meta, unsized=unsized)
@@ -70,7 +70,7 @@ class Rollout(Wire, frozen=True, kw_only=True):
         """True while its phase may change."""
         return self.phase not in (Phase.SUCCESSFUL, Phase.FAILED)
 
-    def ended(self, phase: Phase, description: str) -> "Rollout":
+    def ended(self, phase: Phase, description: str) -> Rollout:
         """A copy of the rollout in a final phase."""
         return replace(self, phase=phase, description=description, job=None, source=None)
 

@@ -95,7 +95,7 @@ class Claim(NamedTuple):
     service: str = ""
     redirect_to: str = ""
 
-    def with_redirects(self) -> "list[Claim]":
+    def with_redirects(self) -> list[Claim]:
         route = self.route
         return [
             self,

@@ -29,7 +29,7 @@ class ServerRecord(Wire, frozen=True, kw_only=True):
     create_index: int = 0
     modify_index: int = 0
 
-    def says_same(self, other: "ServerRecord | None") -> bool:
+    def says_same(self, other: ServerRecord | None) -> bool:
         """True when both records have the same content."""
         return other is not None and replace(other, create_index=0, modify_index=0) == replace(
             self, create_index=0, modify_index=0

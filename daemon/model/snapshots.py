@@ -45,7 +45,7 @@ class Release(Wire, frozen=True, kw_only=True):
     images: Annotated[tuple[_Name, ...], Meta(max_length=_IMAGES_MAX)] = ()
 
     @classmethod
-    def of(cls, job: Job) -> "Release":
+    def of(cls, job: Job) -> Release:
         images = {
             f"{task.pinnable_image}@{task.image_pin.short}" if task.image_pin else task.pinnable_image
             for task in job.tasks
@@ -67,7 +67,7 @@ class Release(Wire, frozen=True, kw_only=True):
         return "job=" + "+".join(quote(word, safe="/:@") for word in words)
 
     @classmethod
-    def from_tag(cls, tag: str) -> "Release | None":
+    def from_tag(cls, tag: str) -> Release | None:
         """None for any other tag."""
         from urllib.parse import unquote
 
@@ -101,7 +101,7 @@ class Snapshot(Wire, frozen=True, kw_only=True):
     releases: Annotated[tuple[Release, ...], Meta(max_length=_RELEASES_MAX)] = ()
 
     @classmethod
-    def tagged(cls, id_: str, time_ns: int, tags: Sequence[str]) -> "Snapshot":
+    def tagged(cls, id_: str, time_ns: int, tags: Sequence[str]) -> Snapshot:
         values = {name: value[:64] for name, _, value in (tag.partition("=") for tag in tags)}
         took_over_s = values.get("took-over", "")
         return cls(
@@ -116,7 +116,7 @@ class Snapshot(Wire, frozen=True, kw_only=True):
             releases=tuple(filter(None, map(Release.from_tag, tags)))[:_RELEASES_MAX],
         )
 
-    def is_far_smaller_than(self, other: "Snapshot") -> bool:
+    def is_far_smaller_than(self, other: Snapshot) -> bool:
         if self.size_bytes is None or other.size_bytes is None:
             return False
         if 10 * self.size_bytes < other.size_bytes:

@@ -131,7 +131,7 @@ def content_id(upload: Upload) -> str:
     return hashlib.sha256(described).hexdigest()
 
 
-def uploads_of(job: "Job") -> dict[str, str]:
+def uploads_of(job: Job) -> dict[str, str]:
     """The ids of the uploads that one version of a job names, each with what the job calls it."""
     named = {}
     for group in job.task_groups:

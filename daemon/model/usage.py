@@ -39,7 +39,7 @@ class Bucket(NamedTuple):
     memory_reserved_mb: int = 0
     memory_limit_mb: int = 0
 
-    def merged(self, other: "Bucket | None") -> "Bucket":
+    def merged(self, other: Bucket | None) -> Bucket:
         if other is None:
             return self
         return Bucket(*map(add, self[:SUMS], other), *map(max, self[SUMS:], other[SUMS:]))
@@ -53,7 +53,7 @@ class Window(NamedTuple):
     step: int
 
     @classmethod
-    def of(cls, since: int, until: int, now: int) -> "Window":
+    def of(cls, since: int, until: int, now: int) -> Window:
         """The window around these times, with the finest step that is stored and fits a chart."""
         since = max(min(since, until - _PERIOD_MIN_S), until - HISTORY_S)
         finest = MINUTE_S if now - since <= KEPT_S[MINUTE_S] else QUARTER_S

@@ -325,12 +325,12 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
             return UNFILLED
         return "offline" if self.is_offline else self.state
 
-    def operating(self, **changes: Any) -> "DynamicVolume":
+    def operating(self, **changes: Any) -> DynamicVolume:
         """The record with these changes of its operation."""
         assert self.operation is not None
         return replace(self, operation=replace(self.operation, **changes))
 
-    def is_copy_of(self, volume: "DynamicVolume") -> bool:
+    def is_copy_of(self, volume: DynamicVolume) -> bool:
         return self.copy_of == volume.name and self.namespace == volume.namespace
 
     def offers(self, request: VolumeRequest) -> bool:

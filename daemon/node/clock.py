@@ -48,7 +48,7 @@ class NodeClock:
             if boot == boot_id:
                 self.ahead_ns = int(ahead)
                 return
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             pass  # no agent ran here before, or it was killed while it wrote the file
         if boot_id:
             path.write_text(f"{boot_id} {self.ahead_ns}\n")

@@ -122,7 +122,7 @@ class DetachedProcess(Generic[T, R]):
         """Raises: OSError."""
         try:
             release = getattr(await self.status(), "release", "")
-        except (FileNotFoundError, ConnectionError):
+        except FileNotFoundError, ConnectionError:
             return
         if release != encamp.__version__:
             log.info("replacing %s of version %s", self._noun, release)
@@ -146,7 +146,7 @@ class DetachedProcess(Generic[T, R]):
         while True:
             try:
                 report = await self._ask(RELOAD, table_fd)
-            except (FileNotFoundError, ConnectionError):
+            except FileNotFoundError, ConnectionError:
                 if self.has_ended.is_set():
                     if not may_start:
                         return self._report_type()

@@ -119,7 +119,7 @@ class Migration:
             try:
                 async with self._asking:
                     return await self._server.call(NODE_FETCH_DISK, request, timeout_s=NODE_DISK_CALL_S)
-            except (Unavailable, DeadlineExceeded, NotLeader, PeerFault):
+            except Unavailable, DeadlineExceeded, NotLeader, PeerFault:
                 if self._now_ns() > until_ns:
                     raise
             await asyncio.sleep(_AGAIN_S)

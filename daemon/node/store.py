@@ -322,7 +322,7 @@ class NodeStore:
         statement = self._unwritten[table, key] = removal if value is None else _put(table, key, value)
         try:
             await self._write([statement])
-        except (sqlite3.Error, Unavailable):
+        except sqlite3.Error, Unavailable:
             self._has_failed.set()
             raise
         if self._unwritten.get((table, key)) is statement:
@@ -340,7 +340,7 @@ class NodeStore:
                 self._unwritten = {
                     key: each for key, each in self._unwritten.items() if each is not rows.get(key)
                 }
-            except (sqlite3.Error, Unavailable):
+            except sqlite3.Error, Unavailable:
                 self._has_failed.set()
 
     async def _write(self, statements: list[Statement]) -> None:

@@ -10,6 +10,6 @@ def system_state() -> str:
         return ""
     try:
         said = subprocess.run(["systemctl", "is-system-running"], capture_output=True, timeout=2, check=False)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""
     return said.stdout.decode(errors="replace").strip()

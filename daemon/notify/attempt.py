@@ -88,6 +88,6 @@ def retry_after_s(header: str) -> float:
     try:
         date = parsedate_tz(header)
         seconds = mktime_tz(date) - time.time() if date else float(header)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0
     return min(seconds, _RETRY_AFTER_MAX_S) if seconds > 0 else 0

@@ -34,7 +34,7 @@ async def resolve(address: str) -> tuple[str, ...]:
     try:
         async with asyncio.timeout(_RESOLVE_S):
             found = await loop.getaddrinfo(parsed.host, port, type=socket.SOCK_STREAM)
-    except (OSError, TimeoutError, UnicodeError):
+    except OSError, TimeoutError, UnicodeError:
         return (parsed.target,)
     return tuple(dict.fromkeys(host_port(str(entry[4][0]), port) for entry in found))
 

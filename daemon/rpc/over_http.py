@@ -159,7 +159,7 @@ class HttpConnection(Calls):
                 while not self._is_lost:
                     try:
                         data = self._some_bytes()
-                    except (BlockingIOError, ssl.SSLWantReadError):
+                    except BlockingIOError, ssl.SSLWantReadError:
                         self._flush()
                         return
                     self._protocol.receive_data(data)
@@ -210,7 +210,7 @@ class HttpConnection(Calls):
         try:
             if not self._is_lost:
                 self._write(header, body)
-        except (OSError, WebSocketException):
+        except OSError, WebSocketException:
             self._is_lost = True
 
     def _write(self, header: Header, body: bytes = b"") -> None:

@@ -86,7 +86,7 @@ def number(token: Token) -> int | float | complex:
             return float(text)
         else:
             value = int(text, 8 if digits.startswith("0") and len(digits) > 1 else 10)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise TemplateFault("syntax", f"{token.text} is not a number", token.at) from None
     if not -_INT_MAX - 1 <= value <= _INT_MAX:
         raise TemplateFault("syntax", f"{token.text} is too large", token.at)

@@ -318,7 +318,7 @@ class Run:
         except TemplateFault as fault:
             fault.at = at if fault.at < 0 else fault.at
             raise
-        except (Waits, _Break, _Continue, RecursionError):
+        except Waits, _Break, _Continue, RecursionError:
             raise
         except Exception as error:
             raise TemplateFault("function", f"{name}: {error}", at) from error

@@ -166,7 +166,7 @@ class Conflicts:
 def _vote(reply: Reply) -> Address | None:
     try:
         holder = _decode_holder(reply.payload)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError, ValueError):
+    except msgspec.MsgspecError, UnicodeError, RecursionError, ValueError:
         return None
     return (holder.host, holder.port) if holder.host else None
 

@@ -94,7 +94,7 @@ def judge(result: QueryResult) -> tuple[dict[str, KeyAnswer], dict[str, str]]:
             continue
         try:
             answer = _decode_answer(payload)
-        except (msgspec.MsgspecError, UnicodeError, RecursionError, ValueError):
+        except msgspec.MsgspecError, UnicodeError, RecursionError, ValueError:
             missing[name] = "an invalid response"
             continue
         answers[name] = answer

@@ -42,7 +42,7 @@ async def resolve(address: str, port: int) -> list[Address]:
     try:
         async with asyncio.timeout(_RESOLVE_S):
             found = await loop.getaddrinfo(host, port, type=socket.SOCK_DGRAM)
-    except (OSError, TimeoutError, UnicodeError):
+    except OSError, TimeoutError, UnicodeError:
         return []
     return list(dict.fromkeys((str(entry[4][0]), int(entry[4][1])) for entry in found))
 

@@ -115,7 +115,7 @@ class UdpTransport:
             try:
                 # one byte more than allowed, so that an oversized packet is detected
                 data, source = packets.recvfrom(limits.PACKET_BYTES_MAX + 1)
-            except (BlockingIOError, InterruptedError):
+            except BlockingIOError, InterruptedError:
                 return
             except OSError:
                 continue  # an ICMP error about an earlier packet; there is nothing to read
@@ -130,7 +130,7 @@ class UdpTransport:
             host = _MAPPED + host
         try:
             self._packets.sendto(data, (host, port))
-        except (OSError, OverflowError, ValueError):
+        except OSError, OverflowError, ValueError:
             return False
         return True
 
@@ -161,7 +161,7 @@ class UdpTransport:
                     writer.write(reply)
                     await writer.drain()
                     writer.write_eof()
-        except (DecodeError, TimeoutError, OSError, StreamFailed):
+        except DecodeError, TimeoutError, OSError, StreamFailed:
             self.streams_refused += 1
         finally:
             self._inbound -= 1

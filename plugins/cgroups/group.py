@@ -181,7 +181,7 @@ def memory_peak(layout: Layout) -> int:
         try:
             with open(f"{path}/{name}", encoding="ascii") as file:
                 return int(file.read())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue
     return 0
 

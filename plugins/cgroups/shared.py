@@ -25,7 +25,7 @@ _summing = threading.Lock()
 def _number(path: Path) -> int | None:
     try:
         return int(path.read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

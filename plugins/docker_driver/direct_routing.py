@@ -37,7 +37,7 @@ async def closed_networks(engine: Engine, info: dict[str, Any]) -> list[str]:
     try:
         async with engine.stream("GET", "/networks") as stream:
             networks = json.loads(await stream.read_all(MAX_OBJECT_BYTES))
-    except (EngineError, ValueError):
+    except EngineError, ValueError:
         return []  # a proxy in front of the engine may forbid it
     return closed_among(networks)
 
@@ -65,7 +65,7 @@ def lets_pass(arguments: Sequence[str], root: Path) -> bool:
         return True
     try:
         settings = json.loads((root / flags.config_file.lstrip("/")).read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     if not isinstance(settings, dict):
         return False

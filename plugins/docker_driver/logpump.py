@@ -84,7 +84,7 @@ class PositionFile:
         """The stored position; the beginning when there is none or it cannot be read."""
         try:
             return msgspec.json.decode(self.path.read_bytes().strip(), type=Position)
-        except (OSError, msgspec.MsgspecError):
+        except OSError, msgspec.MsgspecError:
             return Position()
 
     def store(self, position: Position) -> None:

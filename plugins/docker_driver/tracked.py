@@ -198,7 +198,7 @@ class Tracked:
             return self.needs_events and await has_restarted(self.engine, inspected)
         except EngineDown:
             raise
-        except (EngineError, TimeoutError):
+        except EngineError, TimeoutError:
             return False  # a proxy in front of the engine may forbid its events
 
     async def finish_logs(self) -> None:

@@ -447,7 +447,7 @@ def with_own_files(pieces: list[Piece], task_dir: str) -> list[Piece]:
     try:
         with Folder.at(task.parent) as root:
             own = root.reach((task.name, _NAME))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return pieces
     with own:
         # the runtime creates an empty one as the mount point

@@ -118,7 +118,7 @@ def _khz(root: Path, core: int, name: str) -> int:
 def _mhz(text: str) -> int:
     try:
         return round(float(text))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0
 
 

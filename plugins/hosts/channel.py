@@ -127,7 +127,7 @@ class Channel:
                 if length > MESSAGE_MAX_BYTES:
                     raise ChannelLost(f"it sent a message of {length:,} bytes")
                 self._take(await self._reader.readexactly(length))
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             return
         finally:
             await self._end()
@@ -169,7 +169,7 @@ class Channel:
             await self._send(reply)
         except Unexpected as error:
             await self._send(_fault(ask.number, error))
-        except (ChannelLost, ConnectionError):
+        except ChannelLost, ConnectionError:
             pass  # nobody waits for it any more
 
     async def _send(self, message: _Ask | _Answer | _Fault | _Cancel) -> None:

@@ -23,7 +23,7 @@ def run_queue_s(pid: int) -> float:
     """How long the main thread of a process has waited for a CPU so far; 0 if the kernel does not say."""
     try:
         return int(Path(f"/proc/{pid}/schedstat").read_text().split()[1]) / 1e9
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return 0.0
 
 

@@ -46,7 +46,7 @@ def _description(name: str, value: str) -> Description:
     try:
         text = _ask("describe", name, value, LOAD_S)
         description = msgspec.json.decode(text, type=Description)
-    except (PluginProcessError, msgspec.DecodeError):
+    except PluginProcessError, msgspec.DecodeError:
         text, description = b"{}", Description()
     if cached is not None:
         with suppress(OSError):
@@ -107,7 +107,7 @@ def _cache_file(name: str, value: str) -> Path | None:
     try:
         spec = importlib.util.find_spec(value.partition(":")[0].partition(".")[0])
         base = os.environ.get("XDG_CACHE_HOME") or Path("~/.cache").expanduser()
-    except (ImportError, ValueError, RuntimeError):
+    except ImportError, ValueError, RuntimeError:
         return None
     if spec is None:
         return None

@@ -53,7 +53,7 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
 def _read(path: Path) -> Record | None:
     try:
         return msgspec.json.decode(path.read_bytes(), type=Record)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

@@ -114,7 +114,7 @@ class MockDriver(Driver):
         try:
             script = msgspec.convert(handle.state["script"], MockConfig)
             elapsed_s = max(0.0, (self.now_ns() - int(handle.state["started_at"])) / 1e9)
-        except (KeyError, TypeError, msgspec.ValidationError):
+        except KeyError, TypeError, msgspec.ValidationError:
             raise TaskNotFound(
                 f"driver {self.name!r} cannot read the handle of task {handle.task_id!r}"
             ) from None

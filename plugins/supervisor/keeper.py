@@ -138,7 +138,7 @@ class Keeper:
                     return Link(launch.connect(self.directory), self._on_event)
                 except BlockingIOError:
                     why = "its queue of connections is full"
-                except (FileNotFoundError, ConnectionRefusedError):
+                except FileNotFoundError, ConnectionRefusedError:
                     why = launch.last_words(self.directory)
                     self._reap_supervisors()
                     is_starting = self._starting_pid in self._spawned
@@ -258,7 +258,7 @@ class Keeper:
                     return True
             except SupervisorUnavailable as error:
                 self.problem = str(error)
-            except (LinkLost, Failure):
+            except LinkLost, Failure:
                 continue
         return False
 

@@ -68,7 +68,7 @@ def pid_of(directory: Path) -> int:
     """Return the pid of the process that holds the directory's lock, for messages; 0: unknown."""
     try:
         return int((directory / LOCK_NAME).read_text() or 0)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 

@@ -116,7 +116,7 @@ class Link:
                 message, _ = protocol.decode(*got)
             except BlockingIOError:
                 return
-            except (OSError, protocol.BadMessage):
+            except OSError, protocol.BadMessage:
                 self.close()
                 return
             self._take(message)

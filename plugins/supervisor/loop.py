@@ -96,7 +96,7 @@ class Loop:
         """Stop watching. Idempotent; call it before closing the file descriptor."""
         try:
             self._selector.unregister(fd)
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             pass
 
     def later(self, delay_s: float, callback: Callable[[], None]) -> Timer:

@@ -88,7 +88,7 @@ class Records:
         try:
             with open(memory_files.memory_path(self.path(key), _ENVIRONMENT), encoding="utf-8") as file:
                 environment = json.load(file)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             environment = {}
         return {**record, "spec": {**spec, "env": environment}}
 
@@ -101,7 +101,7 @@ class Records:
         try:
             with open(os.path.join(self.path(key), "end.json"), encoding="utf-8") as file:
                 found_pid, found_start, code, status = json.load(file)
-        except (OSError, ValueError, TypeError):
+        except OSError, ValueError, TypeError:
             return None
         return (code, status) if (found_pid, found_start) == (pid, start) else None
 
@@ -115,7 +115,7 @@ class Records:
             try:
                 with open(os.path.join(self.path(key), "task.json"), encoding="utf-8") as file:
                     record = json.load(file)
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 continue
             if isinstance(record, dict) and record.get("key") == key:
                 records.append(self._with_environment(record))

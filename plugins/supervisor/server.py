@@ -169,7 +169,7 @@ class Supervisor:
     def _on_connect(self) -> None:
         try:
             sock, _ = self._listener.accept()
-        except (BlockingIOError, ConnectionError):
+        except BlockingIOError, ConnectionError:
             return
         connection = Connection(self.loop, sock, self._on_request, self._on_close)
         if connection.uid not in (0, os.geteuid()):

@@ -90,7 +90,7 @@ class Session:
         try:
             with open(path, encoding="ascii") as file:
                 pid = int(file.read() or 0)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             # the file is not written yet, or the driver has removed it already. The process is the runtime's child
             for child in all_stats():
                 if child.ppid == self.pid:

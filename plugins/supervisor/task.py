@@ -273,7 +273,7 @@ class Task:
         try:
             with open(self.spec["launcher"]["pid_file"], encoding="ascii") as file:
                 return int(file.read() or 0)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return 0
 
     def reap(self) -> int | None:

@@ -31,7 +31,7 @@ def find_account(user: str) -> Account:
         uid, gid = entry.pw_uid, entry.pw_gid
         home = entry.pw_dir
         name = entry.pw_name
-    except (KeyError, OverflowError):
+    except KeyError, OverflowError:
         if not name.isdecimal() or int(name) >= 2**32 - 1:
             raise DriverError(f"user {name!r} does not exist on this node") from None
         uid = gid = int(name)

@@ -33,7 +33,7 @@ def call_of(found: Any) -> Call | None:
     """How it is called; None where it is not, or where nobody can tell."""
     try:
         parameters = inspect.signature(found).parameters.values()
-    except (NameError, TypeError, ValueError):
+    except NameError, TypeError, ValueError:
         return None
     return [(each.name, each.kind.name, each.default is not each.empty) for each in parameters]
 

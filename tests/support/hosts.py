@@ -145,7 +145,7 @@ class Hosts:
                 continue
             try:
                 given = process.environ()
-            except (psutil.NoSuchProcess, psutil.AccessDenied, OSError):
+            except psutil.NoSuchProcess, psutil.AccessDenied, OSError:
                 continue
             place = given.get("NOMAD_ALLOC_DIR", "").removeprefix(f"{self.cluster.directory}/")
             if given.get("NOMAD_JOB_ID") == job and not place.startswith("/"):

@@ -69,7 +69,7 @@ def _find_without_reading(session: Session, typed: str) -> Destination:
 def _alloc_id(session: Session, prefix: Destination) -> str:
     try:
         return prefix.instances(session)[0].alloc_id
-    except (NotFound, InvalidInput):
+    except NotFound, InvalidInput:
         return ""
 
 

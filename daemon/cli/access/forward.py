@@ -126,7 +126,7 @@ class Forward:
         for _ in range(CONNECTIONS_MAX):
             try:
                 local, _ = listener.accept()
-            except (BlockingIOError, ConnectionAbortedError):
+            except BlockingIOError, ConnectionAbortedError:
                 return
             except OSError as error:
                 self._on_problem(f"cannot accept a connection at port {port.local}: {error.strerror}")

@@ -130,7 +130,7 @@ class Run:
             return Difference(CREATE)
         try:
             return each.compare(self.session, job)
-        except (InvalidInput, NotFound):
+        except InvalidInput, NotFound:
             # the servers cannot judge the job before its namespace or pool is as the folder says
             if space is None and Key("pool", "", "", job.node_pool) not in planned:
                 raise

@@ -68,7 +68,7 @@ def _has_failed(session: Session, key: Key, health: str) -> bool:
         if deployment is None or deployment.status is not DeploymentStatus.FAILED or deployment.retried:
             return False
         return deployment.job_version == session.call(JOB_GET, id=key.name, **key.at(session)).job.version
-    except (NotFound, PermissionDenied):
+    except NotFound, PermissionDenied:
         return False
 
 

@@ -50,7 +50,7 @@ class Others:
                         self.sets += self._in(region.name)
                 elif region.servers:
                     self.silent.append(region.name)
-            except (Unavailable, DeadlineExceeded):
+            except Unavailable, DeadlineExceeded:
                 self.silent.append(region.name)
 
     def _in(self, region: str) -> Iterator[Other]:

@@ -148,7 +148,7 @@ class BatchFollower:
         try:
             with self._downloaded(result) as archive:
                 self._folder.add(Origin(result.number, result.input), archive)
-        except (Unavailable, DeadlineExceeded):
+        except Unavailable, DeadlineExceeded:
             raise
         except (FolderError, EncampError, OSError) as error:
             self._lost.append(

@@ -161,7 +161,7 @@ def _rewrite(machine: Machine, old: str, new: str) -> list[Path]:
     try:
         _write({path: with_address(text, old, new) for path, text in before.items()})
         machine.config()
-    except (EncampError, OSError):
+    except EncampError, OSError:
         _write(before)
         raise
     return list(before)

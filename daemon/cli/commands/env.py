@@ -108,7 +108,7 @@ def _place(session: Session, typed: str) -> tuple[Session, str, str]:
 def _exists(session: Session, job_id: str) -> bool:
     try:
         session.call(JOB_GET, id=job_id, allow_stale=False)
-    except (NotFound, PermissionDenied):
+    except NotFound, PermissionDenied:
         return False
     return True
 
@@ -195,7 +195,7 @@ def _absence(session: Session, job_id: str) -> str:
         return clean(f'{text}, only "{resolve.job(session, job_id).id}"')
     except NotFound as error:
         return error.message
-    except (PermissionDenied, InvalidInput):
+    except PermissionDenied, InvalidInput:
         return clean(text)
 
 

@@ -193,7 +193,7 @@ class _Logs:
         try:
             # a search that is accepted begins with an empty frame
             next(frames)
-        except (InvalidInput, NotFound):
+        except InvalidInput, NotFound:
             return False
         return searched.show(self._session, frames, timestamps=self._wishes["timestamps"]) > 0
 

@@ -146,7 +146,7 @@ def _follow(session: Session, job_id: str, create_index: int) -> Rehearsal:
             answer = session.call(
                 REHEARSAL_LIST, job_id=job_id, min_query_index=index, max_query_time_ns=_WAIT_NS
             )
-        except (NotLeader, Unavailable, DeadlineExceeded):
+        except NotLeader, Unavailable, DeadlineExceeded:
             if time.monotonic() > heard_s + _PATIENCE_S:
                 session.console.note("The servers go on with the rehearsal; -status follows it again.")
                 raise

@@ -139,7 +139,7 @@ def _find(
     """None: it was the full id of a job that is gone, and its remains were removed. That comes before a prefix."""
     try:
         stub = resolve.job(session, typed)
-    except (NotFound, InvalidInput):
+    except NotFound, InvalidInput:
         if _remove_remains(session, typed, purge=purge, launches=launches, common=common):
             return None
         raise

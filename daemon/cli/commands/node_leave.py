@@ -132,7 +132,7 @@ def _return(session: Session, node_id: str) -> int:
         try:
             node = _get(session, node_id).node
             break
-        except (NotFound, Unavailable):
+        except NotFound, Unavailable:
             if time.monotonic() > until_s:
                 raise
             time.sleep(POLL_S)

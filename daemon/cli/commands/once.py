@@ -168,7 +168,7 @@ def _withdrawn_if_interrupted(session: Session, run: RunOnceResponse, namespace:
     handlers = {number: signal.signal(number, leave) for number in (signal.SIGTERM, signal.SIGHUP)}
     try:
         yield
-    except (KeyboardInterrupt, SystemExit, OSError):
+    except KeyboardInterrupt, SystemExit, OSError:
         # a closed terminal causes an error and a signal, in any order
         for number in handlers:
             signal.signal(number, signal.SIG_IGN)

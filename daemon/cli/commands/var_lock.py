@@ -157,7 +157,7 @@ class _Lease:
                 return False
             try:
                 self._session.call(VARIABLE_RENEW, path=self._path, lock_id=self._lock.id)
-            except (Conflict, NotFound):
+            except Conflict, NotFound:
                 return False
         self._confirmed(asked_s)
         return True

@@ -34,7 +34,7 @@ def require_rights(session: Session, job: Job, needs: Needs, *, follows: bool = 
     try:
         if has(Right("cluster:manage")):
             return
-    except (PermissionDenied, Unavailable):
+    except PermissionDenied, Unavailable:
         # the servers will not say, so each step reports its own refusal
         return
     purposes: dict[Right, str] = {}

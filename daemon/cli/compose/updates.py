@@ -56,7 +56,7 @@ def deployed(session: Session, namespace: str, name: str) -> Deployed:
         pages = session.pages(VOLUME_LIST, namespace=namespace, allow_stale=False)
         records = [each for page in pages for each in page.volumes]
         volumes = {each.name for each in records}
-    except (NotFound, InvalidInput, PermissionDenied):
+    except NotFound, InvalidInput, PermissionDenied:
         # the namespace may not exist yet
         records = []
         volumes = {

@@ -57,7 +57,7 @@ def run_visibly(words: list[str], *, stdin: str = "", environment: Mapping[str, 
             timeout=TRANSFER_S,
             check=True,
         )
-    except (subprocess.SubprocessError, ValueError):
+    except subprocess.SubprocessError, ValueError:
         return False
     return True
 

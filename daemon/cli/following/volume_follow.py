@@ -308,7 +308,7 @@ def _await_change(session: Session, namespace: str, name: str, index: int) -> Vo
                 min_query_index=index,
                 max_query_time_ns=NS_PER_S // 2,
             )
-        except (Unavailable, NotLeader, DeadlineExceeded):
+        except Unavailable, NotLeader, DeadlineExceeded:
             if time.monotonic() > until_s:
                 raise
             time.sleep(1)

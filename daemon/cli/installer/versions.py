@@ -189,7 +189,7 @@ class Versions:
 def _release(home: Path) -> Release | None:
     try:
         return msgspec.json.decode((home / _RELEASE).read_bytes(), type=Release)
-    except (FileNotFoundError, NotADirectoryError, msgspec.DecodeError):
+    except FileNotFoundError, NotADirectoryError, msgspec.DecodeError:
         return None
 
 

@@ -52,7 +52,7 @@ def locate(session: Session, typed: str, group: str) -> tuple[str, str, str]:
     session, typed = resolve.in_namespace(session, typed)
     try:
         stub, named_group = targets.locate(session, typed, group)
-    except (NotFound, InvalidInput):
+    except NotFound, InvalidInput:
         if _exist(session, typed):
             return typed, session.namespace, group
         raise

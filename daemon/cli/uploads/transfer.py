@@ -163,7 +163,7 @@ class _Source:
         self._blob = blob
         try:
             self._start: int | None = file.tell() if file.seekable() else None
-        except (AttributeError, OSError):
+        except AttributeError, OSError:
             # a member of a tar stream cannot even say that
             self._start = None
         self._position = 0

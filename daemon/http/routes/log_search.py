@@ -44,12 +44,12 @@ def _time_ns(exchange: Exchange, name: str) -> int:
     try:
         moment = datetime.fromisoformat(text)
         time_s = moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise HttpError(400, f"{name} must be a time such as 2026-01-31T14:00:00Z") from None
     return min(max(1, round(time_s * 1e6) * 1000), 2**62)
 
 
-async def _frames(exchange: Exchange, **fields: object) -> AsyncGenerator[LogFrame, None]:
+async def _frames(exchange: Exchange, **fields: object) -> AsyncGenerator[LogFrame]:
     try:
         async with exchange.stream(LOG_SEARCH, job_id=exchange.path["job_id"], **fields) as stream:
             while (data := await received(stream, SEARCH_SILENCE_S)) is not None:
@@ -58,7 +58,7 @@ async def _frames(exchange: Exchange, **fields: object) -> AsyncGenerator[LogFra
         raise DeadlineExceeded(f"the server has sent nothing for {SEARCH_SILENCE_S:g} s") from None
 
 
-async def _chunks(frames: AsyncGenerator[LogFrame, None], is_plain: bool) -> Chunks:
+async def _chunks(frames: AsyncGenerator[LogFrame], is_plain: bool) -> Chunks:
     async with aclosing(frames):
         async for frame in frames:
             yield _as_text(frame) if is_plain else msgspec.json.encode(frame.for_display()) + b"\n"

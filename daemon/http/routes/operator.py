@@ -250,5 +250,5 @@ async def audit(exchange: Exchange) -> list[dict[str, Any]]:
 def _entry(line: bytes) -> Any:
     try:
         return msgspec.json.decode(line)
-    except (msgspec.DecodeError, ValueError):
+    except msgspec.DecodeError, ValueError:
         return line.decode(errors="replace")

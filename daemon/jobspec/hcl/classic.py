@@ -61,7 +61,7 @@ def _judge(source: Source) -> None:
             _parser.parse(source.text)
         except ValueError as failure:
             raise ClassicSyntaxError(error(*_explain(source, str(failure)))) from None
-        except (AttributeError, TypeError, LookupError, ArithmeticError, RecursionError):
+        except AttributeError, TypeError, LookupError, ArithmeticError, RecursionError:
             # pyhcl fails on its own data when keys conflict, and it evaluates arithmetic while it parses.
             raise ClassicSyntaxError(error("cannot be read as the classic dialect", source.whole())) from None
 

@@ -77,7 +77,7 @@ def to_number(value: Any) -> int | float:
     if isinstance(value, str):
         try:
             return tidy(_CONTEXT.create_decimal(value.strip()))
-        except (InvalidOperation, ConversionError):
+        except InvalidOperation, ConversionError:
             raise ConversionError(f"a number is needed, not the text {value!r}") from None
     raise ConversionError(f"a number is needed, not {kind_of(value)}")
 

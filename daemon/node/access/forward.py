@@ -85,7 +85,7 @@ async def _network_of(runner: AllocRunner, task: Task, opened: ExitStack) -> Tas
         driver = task_runner.driver()
         view = await driver.view(task_id, task_runner.context.user(driver.capabilities))
         fd = os.open(f"/proc/{view.pid}/ns/net", os.O_RDONLY)
-    except (DriverError, PermissionError):
+    except DriverError, PermissionError:
         return TaskNetwork(is_closed=True, published=published)
     except OSError:
         raise Conflict(f"task {task.name!r} has ended") from None

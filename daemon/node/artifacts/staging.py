@@ -175,7 +175,7 @@ def read_marks(layout: AllocLayout, task: str) -> set[str]:
         with Folder.at(layout.root) as root, root.reach((task, "private")) as private:
             with open(private.file(_MARKS), "rb") as file:
                 return set(json.load(file))
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return set()
 
 

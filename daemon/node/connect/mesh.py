@@ -92,7 +92,7 @@ def _stored_streaks(path: Path) -> dict[str, Streak]:
         return msgspec.json.decode(
             path.read_bytes(), type=dict[str, Streak]
         )  # path: in the agent's private state
-    except (OSError, ValueError, msgspec.DecodeError):
+    except OSError, ValueError, msgspec.DecodeError:
         return {}
 
 

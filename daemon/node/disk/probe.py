@@ -113,7 +113,7 @@ class DiskProbe:
         try:
             data = self._memory.read_bytes()  # path: in the agent's private state
             return msgspec.json.decode(data, type=dict[str, _Seen])
-        except (OSError, ValueError, msgspec.DecodeError):
+        except OSError, ValueError, msgspec.DecodeError:
             return {}
 
     def _problem(self, path: str, found: os.statvfs_result) -> str:

@@ -80,6 +80,6 @@ def _du(directories: Sequence[str]) -> int:
             timeout=_DU_S,
             check=False,
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return 0
     return 1024 * sum(map(int, re.findall(rb"(?m)^(\d+)\t", done.stdout)))

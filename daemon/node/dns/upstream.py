@@ -60,7 +60,7 @@ class Upstream:
             try:
                 async with asyncio.timeout(_SECOND_CHANCE_S if denial else timeout_s):
                     answer = await (_over_tcp if is_stream else _over_udp)(server, query, network)
-            except (OSError, EOFError):
+            except OSError, EOFError:
                 self._penalized_until_s.setdefault(server, now_s + _PENALTY_S)
                 continue
             if len(answer) < _HEADER_SIZE:

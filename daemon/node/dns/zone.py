@@ -79,7 +79,7 @@ class Question:
         """Raises: BadQuery."""
         try:
             query = self._query = dns.message.from_wire(data)
-        except (dns.exception.DNSException, NotImplementedError, ValueError):
+        except dns.exception.DNSException, NotImplementedError, ValueError:
             raise BadQuery(data) from None
         if query.flags & dns.flags.QR or query.opcode() != dns.opcode.QUERY or len(query.question) != 1:
             raise BadQuery(data)

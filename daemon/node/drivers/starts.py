@@ -48,7 +48,7 @@ class StartMarks:
             try:
                 task_id, ends = json.loads(path.read_text())
                 found[str(task_id)] = int(ends)
-            except (OSError, ValueError, TypeError):
+            except OSError, ValueError, TypeError:
                 path.unlink(missing_ok=True)
         return found
 

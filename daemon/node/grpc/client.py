@@ -62,7 +62,7 @@ class _LimitedChannel(Channel):
                 return
             try:
                 receive(data)
-            except (ValueError, LookupError, NotImplementedError):
+            except ValueError, LookupError, NotImplementedError:
                 # a frame or header that grpclib cannot handle; asyncio would log a traceback for each call
                 protocol.processor.close("the server does not speak gRPC")
 

@@ -63,7 +63,7 @@ class LogArchive:
         for folder in self.root.glob("*/"):
             try:
                 self._note(msgspec.json.decode((folder / _RECORD).read_bytes(), type=_Record))
-            except (FileNotFoundError, msgspec.MsgspecError):
+            except FileNotFoundError, msgspec.MsgspecError:
                 shutil.rmtree(folder, ignore_errors=True)
             except OSError as error:
                 log.warning("cannot read the archived logs in %s: %s", folder, error)

@@ -29,7 +29,7 @@ async def load_upload(
     if await store.has(config, pin.for_driver(owner)):
         return
     report(f"Downloading image {pin.image} ({pin.short}) from the servers")
-    readers: list[AsyncGenerator[bytes, None]] = []
+    readers: list[AsyncGenerator[bytes]] = []
     try:
         upload = await uploads.manifest(alloc, pin.upload)
         arch = ARCHES.get(platform.machine(), platform.machine())

@@ -249,7 +249,7 @@ class AllocRunner:
         try:
             driver, id_ = self._driver_of(task)
             return await driver.confirm_running(id_)
-        except (DriverError, EncampError, TimeoutError):
+        except DriverError, EncampError, TimeoutError:
             return False
 
     # main loop

@@ -70,7 +70,7 @@ def load(layout: AllocLayout, task: str) -> Delivered | None:
     """What an earlier agent has saved, if anything."""
     try:
         return msgspec.msgpack.decode(memory.read(layout, task), type=Delivered)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return None
 
 

@@ -55,7 +55,7 @@ async def _cpu_ns(driver: RemoteDriver, task_id: str) -> int | None:
         return (await driver.stats(task_id)).cpu_total_ns
     except DriverError as error:
         return None if error.recoverable else 0
-    except (EncampError, TimeoutError):
+    except EncampError, TimeoutError:
         return None
     except Exception:  # a fault of a driver must not keep the task from stopping
         log.exception("cannot read the usage of task %s", task_id)

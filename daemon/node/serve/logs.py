@@ -61,14 +61,14 @@ class LogReader:
     def _indexes(self) -> list[int]:
         try:
             found = list_directory(self._root, self._folder)
-        except (NotFound, InvalidInput):
+        except NotFound, InvalidInput:
             return []
         return sorted(int(match.group(1)) for file in found if (match := self._pattern.match(file.name)))
 
     def _open(self, index: int) -> bool:
         try:
             fd = open_file(self._root, f"{self._folder}/{self._prefix}.{index}")
-        except (NotFound, InvalidInput):
+        except NotFound, InvalidInput:
             return False
         self.close()
         self._fd, self._index, self._at = fd, index, 0

@@ -96,7 +96,7 @@ async def _http(probe: Probe) -> Result:
     for _ in range(REDIRECTS_MAX + 1):
         try:
             result, location = await _request(probe)
-        except (ssl.SSLError, ConnectionResetError):
+        except ssl.SSLError, ConnectionResetError:
             if (declared_protocol, probe.protocol) != ("http", "https"):
                 raise
             return Result(good=False, output=_REDIRECTED_TO_TLS)

@@ -72,6 +72,6 @@ async def run_script(find_task: FindTask, expand: Expand, probe: Probe) -> Resul
 async def _responds(driver: RemoteDriver) -> bool:
     try:
         await asyncio.wait_for(driver.held(), _DRIVER_S)
-    except (DriverError, EncampError, OSError):
+    except DriverError, EncampError, OSError:
         return False
     return True

@@ -108,7 +108,7 @@ def read_digests(layout: AllocLayout, task: str) -> dict[str, str]:
         with Folder.at(layout.root) as root, root.reach((task, "private")) as folder:
             with open(folder.file(_DIGESTS), "rb") as file:
                 found = json.load(file)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
     return found if isinstance(found, dict) else {}
 

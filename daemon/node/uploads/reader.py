@@ -66,7 +66,7 @@ class UploadReader:
         request = self._request(alloc, upload_id)
         return (await self._ask(api.NODE_GET_UPLOAD, request)).upload
 
-    async def read(self, alloc: Allocation, upload_id: str, blob: Blob) -> AsyncGenerator[bytes, None]:
+    async def read(self, alloc: Allocation, upload_id: str, blob: Blob) -> AsyncGenerator[bytes]:
         """The content in pieces of at most 1 MiB. The last one comes only if the digest is right.
 
         A caller that may stop early uses `contextlib.aclosing`. Raises: UploadUnreadable.

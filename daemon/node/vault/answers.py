@@ -25,7 +25,7 @@ def parse(text: str | bytes) -> dict[str, Any]:
     """The JSON object of an answer. Raises: Failure."""
     try:
         found = json.loads(text, parse_int=Numeral, parse_float=Numeral, parse_constant=Numeral)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         found = None
     level: list[Any] = [found] if isinstance(found, dict) else []
     for _ in range(DEPTH_MAX if level else 0):

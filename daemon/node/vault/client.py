@@ -83,7 +83,7 @@ class Client:
             )
         except OverflowError:
             why = f"its response has more than {answers.BYTES_MAX} bytes"
-        except (h11.ProtocolError, ValueError):
+        except h11.ProtocolError, ValueError:
             why = "the exchange is not valid HTTP"
         raise Failure(0, f"Vault at {self.settings.address} cannot be reached: {why}")
 

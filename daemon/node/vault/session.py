@@ -197,7 +197,7 @@ class Session:
 
         try:
             texts = [read_file(self._context.layout, self._context.name, each) for each in files]
-        except (OSError, EncampError):
+        except OSError, EncampError:
             return None
         return found_in("\n".join(texts), call, wall_s)
 

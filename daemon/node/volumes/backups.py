@@ -268,7 +268,7 @@ class Backups:
                 await self._for_each_volume(partial(self._back_up, Step.PAUSED_BACKUP))
             finally:
                 pause.end()
-        except (Conflict, OSError):
+        except Conflict, OSError:
             await self._for_each_volume(self._forget_stored)
             raise
 

@@ -60,7 +60,7 @@ class InnerDisks:
             try:
                 data = self._memory.read_bytes()  # path: in the agent's private state
                 self._known = msgspec.json.decode(data, type=dict[str, list[str]])
-            except (FileNotFoundError, msgspec.DecodeError):
+            except FileNotFoundError, msgspec.DecodeError:
                 self._known = {}
         return self._known
 

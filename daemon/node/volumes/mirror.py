@@ -131,7 +131,7 @@ def _differences(parents: files.Parents, parts: Iterable[FileRange]) -> Iterator
     for part in parts:
         try:
             fd = files.open_listed(*parents.of(part.path), part.inode)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             fd = None
         if fd is None:
             yield RangeData(length=part.length, is_gone=True)

@@ -45,7 +45,7 @@ def _project_table(content: bytes) -> Mapping[str, object]:
     """Many projects have this file only for the settings of their tools."""
     try:
         project = tomllib.loads(content.decode("utf-8-sig")).get("project", {})
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         # uv says what is wrong with it
         return {"dependencies": None}
     return project if isinstance(project, dict) else {"dependencies": None}

@@ -140,7 +140,7 @@ def read(path: Path, count: int, after: str | None) -> AuditLines:
     return AuditLines(lines=tuple(reversed(lines)), cursor=cursor or after or "", is_cut=is_cut)
 
 
-def _newest_first(path: Path) -> Generator[bytes, None, None]:
+def _newest_first(path: Path) -> Generator[bytes]:
     """The complete lines of all files. The current file is opened before the others are listed, so that a rotation in
     between loses none of them."""
     with ExitStack() as files:
@@ -181,5 +181,5 @@ def _backwards(fd: int) -> Iterator[bytes]:
 def _is_whole(line: bytes) -> bool:
     try:
         return bool(_CREATED.match(line)) and bool(msgspec.json.decode(line))
-    except (ValueError, msgspec.DecodeError):
+    except ValueError, msgspec.DecodeError:
         return False

@@ -111,7 +111,7 @@ def _loaded(signer: Signer) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKe
 def _public(text: str) -> ec.EllipticCurvePublicKey:
     try:
         key = serialization.load_pem_public_key(text.encode())
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         key = None
     if not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, ec.SECP256R1):
         raise InvalidInput("the key to be certified must be a public ECDSA key on P-256, in PEM")

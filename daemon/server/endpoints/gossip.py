@@ -83,7 +83,7 @@ def _key(text: str) -> bytes:
     """Raises: InvalidInput, without the text, which may be nearly a key."""
     try:
         key = base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         key = b""
     if len(key) not in _KEY_BYTES:
         raise InvalidInput(

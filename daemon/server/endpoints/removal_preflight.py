@@ -65,7 +65,7 @@ class RemovalPreflightEndpoints:
             try:
                 async with asyncio.timeout_at(deadline_s), gate:
                     return await self._problem(instances, call)
-            except (TimeoutError, EncampError):
+            except TimeoutError, EncampError:
                 return ""
 
         groups = filter(is_checked, last_instances(self._context.state, fleet, node_id))

@@ -138,7 +138,7 @@ class Oidc:
                 key_id=key_id, data=b64decode(data, altchars=b"-_", padded=False, ignorechars=b"")
             )
             seed, until_ns = self._encrypter.open_secret("oidc", bound_to, sealed).split()
-        except (ValueError, Unavailable):
+        except ValueError, Unavailable:
             refuse("the state does not belong to this login; run `encamp login` again")
         if self._context.clock.now_ns() > int(until_ns):
             refuse(f"it began more than {LOGIN_S // 60} minutes ago; run `encamp login` again")

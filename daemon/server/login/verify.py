@@ -77,7 +77,7 @@ def verify(
     options: Any = {**_OPTIONS, "verify_aud": bool(config.bound_audiences)}
     try:
         header = jwt.get_unverified_header(token)
-    except (jwt.PyJWTError, ValueError, RecursionError):
+    except jwt.PyJWTError, ValueError, RecursionError:
         refuse("the token is not a JWT; expected three parts with dots between them")
     if header.get("alg") not in allowed:
         refuse("the token's algorithm is not among the SigningAlgs of the auth method; the default is RS256")
@@ -92,11 +92,11 @@ def verify(
                 audience=config.bound_audiences or None,
                 options=options,
             )
-        except (jwt.InvalidSignatureError, jwt.InvalidKeyError, TypeError):
+        except jwt.InvalidSignatureError, jwt.InvalidKeyError, TypeError:
             continue
-        except (jwt.InvalidAudienceError, jwt.MissingRequiredClaimError):
+        except jwt.InvalidAudienceError, jwt.MissingRequiredClaimError:
             refuse("the token's audience (aud) is not one that the auth method accepts")
-        except (jwt.PyJWTError, ValueError, RecursionError):
+        except jwt.PyJWTError, ValueError, RecursionError:
             refuse("the token is not a valid JWT")
         if config.bound_issuer and claims.get("iss") not in config.bound_issuer:
             refuse("the token's issuer (iss) is not one that the auth method accepts")
@@ -159,12 +159,12 @@ def check_config(method: AuthMethod) -> None:
             problems.append("each claim in ClaimMappings and ListClaimMappings needs a name of its own")
     try:
         static_keys(config)
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         problems.append("each of JWTValidationPubKeys must be a public key or a certificate in PEM format")
     try:
         for pem in filter(None, (config.jwks_ca_cert, *config.discovery_ca_pem)):
             client_context(ca_pem=pem)
-    except (ssl.SSLError, ValueError, TypeError):
+    except ssl.SSLError, ValueError, TypeError:
         problems.append("JWKSCACert and DiscoveryCaPem must be certificates in PEM format")
     if problems:
         raise InvalidInput(f"the configuration of the auth method is not valid: {'; '.join(problems)}")

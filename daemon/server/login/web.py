@@ -62,14 +62,14 @@ async def fetch(
         why = f"the connection failed ({type(error).__name__})"
     except OverflowError:
         why = f"the response has more than {BYTES_MAX} bytes"
-    except (h11.ProtocolError, ValueError):
+    except h11.ProtocolError, ValueError:
         why = "the exchange is not valid HTTP"
     else:
         if status == 200 and read_jwt is not None and _JWT.fullmatch(body.strip()):
             return status, await read_jwt(body.strip().decode())
         try:
             found = json.loads(body)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             found = None
         if isinstance(found, dict) or status != 200:
             return status, found if isinstance(found, dict) else {}

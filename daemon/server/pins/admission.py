@@ -47,7 +47,7 @@ def _names_upload(task: Task) -> bool:
 def _newest_upload(submission: Submission, image: str) -> ImagePin | None:
     try:
         upload = submission.state.uploads.find(submission.job.namespace, image.removeprefix(UPLOAD_SCHEME))
-    except (NotFound, InvalidInput):
+    except NotFound, InvalidInput:
         return None
     contents = {variant.arch: variant.content for variant in upload.variants}
     return (

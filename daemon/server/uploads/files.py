@@ -110,7 +110,7 @@ class BlobFiles:
             return stored
         try:
             return self._grow(key, blob, stored.size, content[stored.size - offset :])
-        except (OSError, InvalidInput):
+        except OSError, InvalidInput:
             self.remove(key)
             raise
 

@@ -115,7 +115,7 @@ class BlobStore:
             async with self._lock(key):
                 try:
                     stored, unpacked_bytes = await self._on_disk(self._append, space, piece, left_bytes)
-                except (InvalidInput, Unavailable):
+                except InvalidInput, Unavailable:
                     if await self.stored(key) == Stored():
                         self.leases.forget(key)
                     raise

@@ -64,5 +64,5 @@ def place(namespace: str, path: str) -> str:
 def _decrypt(key: bytes, place: str, data: bytes) -> bytes | None:
     try:
         return AESGCM(key).decrypt(data[:NONCE_BYTES], data[NONCE_BYTES:], place.encode())
-    except (InvalidTag, ValueError):
+    except InvalidTag, ValueError:
         return None

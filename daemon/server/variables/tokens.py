@@ -47,7 +47,7 @@ def verify(token: str, keys: Iterable[RootKey]) -> tuple[str, dict[str, Any]] | 
         key_id = jwt.get_unverified_header(token).get("kid")
         for each in jwks(key for key in keys if key.id == key_id)["keys"]:
             return each["kid"], json.loads(jwt.api_jws.decode(token, jwt.PyJWK(each), algorithms=["RS256"]))
-    except (jwt.PyJWTError, ValueError, RecursionError):
+    except jwt.PyJWTError, ValueError, RecursionError:
         pass
     return None
 

@@ -102,7 +102,7 @@ def _load_key(pem: str) -> Key:
 
     try:
         key = serialization.load_pem_private_key(bytes_of(pem), None) if len(pem) <= _PEM_MAX else None
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         key = None
     if not isinstance(key, Key):
         raise ValueError(

@@ -41,7 +41,7 @@ def _float(value: Any) -> float:
     value = as_text(value)
     try:
         return float(value) if isinstance(value, str | int | float) else 0.0
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0.0
 
 

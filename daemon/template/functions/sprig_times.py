@@ -38,7 +38,7 @@ class Clock:
     def date_in_zone(self, layout: str, value: Any, zone: str) -> str:
         try:
             found = UTC if zone in ("", "UTC", "Local") else ZoneInfo(zone)
-        except (ZoneInfoNotFoundError, ValueError, OSError):
+        except ZoneInfoNotFoundError, ValueError, OSError:
             raise ValueError(
                 f'this node knows no time zone {zone!r}; write one like "Europe/Paris"'
             ) from None

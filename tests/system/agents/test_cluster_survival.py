@@ -66,7 +66,7 @@ def running(marker: str) -> dict[int, list[int]]:
     for process in psutil.process_iter(["name"]):
         try:
             said = process.environ().get("STAMP", "")
-        except (psutil.NoSuchProcess, psutil.AccessDenied, OSError):
+        except psutil.NoSuchProcess, psutil.AccessDenied, OSError:
             continue
         if said.startswith(marker) and process.info["name"] == "sleep":
             _, number, stamp = said.split("/")

@@ -30,7 +30,7 @@ def rpc_thread(site, server):
         try:
             first_argument = int((thread / "syscall").read_text().split()[1], 16)
             polled = (process / "fdinfo" / str(first_argument)).read_text()
-        except (IndexError, FileNotFoundError, ProcessLookupError):
+        except IndexError, FileNotFoundError, ProcessLookupError:
             continue
         if listening_fd in re.findall(r"tfd:\s+(\d+)", polled):
             return int(thread.name)

@@ -100,7 +100,7 @@ async def ping(port: int) -> bytes:
     try:
         writer.write(b"PING\r\n")
         return await asyncio.wait_for(reader.readline(), 5)
-    except (OSError, TimeoutError):
+    except OSError, TimeoutError:
         return b""
     finally:
         writer.close()

@@ -173,7 +173,7 @@ def in_time(work, *args) -> None:
     def run():
         try:
             work(*args)
-        except (OSError, DriverError, EncampError):
+        except OSError, DriverError, EncampError:
             pass
         except BaseException as error:
             errors.append(error)

@@ -114,7 +114,7 @@ class Booted:
         try:
             children = psutil.Process(self._process.pid).children(recursive=True)
             return next((each.pid for each in children if _is_init(each.pid)), 0)
-        except (psutil.NoSuchProcess, OSError):
+        except psutil.NoSuchProcess, OSError:
             return 0
 
     # ---- inside ----

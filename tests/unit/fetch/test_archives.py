@@ -12,9 +12,9 @@ import shutil
 import struct
 import zipfile
 import zlib
+from compression import zstd
 
 import pytest
-from compression import zstd
 
 from daemon.fetch.archives import Unpacker
 from daemon.fetch.order import FetchError, Limits

@@ -6,9 +6,9 @@ import gzip
 import hashlib
 import io
 import zlib
+from compression import zstd
 
 import pytest
-from compression import zstd
 
 from daemon.fetch.addresses import Gate
 from daemon.fetch.checksums import find_sums

@@ -42,7 +42,7 @@ def same(text):
     source = Source("x.hcl", text)
     try:
         quick = read_plain_body(source, lambda a, b: build.read_expression(source, a, b, 1))
-    except (NotPlain, DiagnosticError):
+    except NotPlain, DiagnosticError:
         return False
     assert picture(quick) == picture(by_the_grammar(source))
     return True

@@ -45,7 +45,7 @@ class Site:
             self.tasks.add(asyncio.current_task())
             try:
                 await (behaviour or self.behaviour)(reader, writer)
-            except (ConnectionError, asyncio.CancelledError):
+            except ConnectionError, asyncio.CancelledError:
                 pass
             finally:
                 writer.close()

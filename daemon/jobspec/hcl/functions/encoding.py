@@ -36,7 +36,7 @@ def base64decode(text: str) -> str:
     """The string decoded from base64."""
     try:
         return base64.b64decode(text, validate=True).decode()
-    except (binascii.Error, UnicodeDecodeError):
+    except binascii.Error, UnicodeDecodeError:
         raise ValueError("this is not base64 of UTF-8 text") from None
 
 

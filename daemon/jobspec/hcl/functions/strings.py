@@ -72,7 +72,7 @@ def regex_replace(text: str, pattern: str, new: str) -> str:
                 return "$"
             try:
                 return str(found.group(int(name) if name.isdigit() else name) or "")
-            except (IndexError, KeyError):
+            except IndexError, KeyError:
                 return ""
 
         return re.sub(r"\$(?:\{(\w+)\}|(\w+)|\$)", group, new)

@@ -91,7 +91,7 @@ class TemplateHook(TaskHook):
                     if files.digest(text) != digests[path]:
                         return None
                     env.update(parse(text))
-        except (OSError, InvalidInput):
+        except OSError, InvalidInput:
             return None
         return _Previous(digests, env)
 

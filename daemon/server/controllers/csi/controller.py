@@ -103,7 +103,7 @@ class CSIController(Controller):
             self._waiting.pop(key, None)
             try:
                 await self.change(key, self._advance, if_changed=True)
-            except (NotFound, Conflict):
+            except NotFound, Conflict:
                 continue  # another log entry has changed the volume, and so has marked it as due again
             except BaseException:
                 self._due.add(key)

@@ -70,7 +70,7 @@ def progress_of(state: State, job: Job, request: JobRestartRequest) -> Progress:
         return Progress(total=len(allocs), remaining=tuple(alloc.id for alloc in allocs))
     try:
         return decode(base64.b64decode(request.cursor, validate=True), Progress)
-    except (ValueError, InvalidInput):
+    except ValueError, InvalidInput:
         raise InvalidInput(
             "the cursor is not that of an earlier answer; omit it to begin a new restart"
         ) from None

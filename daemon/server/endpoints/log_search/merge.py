@@ -48,7 +48,7 @@ class Cursor:
 
 async def merged(
     cursors: Iterable[Cursor], fill: Callable[[Cursor], Awaitable[None]], *, backwards: bool
-) -> AsyncGenerator[list[LogLine], None]:
+) -> AsyncGenerator[list[LogLine]]:
     """Batches of lines; one that may be empty comes before each wait. `fill` reads the next page of a log."""
     sign = -1 if backwards else 1
     # at equal times, the order of the logs is the same in both directions

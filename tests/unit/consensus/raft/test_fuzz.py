@@ -113,7 +113,7 @@ def test_bytes_decode_or_are_refused(raw):
 def test_damaged_messages_decode_or_are_refused(message_, draw):
     try:
         raw = bytearray(encode_message(message_))
-    except (OverflowError, msgspec.EncodeError):
+    except OverflowError, msgspec.EncodeError:
         return
     assert decode_message(bytes(raw)) == message_
     for _ in range(draw.draw(st.integers(1, 3))):

@@ -9,9 +9,9 @@ import io
 import lzma
 import os
 import zipfile
+from compression import zstd
 
 import pytest
-from compression import zstd
 
 from daemon.model.artifact import Artifact
 from daemon.node.runner.hooks.artifacts import ArtifactError

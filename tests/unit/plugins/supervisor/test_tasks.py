@@ -374,7 +374,7 @@ async def test_a_client_that_does_not_read_is_cut_off(tmp_path):
                     sock.send(data)
             except BlockingIOError:
                 await asyncio.sleep(0.01)
-            except (BrokenPipeError, ConnectionResetError):
+            except BrokenPipeError, ConnectionResetError:
                 cut = True
         sock.close()
         assert cut
