@@ -4,8 +4,6 @@ Run: `python contrib/sched_bench.py [c1m|small]` (the grid is `make bench NAME=g
 reconciling, placing and building the plan, leaves out state, log, network and the plan check.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable, Iterable

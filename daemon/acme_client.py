@@ -4,8 +4,6 @@ It is a process of its own because the library blocks, and is large. The ingress
 the account, so nothing has to be published for an order.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import secrets

@@ -1,7 +1,5 @@
 """Gathers the facts for the checks in daemon/health/findings.py: for `encamp cluster status`, and for the web UI."""
 
-from __future__ import annotations
-
 import random
 import time
 from contextlib import suppress

@@ -3,8 +3,6 @@
 This module loads `cryptography`, so import it where it is used.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from cryptography import x509

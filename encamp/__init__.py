@@ -20,8 +20,6 @@ the rules and the fields; `help('encamp.Driver')` shows one class. What belongs 
                                      DeviceStats, Figure
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 from typing import TYPE_CHECKING
 

@@ -8,8 +8,6 @@
 A running member prints all changes. On Ctrl-C or SIGTERM, it leaves the cluster.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import base64

@@ -6,8 +6,6 @@ contains the member's identity and address. All members of a cluster should use 
 Source: the published defaults of memberlist and serf.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Mapping
 from types import MappingProxyType

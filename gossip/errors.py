@@ -1,7 +1,5 @@
 """Errors, distinguished by what the caller can do next. Pure."""
 
-from __future__ import annotations
-
 
 class GossipError(Exception):
     """Base class of all errors that this package raises on purpose."""

@@ -5,8 +5,6 @@ Theory: all data from the network has a named limit, so that no peer can decide 
 Source: memberlist's July 2026 hardening for the limits on streams; serf for event and query sizes.
 """
 
-from __future__ import annotations
-
 PACKET_BYTES_MAX = 1400
 """One UDP packet with all headers. It fits into an Ethernet frame, with room for the headers of tunnels."""
 

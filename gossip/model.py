@@ -1,7 +1,5 @@
 """The public data types: members, their states, and events. Pure."""
 
-from __future__ import annotations
-
 import enum
 import re
 from collections.abc import Mapping

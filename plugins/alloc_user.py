@@ -9,8 +9,6 @@ predecessor.
 Blocking; run in a thread.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import pwd

@@ -1,7 +1,5 @@
 """Where a machine keeps the certificate authorities that it trusts, for programs that would bring their own."""
 
-from __future__ import annotations
-
 import os
 
 #: Debian, Red Hat (before and since 10) and SUSE.

@@ -1,7 +1,5 @@
 """What a driver downloads or builds once for many tasks."""
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import os

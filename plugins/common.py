@@ -3,8 +3,6 @@
 Drivers import them from `plugins.driver`.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 

@@ -16,8 +16,6 @@ Pure.
 Not here: positions in files. The reader of the file finds them by the path.
 """
 
-from __future__ import annotations
-
 import functools
 import operator
 import re

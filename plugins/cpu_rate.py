@@ -1,7 +1,5 @@
 """Turns readings of a task's CPU time into a percentage. Pure."""
 
-from __future__ import annotations
-
 #: several people may watch one task. A span between their readings could be too short to mean anything.
 SPAN_MIN_NS = 10**9
 

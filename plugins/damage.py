@@ -3,8 +3,6 @@
 It reads the few files itself, because importlib.metadata would cost every agent 2 MB.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import operator

@@ -5,8 +5,6 @@ The rules are in the docstrings of the classes, where `help` shows them.
 Not here: which task gets which device. The scheduler decides that.
 """
 
-from __future__ import annotations
-
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 Theory: SQLite detects a full disk, but reports an exceeded quota as an I/O error, as if the disk were damaged.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import sqlite3

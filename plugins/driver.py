@@ -5,8 +5,6 @@ The rules are in the docstrings of the classes, where `help` shows them.
 Not here: restart policy, limits for log files, templates. The node decides those.
 """
 
-from __future__ import annotations
-
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Sequence

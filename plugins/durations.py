@@ -3,8 +3,6 @@
 Job files, drivers, templates and the command line each accept their own units and numbers, and word their own errors.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 

@@ -11,8 +11,6 @@ thread.
 Source: open(2), O_PATH and O_NOFOLLOW; path_resolution(7).
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -3,8 +3,6 @@
 Only the built-in container drivers have an `ImageStore`. Its methods raise DriverError, and run on the drivers' loop.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any, Protocol
 

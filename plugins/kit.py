@@ -19,8 +19,6 @@ Not here: features of a single driver. The tests run in pytest, but this module 
 Source: the rules in plugins/driver.py.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -3,8 +3,6 @@
 Driver authors import `plugins.kit` instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

@@ -1,7 +1,5 @@
 """The conformance kit for one installed driver. pytest collects this file for `--encamp-driver NAME`."""
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

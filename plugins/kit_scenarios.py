@@ -3,8 +3,6 @@
 Driver authors import `plugins.kit` instead.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from plugins.kit_bench import Scenario

@@ -1,7 +1,5 @@
 """Restarts long-lived loops that fail, so that one unexpected exception cannot end a part of the agent for good."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter

@@ -11,8 +11,6 @@ has a driver for each of theirs that passes every call on (see `hosts`).
 Not here: running a driver.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 import sys

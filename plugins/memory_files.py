@@ -6,8 +6,6 @@ removes them all, and with them ends every process that needed them. Where no me
 the directory itself. The supervisor uses this too, therefore it imports little.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 import stat

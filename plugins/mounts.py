@@ -6,8 +6,6 @@ descriptors, because a task may have replaced a directory by a link.
 Linux only. It calls mount(2) and umount2(2) directly, so that no program is needed.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

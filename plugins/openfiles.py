@@ -3,8 +3,6 @@
 The supervisor imports this module: keep it small. The kernel keeps this limit finite, so limits can be compared.
 """
 
-from __future__ import annotations
-
 import resource
 
 _KIND = resource.RLIMIT_NOFILE

@@ -1,7 +1,5 @@
 """The plugins of `encamp plugin install`. Each has a folder with its libraries, which only its own process imports."""
 
-from __future__ import annotations
-
 import os
 import site
 import sys

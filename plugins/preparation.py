@@ -1,7 +1,5 @@
 """Runs a driver's `prepare` in a thread, and ends what it has started when its task is stopped."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Creates directories and files that only their owner can read: they contain environments and payloads of jobs."""
 
-from __future__ import annotations
-
 import os
 import stat
 from contextlib import suppress

@@ -5,8 +5,6 @@ with the task's limits, writes its output to the task's logs, keeps it running w
 how it ended.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import inspect

@@ -1,7 +1,5 @@
 """Adds `--encamp-driver NAME` to pytest: the conformance kit for an installed driver, without a file of its own."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any

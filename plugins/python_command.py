@@ -1,7 +1,5 @@
 """The only way to start one of encamp's modules as a process, and to find the programs that come with encamp."""
 
-from __future__ import annotations
-
 import os
 import sys
 

@@ -1,7 +1,5 @@
 """Names signals in messages. Pure."""
 
-from __future__ import annotations
-
 from signal import Signals
 
 

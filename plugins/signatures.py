@@ -1,7 +1,5 @@
 """Checks whether the methods of a plugin's class can be called as encamp calls them."""
 
-from __future__ import annotations
-
 import inspect
 
 

@@ -7,8 +7,6 @@ Theory: hooks are used for discovery only. The work is done through typed object
 loaded.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import pluggy

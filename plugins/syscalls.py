@@ -8,8 +8,6 @@ its counterpart in `os` would. This is the only module that uses ctypes.
 The supervisor imports this module: keep it small.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import signal

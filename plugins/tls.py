@@ -1,7 +1,5 @@
 """TLS contexts for outgoing connections, which accept the same certificates on every version of Python."""
 
-from __future__ import annotations
-
 import ssl
 from typing import Any
 

@@ -1,7 +1,5 @@
 """For all tests: the folder sets the marker, and property tests try the same cases each time but in `make long`."""
 
-from __future__ import annotations
-
 import gc
 import importlib
 import os

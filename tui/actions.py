@@ -5,8 +5,6 @@ people know, with the same checks and messages. An action that changes something
 the object's name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """The application: its pages, the view stream, and the actions on the whole screen. It implements `Host`."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 import threading

@@ -1,7 +1,5 @@
 """The page of a job. Its first tab has what a team asks about an application, above its services."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any

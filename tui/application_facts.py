@@ -1,7 +1,5 @@
 """What the first tab of a job says, and which actions make sense for the job. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The topology of a small cluster: a card for each node, with allocations as blocks sized by resources. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Runs the actions that change something, after their questions."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Awaitable, Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Gauges, charts and small tables, as lines of text. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rich.text import Text

@@ -4,8 +4,6 @@ Theory: the commands are complete: they check, ask the servers, and explain. Tho
 a console that keeps the report. All others run as processes of their own, because they may read or write the terminal.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import os

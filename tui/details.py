@@ -1,7 +1,5 @@
 """Details: the panels below a table, which preview the selected row."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from itertools import islice

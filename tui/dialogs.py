@@ -1,7 +1,5 @@
 """Dialogs: a question before a dangerous action, a line of input, and a menu."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import ClassVar, TypeVar
 

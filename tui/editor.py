@@ -4,8 +4,6 @@ Theory: if the servers say that the job differs from its source, running asks fi
 index (`-check-index`), so that it never overwrites a change that the user has not been told about.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shlex

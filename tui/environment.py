@@ -1,7 +1,5 @@
 """The encrypted environment of a job: its page, and `encamp env set` and `unset`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from daemon.api.env import ENV_LIST, ENV_REVEAL, EnvEntry

@@ -1,7 +1,5 @@
 """The page of events: what changes in the cluster, as it happens."""
 
-from __future__ import annotations
-
 import json
 import threading
 import time

@@ -1,7 +1,5 @@
 """The page with the files of an allocation."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 

@@ -4,8 +4,6 @@ Theory: a colour never says anything alone, so that everything is readable witho
 terminals are used.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import NamedTuple

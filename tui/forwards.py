@@ -1,7 +1,5 @@
 """Local ports that lead to services, as `encamp forward` opens them. They last until the UI ends."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Mapping

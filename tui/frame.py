@@ -1,7 +1,5 @@
 """The lines around each page: where the data comes from, where one is, what one can do. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, tzinfo

@@ -4,8 +4,6 @@ Theory: the cursor belongs to a row and not to a line. When rows come and go abo
 where it is on the screen. Rows that are not loaded yet are shown as dots, and asked for.
 """
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Sequence
 from typing import Any, ClassVar

@@ -4,8 +4,6 @@ Theory: each datacenter and class has its label on the left, and its cells besid
 screen allows: with the node's name, as a square, as one sign, or one sign for several nodes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 

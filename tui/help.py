@@ -1,7 +1,5 @@
 """The help with all keys and the ids of their actions, and the palette, which finds an action by its label."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """Host: what pages and widgets may ask of the application. They depend on this protocol, and only `app.py` on them."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import tzinfo
 from typing import Any, ClassVar, Protocol

@@ -6,8 +6,6 @@ and keys reach a dialog that an earlier key has already closed. So input waits h
 effect.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from contextlib import suppress

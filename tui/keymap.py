@@ -1,7 +1,5 @@
 """The user's own keys: a TOML file with lines like `action = "key"`."""
 
-from __future__ import annotations
-
 import os
 import tomllib
 from pathlib import Path

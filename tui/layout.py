@@ -1,7 +1,5 @@
 """Lays out the reports of commands for the width of the screen: pairs in columns, sentences wrapped. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby, zip_longest
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Lines: text of any length, to read, search, follow and copy."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from typing import Any, ClassVar

@@ -1,7 +1,5 @@
 """Pages whose rows come from list calls: variables, volumes, tasks, and stored objects such as namespaces."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any, TypeVar

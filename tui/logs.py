@@ -4,8 +4,6 @@ Theory: `job grep` has the nodes search, and prints the result with its gaps as 
 period or the output runs it again. A line above the result says what it covers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -3,8 +3,6 @@
 These pages are imported when they are opened, so that the first screen does not wait for them.
 """
 
-from __future__ import annotations
-
 import signal
 import subprocess
 from collections.abc import Callable, Mapping, Sequence

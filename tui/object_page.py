@@ -1,7 +1,5 @@
 """The page of a job, an allocation or a node. A wide screen shows their usage beside the first tab."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from rich.text import Text

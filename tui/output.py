@@ -1,7 +1,5 @@
 """Output: the text of a command, kept up to date."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import aclosing
 from typing import Any, Literal, NamedTuple

@@ -1,7 +1,5 @@
 """The first page: counts, capacity, the busiest nodes, jobs and recent events."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rich.text import Text

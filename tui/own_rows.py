@@ -1,7 +1,5 @@
 """Tables whose rows do not come from the view stream: the page has all of them, and searches and sorts by itself."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from daemon.api.views import ViewFrame, ViewSpec

@@ -1,7 +1,5 @@
 """Page: one screen, with the keys that all pages have."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """PageView: what one screen shows: its frame, its tabs, its rows, and the selected object."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence, Set
 from functools import cached_property
 from typing import ClassVar

@@ -1,7 +1,5 @@
 """The pages: which panes each has."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from tui.object_page import ObjectPage

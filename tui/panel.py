@@ -1,7 +1,5 @@
 """Panel: a titled box whose lines are made for its size."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from rich.style import Style

@@ -1,7 +1,5 @@
 """Actions on a job's releases and data. Each is a command, whose page shows the progress and the result."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from daemon.api.deployments import JOB_PLAN_DATA_REVERT, JOB_ROLLBACK_PLAN

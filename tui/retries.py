@@ -1,7 +1,5 @@
 """Runs again what has failed in a job. Inputs that have met a limit are offered a higher one."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from daemon.api.batch import BATCH_STATUS

@@ -1,7 +1,5 @@
 """The page of a typed command. It only shows the command's output, so reloading or leaving it changes nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import ClassVar
 

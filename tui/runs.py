@@ -1,7 +1,5 @@
 """The commands that may change something. Each runs once and to its end, whichever page the user looks at."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 from collections import deque

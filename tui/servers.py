@@ -1,7 +1,5 @@
 """The page of servers: their part in the consensus, and the members of both pools of gossip."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from daemon.api.autopilot import SERVER_MEMBERS, MembersResponse

@@ -1,7 +1,5 @@
 """Actions on one service of a job: a shell, a one-off run, a scheduled run, and its requests."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping, Sequence
 

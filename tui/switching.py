@@ -1,7 +1,5 @@
 """The menus that change where the UI looks: to another namespace, region, context or server."""
 
-from __future__ import annotations
-
 import os
 
 from daemon.cli import contexts

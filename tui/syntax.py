@@ -1,7 +1,5 @@
 """Syntax colours for job files in HCL or JSON, line by line. Pure."""
 
-from __future__ import annotations
-
 from rich.highlighter import RegexHighlighter
 from rich.text import Text
 

@@ -1,7 +1,5 @@
 """The columns of each table, and how they share the width of the screen. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 

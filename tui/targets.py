@@ -1,7 +1,5 @@
 """What an action is for: the objects behind rows, and the question that is asked before. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The dark and the light theme, and the look of panels."""
 
-from __future__ import annotations
-
 from rich.terminal_theme import TerminalTheme
 from textual.theme import Theme
 

@@ -1,7 +1,5 @@
 """The page with all nodes: cards with their allocations if they fit, else a heat map."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import groupby
 from typing import ClassVar

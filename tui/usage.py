@@ -4,8 +4,6 @@ Theory: servers do not know the usage, so each value costs a call to a node. Onl
 is measured as soon as it appears; after that, each round measures the selected row and the few with the oldest values.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ Theory: each change reads the variable before its first dialog, and is written o
 index. So it never undoes what somebody else has written meanwhile. The values go into one call, and into no command.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any

@@ -5,8 +5,6 @@ has a key for them, and then those of the regions that were shown before. The on
 address of all commands.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 import time

@@ -3,8 +3,6 @@
 Theory: each change is one call. The servers do the work and the volume's page only reads, so a reload repeats nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """The page of a dynamic host volume: its operation, its snapshots and its status."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from datetime import tzinfo
 

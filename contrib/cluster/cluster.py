@@ -4,8 +4,6 @@
 the end; -directory keeps it, and so does a failed start.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

@@ -4,8 +4,6 @@ Used by `make cluster`, for a person to play with, and by the tests that kill it
 network namespaces of their own; then commands speak with them through their socket files.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

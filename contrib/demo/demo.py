@@ -3,8 +3,6 @@
 Runs the same commands that a person would type, and shows them. Exits 1 if anything is not as it should be.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

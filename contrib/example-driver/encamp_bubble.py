@@ -1,7 +1,5 @@
 """The task driver bubble: commands see this machine's files, but can change only their own directories."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 import msgspec

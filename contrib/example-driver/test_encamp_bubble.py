@@ -1,7 +1,5 @@
 """The conformance kit, and what bubblewrap adds."""
 
-from __future__ import annotations
-
 from encamp_bubble import Bubble
 
 from plugins.kit import ShellContract

@@ -1,7 +1,5 @@
 """The fingerprinter mains: tells whether a machine has mains power, so that heavy jobs can stay off a battery."""
 
-from __future__ import annotations
-
 from encamp import Fingerprinter, ProbeContext, ProbeResult, hookimpl
 
 

@@ -1,7 +1,5 @@
 """The fingerprinter on recorded machines."""
 
-from __future__ import annotations
-
 import pytest
 from encamp_mains import Mains
 

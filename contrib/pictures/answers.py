@@ -1,7 +1,5 @@
 """The invented cluster's answers about usage, versions, variables and other lists."""
 
-from __future__ import annotations
-
 import math
 import zlib
 from collections import Counter

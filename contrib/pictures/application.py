@@ -1,7 +1,5 @@
 """An invented Compose project, and the answers that the page of a job needs."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

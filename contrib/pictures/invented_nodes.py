@@ -3,8 +3,6 @@
 `python -m contrib.pictures.invented_nodes CROWD` is used like `tests.meta.bench.fleet_nodes`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

@@ -1,7 +1,5 @@
 """The large cluster of the pictures: the small one, with 10,000 invented nodes and jobs, and many other objects."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import AsyncIterator

@@ -4,8 +4,6 @@ Theory: the command runs on a pseudo-terminal. Each line of its output becomes a
 time at which it was printed. A viewer without animations shows all lines.
 """
 
-from __future__ import annotations
-
 import os
 import pty
 import subprocess

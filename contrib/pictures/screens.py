@@ -3,8 +3,6 @@
 The small cluster is real. The large one is the same after 10,000 invented nodes have joined it.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import tempfile

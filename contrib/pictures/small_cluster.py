@@ -1,7 +1,5 @@
 """The real cluster of the pictures: a server with ACLs and three nodes on this machine, and jobs in trouble."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Iterator

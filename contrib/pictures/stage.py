@@ -1,7 +1,5 @@
 """A stage for the terminal UI: an invented cluster, always the same. For the pictures of the manual, and for tests."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import AsyncIterator, Sequence

@@ -1,7 +1,5 @@
 """`make pictures`: the pictures of the terminal UI in the manual, from an invented cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import sys

@@ -1,7 +1,5 @@
 """Draws every screen of the terminal UI as a PNG, from a running cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from functools import cache

@@ -1,7 +1,5 @@
 """What commands print about the invented cluster."""
 
-from __future__ import annotations
-
 from daemon.cli.text import Report, pairs, table
 
 SOURCE = """job "billing" {

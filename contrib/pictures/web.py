@@ -1,7 +1,5 @@
 """Takes pictures of the web page. `python -m contrib.pictures.web` takes those of the documentation, as root."""
 
-from __future__ import annotations
-
 import re
 import tempfile
 from pathlib import Path

@@ -4,8 +4,6 @@ Theory: conda-pack makes a relocatable copy of an environment from conda-forge. 
 that copy, which is then appended to a shell script. `daemon/cli/installer` does the rest on the target machine.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import platform

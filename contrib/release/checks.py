@@ -1,7 +1,5 @@
 """The first step of `make release`: says why this commit cannot be released, and exits with 1 if there is a reason."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import tomllib

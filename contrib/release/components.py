@@ -3,8 +3,6 @@
 Source: CycloneDX 1.5, which vulnerability scanners read.
 """
 
-from __future__ import annotations
-
 import importlib.metadata
 import json
 import re

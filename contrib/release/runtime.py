@@ -4,8 +4,6 @@ As a program, for `make bench`: installs them into the given directory, and prin
 impossible, it says why, and prints its own. It needs only the standard library.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -5,8 +5,6 @@ looks as it does in a repository's browser. Every warning is an error: a broken 
 page that the index does not list.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

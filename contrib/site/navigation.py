@@ -4,8 +4,6 @@ Theory: each `##` heading is a section. A row whose first cell is a link adds th
 a group of the pages in its second cell. A page belongs to the first row that links to it as a whole, without an anchor.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import NamedTuple

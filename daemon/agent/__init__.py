@@ -1,7 +1,5 @@
 """One agent process, composed from its configuration: server role, node role, or both."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -1,7 +1,5 @@
 """The address at which other agents reach this agent: the configured one, or one found from the routing table."""
 
-from __future__ import annotations
-
 import errno
 import ipaddress
 import socket

@@ -5,8 +5,6 @@ process, the node role calls it directly, without a socket. A node-only agent ha
 calls the node back over the same connection, and the agent relays to the server the requests on its own ipc socket.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import fcntl

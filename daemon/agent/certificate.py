@@ -4,8 +4,6 @@ Theory: key and certificate are one file, which is replaced atomically, and lets
 leader. The agent asks for a new certificate at each start, when the root changes, and after a third of the lifetime.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

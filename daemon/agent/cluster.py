@@ -3,8 +3,6 @@
 Used only with the cluster key, because servers trust each other with everything.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING

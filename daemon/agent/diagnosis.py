@@ -1,7 +1,5 @@
 """What an agent reports about its own machine to `encamp cluster status`."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import time

@@ -1,7 +1,5 @@
 """Operations about the agent itself: its description, metrics, stacks, and live log."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -5,8 +5,6 @@ listening socket to the HTTP process, which accepts all connections from then on
 wait in the backlog while a process that has died is replaced.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import socket

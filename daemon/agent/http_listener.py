@@ -6,8 +6,6 @@ the next request starts another. It calls the agent over a socket of its own, wh
 servers give to HTTP.
 """
 
-from __future__ import annotations
-
 import logging
 import socket
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """What the agent tells the process that answers HTTP. Pure."""
 
-from __future__ import annotations
-
 import ipaddress
 
 import msgspec

@@ -5,8 +5,6 @@ join key on every connection, which costs nothing when the server knows the key 
 they never appear in a configuration, a log or an argument.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Awaitable, Callable
 from pathlib import Path

@@ -3,8 +3,6 @@
 Secrets are never logged; ids and reasons are.
 """
 
-from __future__ import annotations
-
 import logging
 import sys
 from collections import deque

@@ -4,8 +4,6 @@ Theory: a task sleeps for PERIOD_S repeatedly. The delay of its wake-up is what 
 same task notifies systemd's watchdog; when the loop hangs, the notifications stop, and systemd restarts the agent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import time

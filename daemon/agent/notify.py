@@ -7,8 +7,6 @@ the agent.
 Source: sd_notify(3), sd_watchdog_enabled(3).
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import time

@@ -4,8 +4,6 @@ Theory: the only free-form strings are the settings of plugins. Those of built-i
 The meaning of other plugins' settings is unknown, so all their strings are redacted.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

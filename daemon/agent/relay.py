@@ -5,8 +5,6 @@ judge the token, that request is answered: `encamp monitor` is needed most when 
 request beyond the basic routes is never answered without a server's consent.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

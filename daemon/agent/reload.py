@@ -4,8 +4,6 @@ Theory: log level, lists of peers, TLS, and the keys that are accepted can chang
 is part of its sockets, and everything else is read once, at the start.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """Makes the configuration of each role from the agent's configuration. Pure."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING
 

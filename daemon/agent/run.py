@@ -4,8 +4,6 @@ Start-up order: logging, data_dir lock, ipc socket, server role, node role, TCP 
 or SIGINT at any step has the same effect: the agent closes what has been started and exits with code 0.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import faulthandler

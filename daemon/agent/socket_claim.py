@@ -7,8 +7,6 @@ the agent behind a link is gone, another agent takes the link over. Each agent a
 path (daemon/rpc/local_agents.py).
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from contextlib import suppress

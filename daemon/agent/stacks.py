@@ -1,7 +1,5 @@
 """What the agent is doing: the stacks of all its threads and asyncio tasks, as text."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import sys

@@ -1,7 +1,5 @@
 """Socket activation: holds listening sockets, and starts the process that serves them when a client connects."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

@@ -4,8 +4,6 @@ Theory: callers queue for a lock. The one that has it works in a thread, for its
 caller never waits for company, a crowd takes one thread only, and no task is needed that somebody would have to own.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future

@@ -5,8 +5,6 @@ work. Here, each wait is an entry in a slot of time, and a single timer checks t
 timeout can come up to STEP_S late, which does not matter to a caller that waits for a disk or another machine.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 

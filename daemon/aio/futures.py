@@ -1,7 +1,5 @@
 """Helpers for futures."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Coroutine, Iterable
 from typing import Any

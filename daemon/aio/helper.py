@@ -1,7 +1,5 @@
 """Runs one of encamp's modules for a single request, which goes through a pipe because it contains secrets."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import suppress

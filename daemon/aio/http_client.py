@@ -1,7 +1,5 @@
 """One HTTP request on a connection of its own, with a limit on the size of the answer. The caller sets the deadline."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import AsyncGenerator, Mapping

@@ -1,7 +1,5 @@
 """The only helper for retries: jittered exponential backoff, and a limit of attempts."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

@@ -8,8 +8,6 @@ unless the owner does so.
 Not here: retries after expected errors (see retry.py), threads, processes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine

@@ -1,7 +1,5 @@
 """A level-triggered signal: a waiter also sees a change that came before it began to wait."""
 
-from __future__ import annotations
-
 import asyncio
 
 

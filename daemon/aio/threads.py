@@ -1,7 +1,5 @@
 """Threads that end before the coroutine that waits for them continues."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import ParamSpec, TypeVar

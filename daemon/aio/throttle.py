@@ -9,8 +9,6 @@ busy server would only read requests and their cancellations, and answer none.
 Not here: a limit of how many requests run at the same time. A request that has started runs to its end.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 

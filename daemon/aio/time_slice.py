@@ -1,7 +1,5 @@
 """Lets a long computation share the event loop, which also sends the heartbeats of Raft."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

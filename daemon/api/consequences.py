@@ -3,8 +3,6 @@
 The command and the UIs show these same sentences.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Sequence
 from typing import TYPE_CHECKING
 

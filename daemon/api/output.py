@@ -1,7 +1,5 @@
 """Leaves the quoted output of tasks out of what a caller without `read-logs` gets. Pure."""
 
-from __future__ import annotations
-
 from typing import Any, TypeVar
 
 from msgspec.structs import replace

@@ -4,8 +4,6 @@ Theory: rules with the same label are merged, whichever policies they come from,
 only one label counts: the name itself, or else the matching pattern with the most characters besides `*`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 

@@ -1,7 +1,5 @@
 """Finds the allocation and the task that a command means, from an id, or from a job with a group and a task."""
 
-from __future__ import annotations
-
 import shlex
 from typing import TYPE_CHECKING
 

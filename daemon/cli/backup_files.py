@@ -1,7 +1,5 @@
 """`volume restore -path`: fetches a file or a folder of a backup to this machine."""
 
-from __future__ import annotations
-
 import os
 import stat
 import sys

@@ -1,7 +1,5 @@
 """Creates and describes the certificates of `encamp tls`. Keys are ECDSA on P-256."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address

@@ -1,7 +1,5 @@
 """A chart of usage over time, with axes, as lines of text. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from itertools import groupby
 from math import ceil

@@ -1,7 +1,5 @@
 """Prints errors to stderr: the message, then what to do."""
 
-from __future__ import annotations
-
 import os
 
 import click

@@ -3,8 +3,6 @@
 Every command imports this module, but completion is rare. Therefore each function imports its own messages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 

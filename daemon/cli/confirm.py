@@ -1,7 +1,5 @@
 """Shows the steps of a command that cannot be undone, and asks whether to take them."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Opens the connection for commands: the only place that tests replace."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -6,8 +6,6 @@ text, so control characters are removed here; only a result that goes to a progr
 suggests get the global options of this one.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

@@ -3,8 +3,6 @@
 Theory: the file holds tokens, so only its owner may read it. A change replaces the whole file under a lock.
 """
 
-from __future__ import annotations
-
 import fcntl
 import itertools
 import os

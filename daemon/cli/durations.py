@@ -1,7 +1,5 @@
 """Durations on the command line: `90s`, `5m`, `1h30m`, or a bare number of seconds; and times."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

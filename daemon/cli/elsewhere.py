@@ -4,8 +4,6 @@ Theory: the completion of a parameter tells what kind of object it names. The se
 see, so a hint gives nothing away. It is only a hint, so every error on the way is ignored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any, NamedTuple

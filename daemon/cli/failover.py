@@ -4,8 +4,6 @@ Theory: a request is sent to the next server only if it cannot take effect twice
 the cluster's servers also learns their addresses, and remembers the last one that has worked.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Iterable

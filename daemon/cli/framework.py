@@ -6,8 +6,6 @@ suggestion. Every group and command accepts the global flags. A group reads its 
 a command only when it is called.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import cache

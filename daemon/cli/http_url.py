@@ -1,7 +1,5 @@
 """Where a command reaches the HTTP API of its agent. Pure."""
 
-from __future__ import annotations
-
 from urllib.parse import urlsplit
 
 from daemon.api.access import is_loopback

@@ -3,8 +3,6 @@
 Only this module of the command line uses the parser of job files. The parser is imported when a file is read.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import re

@@ -1,7 +1,5 @@
 """The part of `job stop -purge -volumes` that concerns the volumes."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from contextlib import suppress

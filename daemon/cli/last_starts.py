@@ -1,7 +1,5 @@
 """For `volume backups`: asks which snapshots have started in rehearsals."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from daemon.api.rehearsals import REHEARSAL_LIST

@@ -3,8 +3,6 @@
 Like the command of those versions, it waits only until the tasks run again.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.api.allocs import ALLOC_LIST, ALLOC_RESTART, ALLOC_STOP

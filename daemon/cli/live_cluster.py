@@ -1,7 +1,5 @@
 """Copies the live cluster over the RPC, as a state that a simulation may change."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from daemon.api.allocs import ALLOC_LIST

@@ -9,8 +9,6 @@ session would keep the group from being orphaned, and the command's exit would t
 of the group, if any member is stopped.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import select

@@ -4,8 +4,6 @@ Theory: the exit code is 0 after success, 1 after a failure, 130 after Ctrl-C, a
 closed the pipe; the last prints no message. `job plan` and `job run` have additional codes (docs/manual/cli.md).
 """
 
-from __future__ import annotations
-
 import codecs
 import gc
 import io

@@ -3,8 +3,6 @@
 The pages are those of docs/. An installed package contains them as `daemon/docs`.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """Memory on the command line: `2000`, `512M` or `2G`."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

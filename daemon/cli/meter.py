@@ -1,7 +1,5 @@
 """Shows the progress of long work."""
 
-from __future__ import annotations
-
 import sys
 import time
 

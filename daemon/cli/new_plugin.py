@@ -1,7 +1,5 @@
 """The files that `encamp plugin new` writes: a driver that works, to begin with. Pure."""
 
-from __future__ import annotations
-
 _PROJECT = """\
 [build-system]
 requires = ["setuptools"]

@@ -4,8 +4,6 @@ Theory: after a server has started or a connection has broken, a node is `ready`
 reached. The stream is opened again only as long as it has delivered nothing, so no output is repeated.
 """
 
-from __future__ import annotations
-
 import time
 from functools import partial
 from typing import Any

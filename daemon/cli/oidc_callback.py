@@ -1,7 +1,5 @@
 """The web server to which an identity provider redirects the browser at the end of a login."""
 
-from __future__ import annotations
-
 import os
 import queue
 import socket

@@ -1,7 +1,5 @@
 """A job that names its node cannot follow its data to another one, so a forced restore offers to change that name."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 

@@ -3,8 +3,6 @@
 Theory: pip fills a hidden folder, which replaces the plugin's only when the plugin has been loaded from it.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import re

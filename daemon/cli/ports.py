@@ -1,7 +1,5 @@
 """Says where the mapped ports of a job are, in a cluster that does not map them at all addresses."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from daemon.api.allocs import ALLOC_LIST

@@ -1,7 +1,5 @@
 """Finds out which files a process may still need, before a folder is deleted."""
 
-from __future__ import annotations
-
 import os
 
 import psutil

@@ -4,8 +4,6 @@ Theory: help, completion and aliases use only this table. Therefore `encamp --he
 imports no other command.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

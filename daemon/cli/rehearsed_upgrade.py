@@ -1,7 +1,5 @@
 """Provides what the file of `job rehearse -file` needs, and changes nothing that the running job uses."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from daemon.api.jobs import JOB_GET

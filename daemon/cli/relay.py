@@ -5,8 +5,6 @@ changes of the window size. The terminal is always restored at the end. `~.` at 
 that hangs.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -4,8 +4,6 @@ All functions raise NotFound when nothing matches, and InvalidInput with the can
 Each function imports only the messages that it needs, so that commands start faster.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """What the commands of all kinds of stored objects share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, TypeVar
 

@@ -4,8 +4,6 @@ Theory: commands get a `Session` and never open a connection themselves; tests r
 Lists are always read page by page, so that a large cluster neither needs one huge message nor blocks the server.
 """
 
-from __future__ import annotations
-
 import copy
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -5,8 +5,6 @@ Theory: a flag overrides ENCAMP_*, which overrides NOMAD_*. NOMAD_ADDR counts on
 The current context only fills the gaps, and is ignored when an address is given: its token belongs to its address.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """`-t` and `-filter`: the options with which scripts select a part of a command's result."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TypeVar
 

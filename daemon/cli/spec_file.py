@@ -1,7 +1,5 @@
 """What the commands for namespaces, node pools and the like share: reading a specification, and writing an example."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar

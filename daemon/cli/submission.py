@@ -1,7 +1,5 @@
 """What `job run` and `deploy` share: provide what a job needs, submit it, and follow it."""
 
-from __future__ import annotations
-
 import shlex
 import time
 from collections.abc import Iterator

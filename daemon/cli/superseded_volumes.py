@@ -1,7 +1,5 @@
 """`volume delete -superseded`: clears the copies that moves and restores have left."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Functions for byte streams: the last lines, whole lines with a prefix, the escape of an interactive session. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

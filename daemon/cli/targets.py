@@ -4,8 +4,6 @@ Theory: a job of exactly that name comes first, because the names of launches ha
 an exactly named job, and only then prefixes. Each form can have a namespace, as in `shop/web@staging`.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple

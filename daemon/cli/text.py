@@ -5,8 +5,6 @@ Theory: a view returns a `Report`: a list of lines, pairs, tables and sections, 
 the plain text, and colours are added last, so a coloured table is aligned like a plain one.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Finds the credentials that an ACL token has created, directly or through other tokens."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import suppress

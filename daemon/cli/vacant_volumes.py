@@ -1,7 +1,5 @@
 """Version 0.5 has created a volume for each service of a project with backups. Those without data stay out of sight."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from daemon.api.volumes import VOLUME_SUMMARIES

@@ -1,7 +1,5 @@
 """Reads a variable from a file in HCL or JSON, and from words on the command line; writes it in the same forms."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

@@ -1,7 +1,5 @@
 """Words and `-env` options that a command passes on to a task."""
 
-from __future__ import annotations
-
 import os
 
 from daemon.cli.framework import option

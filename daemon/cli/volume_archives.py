@@ -1,7 +1,5 @@
 """Sends a tar archive to a volume, or receives one, and shows the progress."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from itertools import chain

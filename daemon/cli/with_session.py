@@ -1,7 +1,5 @@
 """A decorator for commands that connect to the agent."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Finds the data that a change of a project would leave behind, by comparing two tables of mounts."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Converts the `build` of a service into the arguments of `docker build`. Pure."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Hashable, Sequence

@@ -1,7 +1,5 @@
 """Writes the task of a service: the settings, environment and resources of its container."""
 
-from __future__ import annotations
-
 import math
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """Writes the job file of a project: a group with one docker task for each service."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Converts where a service runs and how it is updated: `platform`, `deploy.placement`, `deploy.update_config`. Pure."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

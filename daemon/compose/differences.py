@@ -3,8 +3,6 @@
 Not here: keys that are refused, and warnings that arise while one entry is converted.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 

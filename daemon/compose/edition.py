@@ -5,8 +5,6 @@ ports. So a job records its edition and keeps it, until its file names another. 
 Edition 3 changes how updates are released, and encrypts values; it mounts and names all data as edition 2 does.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Any, NamedTuple

@@ -5,8 +5,6 @@ node: in place, if a new project's folder is there, and otherwise in a volume. F
 records that choice, and that alone decides. So every later run finds the data, whichever copy of the folder it has.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import zlib

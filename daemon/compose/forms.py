@@ -3,8 +3,6 @@
 Theory: after this step a key has one form, that of `docker compose config`, so that files can be merged.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -4,8 +4,6 @@ Theory: before edition 3, a job has the values from `env_file` and from variable
 they are. Only the file that is being planned tells, and only of the new values. All others are hidden.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 
 from msgspec.structs import replace

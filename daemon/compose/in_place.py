@@ -1,7 +1,5 @@
 """Decides whether the relative paths of a project are paths on its node, as under Docker Compose."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Collects the files of a project that the servers keep, and names them on a command line. Pure."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from pathlib import PurePath

@@ -3,8 +3,6 @@
 Source: the Compose Specification.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.compose import forms as f

@@ -1,7 +1,5 @@
 """What `x-encamp: {spread: true}` means in each edition. Pure."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 from daemon.compose.project import Project

@@ -1,7 +1,5 @@
 """Finds how a file with private values would reach the cluster unencrypted: in an image, or in a mount."""
 
-from __future__ import annotations
-
 import os
 import re
 from contextlib import suppress

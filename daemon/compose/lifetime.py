@@ -1,7 +1,5 @@
 """Whether a service runs once, may end or keeps running, and how it is restarted."""
 
-from __future__ import annotations
-
 import re
 
 from daemon.compose.service import Service

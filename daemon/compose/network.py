@@ -1,7 +1,5 @@
 """Converts how a service is reached: its names, its networks and its ports. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from typing import Any

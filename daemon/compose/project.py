@@ -1,7 +1,5 @@
 """Makes one project of Compose files: merges them, and resolves `extends`, `include`, profiles and `env_file`."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence

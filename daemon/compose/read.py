@@ -1,7 +1,5 @@
 """The entry point: turns a Compose file into a job, and reports every error and warning at its place in that file."""
 
-from __future__ import annotations
-
 import dataclasses
 import os
 import re

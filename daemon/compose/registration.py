@@ -1,7 +1,5 @@
 """Writes the `service` blocks of a service, with its health check and its routes."""
 
-from __future__ import annotations
-
 import math
 import re
 import zlib

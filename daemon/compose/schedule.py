@@ -1,7 +1,5 @@
 """Converts `x-encamp.cron`, which makes a service a scheduled run."""
 
-from __future__ import annotations
-
 from daemon.compose.lifetime import is_once
 from daemon.compose.service import Service
 from daemon.jobspec.writer import Writer

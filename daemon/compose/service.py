@@ -1,7 +1,5 @@
 """One service on its way into a job file: its values, and where messages about them go. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.compose.edition import Edition

@@ -1,7 +1,5 @@
 """Finds what would not work in a project whose services run on several nodes. Pure."""
 
-from __future__ import annotations
-
 from daemon.compose import deploy, traefik
 from daemon.compose.lifetime import is_once
 from daemon.compose.service import Service

@@ -1,7 +1,5 @@
 """Converts what a service mounts: volumes, paths, files that are sent with the job, configs and secrets."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -5,8 +5,6 @@ ports anyway, the tags name those, which a Traefik on another node reaches too. 
 allocation's address, so the container's labels name it in a URL.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Says how to back up a host path that the backups of its project leave out. Pure."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

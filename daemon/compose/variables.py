@@ -1,7 +1,5 @@
 """Variables: `${NAME:-default}` in values, and the files `.env` and `env_file`. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections import ChainMap
 from collections.abc import Mapping

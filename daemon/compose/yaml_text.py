@@ -4,8 +4,6 @@ Theory: the library only parses. Types follow YAML 1.2, in which `no` and `22:22
 size of what it repeats, so a small text cannot expand beyond the limits.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from itertools import accumulate

@@ -3,8 +3,6 @@
 The template language is imported, and the interfaces are read, only if a setting has a template.
 """
 
-from __future__ import annotations
-
 from daemon.config.merge import Layers, Path
 from daemon.config.settings import ClientSettings
 from daemon.jobspec.diagnostics import Diagnostic, error

@@ -4,8 +4,6 @@ Theory: an ordinary file would replace the lists of the user's files, so that la
 one has only what the command has added.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The `audit` block of the agent's configuration: its keys, and the settings that they make. Pure."""
 
-from __future__ import annotations
-
 import re
 
 from msgspec.structs import astuple

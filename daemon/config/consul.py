@@ -4,8 +4,6 @@ Theory: Nomad has a block of this name, which says how to reach Consul. Whatever
 and must switch nothing on. So only encamp's own keys are read, and all else causes a warning.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Callable
 

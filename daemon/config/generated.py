@@ -1,7 +1,5 @@
 """The configuration that `encamp cluster init` and `join` write, as settings by their dotted keys. Pure."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from typing import Any

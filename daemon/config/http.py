@@ -1,7 +1,5 @@
 """The `http`, `ui` and `tls` blocks of the agent's configuration: their keys, settings and rules."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Reads the addresses of this machine's network interfaces, for address templates."""
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Rules about keys and addresses: when an agent needs a key file to communicate with other machines. Pure."""
 
-from __future__ import annotations
-
 import re
 
 from daemon.config.merge import Layers

@@ -5,8 +5,6 @@ in order, then flags. The formats are those of job files: HCL2 first, then the c
 its first character.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Mapping

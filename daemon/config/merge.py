@@ -4,8 +4,6 @@ Theory: a later layer overrides an earlier one key by key. Maps (`client.meta`),
 merged by name, so that one file can add entries to those of another.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any

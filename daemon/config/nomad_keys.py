@@ -4,8 +4,6 @@ Theory: a key that tunes Nomad's internals, or connects it to another product, c
 something is an error that says what to write instead. So is a key that would change where data is or what jobs get.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.jobspec.support import Support

@@ -1,7 +1,5 @@
 """`client { options }`: Nomad's older form of the settings of drivers. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.config.merge import Layers

@@ -1,7 +1,5 @@
 """The rules that a configuration must meet before the agent starts. Reads no file and nothing from the machine."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Callable, Iterator

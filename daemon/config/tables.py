@@ -5,8 +5,6 @@ Theory: the declarations and the reader are the same as for job files. Each key 
 Not here: Nomad's keys that encamp does not act on (nomad_keys.py).
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.config.audit import AUDIT

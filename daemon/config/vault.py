@@ -1,7 +1,5 @@
 """The `vault` blocks of the agent's configuration: their keys, and the settings that they make. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 

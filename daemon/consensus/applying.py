@@ -6,8 +6,6 @@ proposal was not written, and the proposer gets an error that says so.
 A snapshot from another server is applied in the same order. The consumers are then told to read the whole state again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence

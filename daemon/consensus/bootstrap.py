@@ -10,8 +10,6 @@ Pure.
 Source: Ongaro's thesis 4.1.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

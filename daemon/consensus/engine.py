@@ -8,8 +8,6 @@ silent.
 Not here: the meaning of entries; the choice of members.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence

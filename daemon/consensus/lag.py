@@ -5,8 +5,6 @@ carries the leader's commit index. The lag is the age of the oldest of these tha
 counted in ticks, so a pause of the process is no lag.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 #: commit indexes that are remembered; later ones replace the newest.

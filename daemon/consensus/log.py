@@ -9,8 +9,6 @@ Reads of `state` always work, even after a fault.
 Not here: the meaning of commands; the permission to propose; the choice of members.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Sequence

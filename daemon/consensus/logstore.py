@@ -7,8 +7,6 @@ to do. After `StoreFull`, nothing was written, and the caller may retry. After `
 writes, and only a restart shows whether the last batch is durable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Protocol
 from zlib import crc32

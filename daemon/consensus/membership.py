@@ -5,8 +5,6 @@ bootstraps, or joins an existing one. From then on its disk stores the cluster's
 restart.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

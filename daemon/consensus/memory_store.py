@@ -4,8 +4,6 @@ Theory: it stores the same data in the same order as a store on disk. The data a
 that a new log can be opened on the same object.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from uuid import uuid4
 

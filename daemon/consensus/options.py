@@ -1,7 +1,5 @@
 """LogOptions: the limits of the log. A server uses the defaults; tests use small values."""
 
-from __future__ import annotations
-
 from daemon.consensus.raft.options import RaftOptions
 from daemon.model.base import Strict
 

@@ -3,8 +3,6 @@
 Theory: a leader knows the last entry of each other server, and when it last answered. A follower knows only its leader.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from daemon.consensus.port import Role

@@ -9,8 +9,6 @@ without waiting for the disk.
 Pure.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Any
 

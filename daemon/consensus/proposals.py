@@ -5,8 +5,6 @@ server applies exactly what the other servers will apply. The decoded command is
 Plans that are accepted whole are the exception: they are large, and were decoded when they came from their worker.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from typing import NamedTuple

@@ -7,8 +7,6 @@ committed when the read arrived.
 Source: Ongaro's thesis 6.4.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Callable, Sequence

@@ -6,8 +6,6 @@ skipped, because the other servers have applied it.
 Runs in the writer's thread, and uses only the store.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import NamedTuple
 

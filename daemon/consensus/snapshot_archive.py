@@ -4,8 +4,6 @@ Theory: the archive is a gzipped tar file of `meta.json`, `state.bin` and `SHA25
 It has checksums of its own, so a reader needs nothing else of the archive.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

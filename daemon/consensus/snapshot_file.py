@@ -5,8 +5,6 @@ complete. Each piece contains a checksum of its own. The file adds the length of
 over everything.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import suppress

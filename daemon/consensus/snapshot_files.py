@@ -4,8 +4,6 @@ Theory: the two newest snapshots are kept. If the newest is damaged, the log sti
 Snapshots from another server have a different name, because only they may be ahead of the end of the log.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from pathlib import Path

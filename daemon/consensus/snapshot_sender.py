@@ -8,8 +8,6 @@ snapshot at a time.
 Source: Raft paper 7.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator

@@ -6,8 +6,6 @@ steps between appends. So a damaged newest snapshot can be skipped without loss.
 A failed snapshot is reported and retried later; the log continues in the meantime.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import threading

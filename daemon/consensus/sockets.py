@@ -8,8 +8,6 @@ sends them again. The receiver reads all connections fairly. Only the first conn
 side is gone, because a large entry may need a long time.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import time

@@ -1,7 +1,5 @@
 """The tables of the SQLite log store, and the checks when they are read."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Sequence
 from pathlib import Path

@@ -7,8 +7,6 @@ After a disk error, nothing is written any more. Only "no space" may be retried,
 A reserve keeps space for opening the store and for elections, so that a server can restart on a full disk.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import sqlite3

@@ -5,8 +5,6 @@ another one. So `send` never blocks, and a message that cannot be sent now is dr
 unreachable. Snapshots are large, so they use a separate path with flow control.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Protocol
 

@@ -5,8 +5,6 @@ sent only when it is durable. A full disk has written nothing. In that case, all
 because the core returns them again. After a failed write, nothing is written any more.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence

@@ -3,8 +3,6 @@
 The process ends when that pipe is closed, so it cannot outlive the agent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import socket

@@ -1,7 +1,5 @@
 """The ASGI application: it admits a request, lets it wait for a change, and answers from the copy of the catalog."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The copy of the catalog, with an index for each thing that a client can wait for. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from daemon.api.consul import CatalogResponse, PublicKey

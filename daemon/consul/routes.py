@@ -1,7 +1,5 @@
 """The routes of Consul's API that read: what each one answers, and which topic it waits for. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 

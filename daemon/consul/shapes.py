@@ -4,8 +4,6 @@ Theory: the catalog has one status for all checks of an instance, so an instance
 instance without checks shows none, because Fabio routes only to those that have a passing one.
 """
 
-from __future__ import annotations
-
 import base64
 from typing import Any
 

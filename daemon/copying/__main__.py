@@ -4,8 +4,6 @@ Standard input is a socket that carries the stream, so the process ends with the
 standard error.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

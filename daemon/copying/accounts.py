@@ -3,8 +3,6 @@
 The C library is not asked, because it would load code from the container.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

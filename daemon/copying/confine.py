@@ -8,8 +8,6 @@ Nothing is imported afterwards, because the code would be the task's.
 Source: chroot(2), capabilities(7), user_namespaces(7), proc(5).
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -5,8 +5,6 @@ each folder is opened through its parent's descriptor, and never through a link.
 complete.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

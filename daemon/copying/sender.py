@@ -1,7 +1,5 @@
 """Reads a file or folder as a stream. Links in the given path are followed; those below it are sent as links."""
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Generator, Iterator

@@ -1,7 +1,5 @@
 """What differs between the two ends of a copy: how files are opened, and who hears of the progress."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

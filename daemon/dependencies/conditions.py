@@ -5,8 +5,6 @@ as a whole. Otherwise one ready allocation is enough: a slow update or a single 
 clients from being replaced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Which groups of a job must wait, with the chain of causes. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from functools import partial

@@ -5,8 +5,6 @@ migrations of that version wait, and so do the updates of the groups that a runn
 database. A revert runs no migration, and waits for none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace

@@ -5,8 +5,6 @@ would, for example, apply an old migration to a new schema. So from a revert to 
 changes such a group, the scheduler sees its count as 0.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.jobspec.updates import is_destructive

@@ -1,7 +1,5 @@
 """Adds the availability of instances to the scheduler's input, where it may stop some or end a deployment. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from msgspec.structs import replace

@@ -8,8 +8,6 @@ newer one. Evaluations of system jobs for a single node are kept per node. An ev
 woken when that quota may have more room; if nothing else has failed, no class wakes it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from daemon.model.base import NS_PER_S

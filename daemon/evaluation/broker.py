@@ -16,8 +16,6 @@ Not here: storage. The leader fills the broker from the state, and empties it wh
 the leader's clock in ns, which is monotonic during one leadership.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import Counter
 from collections.abc import Iterable

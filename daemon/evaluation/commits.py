@@ -6,8 +6,6 @@ in the same log entry. If the check or apply leaves out a part, the evaluation g
 fails, its reservation is released and the evaluation returns to the broker.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ Theory: the measure is the share of conflicts among the latest plans. Above UPPE
 the nodes, if these are nearly as good. Below LOWER, all workers use the best nodes again.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 #: number of latest plans that count, and the minimum number for a decision.

@@ -1,7 +1,5 @@
 """Flight: one delivery of an evaluation, with all its attempts. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

@@ -1,7 +1,5 @@
 """The messages between the agent and its evaluation workers, over ZeroMQ ipc. Pure."""
 
-from __future__ import annotations
-
 from daemon.fleet.deltas import FleetDelta
 from daemon.model.base import Wire
 from daemon.model.plan import Attempt, EvalInput

@@ -5,8 +5,6 @@ stopped allocation is free for this plan only. If the allocation is stopped for 
 that replacement only, because the stop is refused together with the replacement.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import msgspec

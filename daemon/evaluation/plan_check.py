@@ -9,8 +9,6 @@ one is refused. Stops need no check of their node, but a stop that belongs to a 
 Not here: changes of jobs (apply drops placements of a changed job), commits, the worker's next attempt.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import msgspec

@@ -8,8 +8,6 @@ way: `borrow` communicates with one over a stream.
 Not here: processes (workers.py), the choice of the next evaluation (broker), the commit of a plan (service).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Sequence

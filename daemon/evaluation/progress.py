@@ -9,8 +9,6 @@ An input that could not even start has not failed, unless other inputs have star
 *unfit*: it may lack the program, or the network to build the environment, and would fail one input after the other.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from dataclasses import dataclass, field

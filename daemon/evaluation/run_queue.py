@@ -12,8 +12,6 @@ The limit of a purged parent is None. Its line keeps the last one; a new leader 
 Invariants (`check_invariants`): a parent is in the round exactly when it has a waiting evaluation and a free place.
 """
 
-from __future__ import annotations
-
 import heapq
 from dataclasses import dataclass, field
 

@@ -12,8 +12,6 @@ completely stores the evaluation's outcome, in the same log entry. Otherwise the
 a newer state. After too many attempts without progress, it fails with a reason.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Sequence

@@ -5,8 +5,6 @@ Each launch that leaves activates the next two, which fills any amount of room i
 wastes a constant number of evaluations for each placement. A queue always has an active launch.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Hashable
 from dataclasses import dataclass, field

@@ -9,8 +9,6 @@ again.
 Not here: retries, attempts, commits (daemon.evaluation.service). It imports neither zmq.asyncio nor textual.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import os

@@ -11,8 +11,6 @@ owner sees only that the answer takes longer, and that the worker asks for the w
 Not here: the content of the messages (pool.py, remote_workers.py).
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

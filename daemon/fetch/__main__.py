@@ -3,8 +3,6 @@
 The agent starts it in a process group of its own and ends it. It may write only into the folder of the order.
 """
 
-from __future__ import annotations
-
 import codecs
 import errno
 import importlib

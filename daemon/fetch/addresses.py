@@ -6,8 +6,6 @@ connection goes to a checked one: a name that means something else a moment late
 redirect, because each is a connection of its own.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 

@@ -6,8 +6,6 @@ regular files, folders and links are unpacked. Every byte is counted when it is 
 states may be lies.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 import tarfile

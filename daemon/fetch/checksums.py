@@ -1,7 +1,5 @@
 """Computes and compares checksums, and finds that of a file in a list such as SHA256SUMS."""
 
-from __future__ import annotations
-
 import codecs
 import hashlib
 import re

@@ -6,8 +6,6 @@ here.
 Source: RFC 1952; RFC 8878, 3.1; the .xz file format, 2.2.
 """
 
-from __future__ import annotations
-
 import bz2
 import lzma
 import re

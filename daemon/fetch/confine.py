@@ -6,8 +6,6 @@ task lies below some that only root may enter; so it gets a view of the file sys
 Source: prctl(2), unshare(2), mount_namespaces(7).
 """
 
-from __future__ import annotations
-
 import os
 import resource
 from contextlib import suppress

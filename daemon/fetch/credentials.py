@@ -6,8 +6,6 @@ ssh cannot use the relay, so it is pinned to one address that the gate has check
 Source: gitcredentials(7); ssh_config(5); sshd(8), "SSH_KNOWN_HOSTS FILE FORMAT".
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

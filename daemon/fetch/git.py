@@ -6,8 +6,6 @@ keeps secrets off the disk. While git runs, the size of its folder is polled, be
 any size.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -6,8 +6,6 @@ added here. An uncompressed tar archive has no checksum for the content of its f
 Source: POSIX pax, "ustar Interchange Format"; PKWARE APPNOTE 4.3.16, 4.4.2, 4.6.9, appendix D.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 import struct

@@ -1,7 +1,5 @@
 """Asks the agent for the names of services, which the machine's resolver may not know."""
 
-from __future__ import annotations
-
 import dns.exception
 import dns.message
 import dns.query

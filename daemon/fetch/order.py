@@ -1,7 +1,5 @@
 """What the agent tells the process that downloads, and what that process answers. Pure."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 import msgspec

@@ -6,8 +6,6 @@ connection or two, so it does no harm that one waits while another is opened.
 Source: RFC 1928.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import select
 import socket

@@ -1,7 +1,5 @@
 """Reads and writes tar archives as streams of pieces, with all headers, in bounded memory."""
 
-from __future__ import annotations
-
 import copy
 import errno
 import math

@@ -5,8 +5,6 @@ of the job (they may be credentials) reach no other host than the one it names. 
 the length that the server announced, and the checksum that the job gives.
 """
 
-from __future__ import annotations
-
 import errno
 import http.client
 import io

@@ -1,7 +1,5 @@
 """Carries out an order in the current folder: downloads, unpacks, and leaves the result as `OUT`."""
 
-from __future__ import annotations
-
 import fnmatch
 import os
 import shutil

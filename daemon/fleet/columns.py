@@ -5,8 +5,6 @@ evaluated once for each word of the vocabulary, and indexing turns the result in
 uses any more stay until the vocabulary is twice as long as the number of rows. Then the column is rebuilt.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Any
 

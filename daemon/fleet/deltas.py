@@ -5,8 +5,6 @@ Theory: a delta carries absolute values for each row. Therefore deltas can be me
 changes. After such a gap, or with a new `epoch` (new tracker, snapshot installed), the receiver asks for a full delta.
 """
 
-from __future__ import annotations
-
 from daemon.model.base import Wire
 from daemon.model.enums import Eligibility, NodeStatus
 from daemon.model.errors import Conflict

@@ -10,8 +10,6 @@ assigns the row numbers, which are the same everywhere. They only decide the ord
 Not here: updates of the fleet (tracker.py on the server, deltas.py elsewhere); feasibility (scheduler/).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any

@@ -4,8 +4,6 @@ Theory: one port, core or device may have several holders: a replacement may wai
 static port may be shared. It is free when its last holder is gone. Rows without holders are not stored.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from typing import Any, TypeVar

@@ -1,7 +1,5 @@
 """Neighbours: allocations on a node that a job may preempt to make room for itself. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import msgspec

@@ -1,7 +1,5 @@
 """Reservation: the usage that a plan's placements add to the fleet, before the state contains them. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import chain, repeat
 

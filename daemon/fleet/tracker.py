@@ -6,8 +6,6 @@ sequence number. `delta_since` reads the stamps, so a worker that missed many ch
 carry tentative values: a worker sees the plans of other workers before they are committed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Protocol
 

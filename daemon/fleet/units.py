@@ -5,8 +5,6 @@ While a replacement waits for its predecessor to end, both hold it. The units th
 and are stored separately.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from daemon.fleet.holders import count_holders, counted, listed

@@ -1,7 +1,5 @@
 """Collects the scheduler's input for one evaluation, all read at one index. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 

@@ -4,8 +4,6 @@ Theory: the node states whether an instance is ready, and why not. Each kind of 
 has its own `min_healthy_time`. The cost depends on the size of the group, never on that of the cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 

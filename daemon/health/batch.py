@@ -1,7 +1,5 @@
 """Judges work that ends: whether it has succeeded, is stuck, or is overdue. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from daemon.health.deadlines import Deadlines

@@ -5,8 +5,6 @@ instances, so it includes the gaps that failures and other operations have made.
 nothing, so those go first, and a broken group can always be repaired.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 

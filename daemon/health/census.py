@@ -4,8 +4,6 @@ Theory: an instance that is not available is *expected* until the deadline that 
 it. Every other one is missing, whatever the job's phase. So a failure that nobody has foreseen is an outage too.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from daemon.health.availability import Assessor, Purpose

@@ -1,7 +1,5 @@
 """Reads the two recorded facts about an instance: its condition, and until when it may be absent. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.absence import excused_until_ns, start_limit_ns
 from daemon.model.alloc import Allocation, AllocOutline
 from daemon.model.condition import Condition, Phase

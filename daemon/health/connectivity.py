@@ -1,7 +1,5 @@
 """Finds an instance that works, but cannot reach an upstream or another instance, or cannot be reached. Pure."""
 
-from __future__ import annotations
-
 from daemon.health.deadlines import Deadlines
 from daemon.model.base import NS_PER_S
 from daemon.model.job import Job, TaskGroup

@@ -1,7 +1,5 @@
 """Finds an instance that keeps failing, although each failure is over before it would be reported. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from itertools import pairwise
 

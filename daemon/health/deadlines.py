@@ -1,7 +1,5 @@
 """Compares deadlines with the present, and remembers the next one, until which the result can be cached. Pure."""
 
-from __future__ import annotations
-
 from math import inf
 
 

@@ -1,7 +1,5 @@
 """Says why the reported state of an allocation may no longer be true. Unknown is never healthy. Pure."""
 
-from __future__ import annotations
-
 from daemon.health.deadlines import Deadlines
 from daemon.model.alloc import AllocOutline
 from daemon.model.base import NS_PER_S

@@ -4,8 +4,6 @@ Theory: a change is judged by what it changes. A group that it leaves alone, and
 it. That is decided once, before the change, so a group that breaks during the rollout is not excused.
 """
 
-from __future__ import annotations
-
 from daemon.health.availability import Assessor, Purpose
 from daemon.jobspec.updates import leaves_alone
 from daemon.model.alloc import AllocOutline

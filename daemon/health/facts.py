@@ -1,7 +1,5 @@
 """What is known about a cluster, and what the rules that judge it have in common. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Literal

@@ -1,7 +1,5 @@
 """The rules of `encamp cluster status` and of alerts: from facts about a cluster to findings with advice. Pure."""
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Caches the assessment of each job that was asked for, until a change or a deadline concerns that job. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any

@@ -4,8 +4,6 @@ Theory: the *availability* of a job says how many of its instances serve, and it
 The word for its health is that of the phase only while no instance is missing, so that no phase can hide an outage.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from typing import NamedTuple

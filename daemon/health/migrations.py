@@ -1,7 +1,5 @@
 """Finds the migrations of a job that are at work, of whichever version. Pure."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from daemon.health.conditions import condition_of

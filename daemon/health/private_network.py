@@ -1,7 +1,5 @@
 """Judges the private network by what its nodes say: each pair once, and whether the whole works. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import combinations
 from typing import NamedTuple

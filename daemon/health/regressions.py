@@ -4,8 +4,6 @@ Theory: a node's verdict is final, so the counters of a deployment describe the 
 promotes itself, it must also be true that its instances work now.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The rules of `encamp cluster status` about disks, volumes and backups. Pure."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """The instances that are missing for a while. A system group has no count that would show them. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from daemon.model.alloc import AllocOutline

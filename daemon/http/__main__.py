@@ -3,8 +3,6 @@
 The process ends with its channel to the agent, so it cannot outlive the agent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

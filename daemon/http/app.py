@@ -1,7 +1,5 @@
 """The ASGI application: it admits a request, finds its route, reads its body, and sends the answer or the error."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, get_origin
 

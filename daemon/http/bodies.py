@@ -1,7 +1,5 @@
 """Reads the body of a request within limits, and writes that of an answer."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 from typing import Any

@@ -1,7 +1,5 @@
 """The limits of connections: how many there may be, and how long a client may take to send or to read."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Iterable

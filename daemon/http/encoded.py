@@ -4,8 +4,6 @@ Theory: every request is still authorized and answered by a server. Only the tra
 server has sent an equal object, which takes far less time to check.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

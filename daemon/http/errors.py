@@ -4,8 +4,6 @@ Theory: programs match on some of Nomad's texts, so those are the body, and enca
 `X-Encamp-Reason`. An error names its cause in the detail `reason`; no code depends on the text of a message.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

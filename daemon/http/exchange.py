@@ -1,7 +1,5 @@
 """One HTTP request as its handler sees it: its parameters and its body, and the calls that answer it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, suppress

@@ -1,7 +1,5 @@
 """Which requests are answered at all, by their addresses and headers, and who their caller is. Pure."""
 
-from __future__ import annotations
-
 from starlette.requests import HTTPConnection
 
 from daemon.agent.http_setup import HttpSetup, host_name, is_plain_host

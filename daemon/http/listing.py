@@ -5,8 +5,6 @@ make the token of a page. So when a page fills up within a part, that part is re
 the answer is that of the first part: a change between two parts ends the client's next blocking query.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ Theory: whatever no handler has read had no effect, and the client is told so. A
 for that, so no list can be out of date.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from starlette.datastructures import QueryParams

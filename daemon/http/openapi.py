@@ -1,7 +1,5 @@
 """The OpenAPI description of the routes. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Any, get_type_hints

@@ -1,7 +1,5 @@
 """The parameters and headers that all routes share. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 from urllib.parse import quote, unquote

@@ -5,8 +5,6 @@ marks a function for a route that needs more than a translation. A job id or a v
 the pattern with the most literal text wins: `/v1/job/a/b/plan` is the plan of the job `a/b`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Container, Iterable
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Theory: the next chunk is taken only when the client has accepted the one before
 credit. So a client that does not read costs a bounded buffer, and slows down nothing but its own stream.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Coroutine
 from contextlib import aclosing

@@ -4,8 +4,6 @@ Theory: the files say nothing about the cluster, so they need no right. The page
 the rights of HTTP. Every path below /ui gets the same document, whose script finds the view.
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 from functools import cache

@@ -1,7 +1,5 @@
 """`python -m daemon.ingress DIR`: keeps Caddy running with the agent's latest routes. It exits when there are none."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

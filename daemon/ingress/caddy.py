@@ -1,7 +1,5 @@
 """Runs Caddy without privileges, and loads configurations into it."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import json

@@ -1,7 +1,5 @@
 """Gives Caddy the certificates of routes: by HTTP for each handshake, or in the configuration of an older Caddy."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import re

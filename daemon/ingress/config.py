@@ -4,8 +4,6 @@ Theory: the configuration names no instance. Caddy asks for them by DNS, so a de
 texts of a job in it are namespaces, host names, paths and networks, whose rules allow no `{placeholder}`, and base64.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterator

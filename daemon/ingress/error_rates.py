@@ -4,8 +4,6 @@ Theory: the window is the last half minute with requests, extended into the past
 from chance. So a route with one request a minute is judged too, and a busy one recovers quickly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable
 from itertools import dropwhile
 from typing import NamedTuple

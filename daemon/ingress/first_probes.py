@@ -1,7 +1,5 @@
 """Probes each new instance that the leader names, until it responds or the leader has heard enough."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection
 

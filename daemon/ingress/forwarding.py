@@ -5,8 +5,6 @@ pool has a record too, with the name `WAITING` or `DOWN`. For those, a header ge
 attempt then fails without any connection, and the rules for retries decide whether the request waits.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterator

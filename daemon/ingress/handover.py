@@ -5,8 +5,6 @@ listening, and ends when its clients have left. Predecessors are found among the
 if the agent or this process ends in between.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

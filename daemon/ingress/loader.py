@@ -1,7 +1,5 @@
 """Gives a configuration to the running Caddy, in the form that its version accepts."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.config.settings import IngressNodeSettings

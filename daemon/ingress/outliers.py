@@ -5,8 +5,6 @@ instance is ejected if that probe gets no response while another instance respon
 the ejection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Collection, Sequence

@@ -5,8 +5,6 @@ what that means. Some resolve dots, ignore case, decode `%2F`, take a backslash 
 dot segments are refused, and a route protects every request that any of these readings would place below its path.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Any

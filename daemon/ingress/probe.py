@@ -1,7 +1,5 @@
 """Sends one request to an instance of a route, on the way that Caddy takes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import aclosing, suppress

@@ -5,8 +5,6 @@ client sends after that. So they are two lists. A request that a listed proxy pa
 an unknown client, which no `allow` admits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from ipaddress import ip_network
 

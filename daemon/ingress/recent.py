@@ -5,8 +5,6 @@ route has a buffer of its own, so that a busy one displaces nothing of a quiet o
 when another job takes the route over.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import deque
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ handshakes and their idle connections, on which a request may be under way. So t
 time the kernel gives all new connections to the new ones, and the old ones end each connection with its next response.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from ipaddress import ip_address

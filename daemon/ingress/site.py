@@ -1,7 +1,5 @@
 """What differs between ingress nodes: their settings, and what their version of Caddy can do. Pure."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, NamedTuple
 

@@ -4,8 +4,6 @@ Theory: only a client's request can show that such an instance has recovered. So
 whenever its next request fails too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Theory: the servers need many seconds to notice a lost node, and Caddy notices o
 process probes each machine of the routes that are in use. A refused connection counts as a response.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

@@ -6,8 +6,6 @@ way. The default values of unsupported fields are also dropped. Any other unsupp
 job-file name and is refused there. Field names are not case-sensitive, as in Go.
 """
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from typing import Any, get_origin

@@ -5,8 +5,6 @@ in the query). What encamp downloads in another way is refused by name, with wha
 out of the query; everything else in it stays as it is, byte for byte, because signed URLs depend on it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import NamedTuple

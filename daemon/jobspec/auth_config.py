@@ -4,8 +4,6 @@ As in Nomad, the case of keys does not matter. An unknown key is an error: a mis
 tokens than its author wanted.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

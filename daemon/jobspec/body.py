@@ -5,8 +5,6 @@ bodies are `loose`: the schema asks for a block with a number of labels, and an 
 list of objects) can serve as that block.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -9,8 +9,6 @@ time zones are those of the machine's database.
 Not here: the history of launches, and how missed launches are handled (daemon.server.controllers.launches.periodic).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta, tzinfo

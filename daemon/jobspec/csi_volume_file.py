@@ -1,7 +1,5 @@
 """Reads the specification of a CSI volume from the body of its file. Pure."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from daemon.jobspec.diagnostics import warning

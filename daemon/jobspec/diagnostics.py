@@ -1,7 +1,5 @@
 """Errors and warnings about a text: what is wrong, where, and what to do. Printed for people or as JSON. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import Enum, StrEnum, auto
 from typing import Any

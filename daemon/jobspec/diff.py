@@ -6,8 +6,6 @@ are matched by name if they have one, networks by position, and all others as a 
 config is flattened (`port_map[0][db]`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import cache
 from typing import Any

@@ -3,8 +3,6 @@
 `type` is Added, Deleted, Edited or None.
 """
 
-from __future__ import annotations
-
 from daemon.model.base import Wire
 
 

@@ -4,8 +4,6 @@ Theory: this module finds all errors that do not need the schema. For every dial
 Anything else at the top level of the file is checked here.
 """
 
-from __future__ import annotations
-
 import os
 from typing import TYPE_CHECKING
 

@@ -5,8 +5,6 @@ parties are described by processes of their own, again the one with the driver's
 used leaves its driver unknown, which is no error here: the agent reports it.
 """
 
-from __future__ import annotations
-
 import threading
 from importlib import import_module
 from typing import TYPE_CHECKING, Any

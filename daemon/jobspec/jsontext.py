@@ -4,8 +4,6 @@ Theory: the standard library's reader does not keep positions, and accepts dupli
 with a limited depth. The library decodes the strings.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

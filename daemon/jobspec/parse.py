@@ -5,8 +5,6 @@ Theory: the steps are read (a dialect becomes a body), schema (a body becomes a 
 are not checked on parts that could not be read, so that one mistake gives one message.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Reads the rules of an ACL policy, in HCL or JSON. The limits of size and nesting are those of job files. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Reads the file of a quota. daemon/model/quota.py limits the number of its regions and devices. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.jobspec.resource_file import read_resource

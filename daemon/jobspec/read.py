@@ -6,8 +6,6 @@ reason is reported as well. Size, encoding and control characters are checked fi
 nothing.
 """
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ Theory: `+` means added, `-` deleted, `+/-` edited. These marks have their own c
 durations.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import lru_cache
 

@@ -4,8 +4,6 @@ The file is HCL or JSON. A key in JSON has its name in HCL or in the HTTP API, i
 nesting are those of job files.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, TypeVar
 

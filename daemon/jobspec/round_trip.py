@@ -1,7 +1,5 @@
 """Keeps a job unchanged when a client of the HTTP API reads it and sends it back. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

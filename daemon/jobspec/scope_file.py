@@ -1,7 +1,5 @@
 """Reads the file of a namespace or a node pool. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TypeVar
 

@@ -4,8 +4,6 @@ Theory: every part that a reader returns has a `Range`: two offsets into one `So
 only when they are shown to people. Columns count characters from 1.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 
 from msgspec import Struct

@@ -7,8 +7,6 @@ ignores too; they cause a warning. When a later version supports a feature, remo
 docs/reference/unsupported.md is generated from these tables.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec import Struct

@@ -5,8 +5,6 @@ that cannot, and an update is destructive if any fact differs. The scheduler als
 feasible. `job plan` asks the same functions, so its notes agree with what the scheduler does.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cache
 from typing import Any

@@ -4,8 +4,6 @@ Theory: the rules check the complete struct. So the command line and the server 
 comes from. Each problem has a path; `parse.parse_job` finds the matching place in the text.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Reads the file of a dynamic host volume or a CSI volume, in HCL or JSON. Pure."""
 
-from __future__ import annotations
-
 import re
 from decimal import Decimal
 

@@ -1,7 +1,5 @@
 """Writes HCL, and remembers for each line which place in the Compose file it comes from. Pure."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

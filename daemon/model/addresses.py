@@ -1,7 +1,5 @@
 """Parses IP addresses, and prints them with a port. Pure."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The mounts in the `config` of a container, in one form for all ways to write them. Pure."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple

@@ -5,8 +5,6 @@ files starts a partly written block from the defaults of the job's type. `canoni
 lacks. It may run again at any time: it does not change a canonical job.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from daemon.model.enums import JobType

@@ -5,8 +5,6 @@ text of a message.
 Pure.
 """
 
-from __future__ import annotations
-
 from typing import Any, ClassVar
 
 

@@ -1,7 +1,5 @@
 """Selects the rules by which an allocation's health is judged. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import MigrateStrategy, UpdateStrategy

@@ -1,7 +1,5 @@
 """What to tell a person about a failed release that was not reverted, because it may have converted data. Pure."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Sequence
 

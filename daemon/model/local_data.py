@@ -1,7 +1,5 @@
 """Finds the data that a group keeps outside its tasks, as far as its job says. Pure."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Collection, Iterator

@@ -5,8 +5,6 @@ are cpu, memory, device instances, volumes and the states of drivers. Blocked ev
 Pure.
 """
 
-from __future__ import annotations
-
 import hashlib
 
 import msgspec

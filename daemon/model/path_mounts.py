@@ -1,7 +1,5 @@
 """Relates the host paths that containers mount to the registered directories of their node. Pure."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Collection
 from pathlib import PurePosixPath

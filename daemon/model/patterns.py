@@ -1,7 +1,5 @@
 """Patterns that users write: RE2 expressions, and those of policies, in which `*` matches any text. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 

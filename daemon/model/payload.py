@@ -1,7 +1,5 @@
 """The payload of a dispatched job: the state stores it compressed, the node unpacks it into the task's file. Pure."""
 
-from __future__ import annotations
-
 import zlib
 
 from daemon.model.errors import InvalidInput

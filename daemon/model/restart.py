@@ -1,7 +1,5 @@
 """What `job restart` means in every version: its allocations, the size of a batch, and when tasks run again. Pure."""
 
-from __future__ import annotations
-
 import math
 import shlex
 from collections.abc import Iterable

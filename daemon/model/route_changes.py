@@ -7,8 +7,6 @@ instances serve it, with the protection of both. One without a successor ends at
 The log entry of an automatic revert uses `remains_of`, so a change of its results needs a new feature level.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec.structs import replace

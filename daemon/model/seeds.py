@@ -4,8 +4,6 @@ Theory: a three-way merge of whole files. The volume remembers the digest that e
 known whether the job has changed a file, or the service, or both.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Iterator, Mapping

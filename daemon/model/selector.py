@@ -8,8 +8,6 @@ a raw string in backquotes. Patterns are RE2's, so matching takes linear time. B
 use this language, which Nomad's users know as go-bexpr.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Mapping, Sized

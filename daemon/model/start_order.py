@@ -4,8 +4,6 @@ Theory: with `prefer_start_first`, the job states only a wish, because what an i
 from its pin. Both versions must allow it, since both run at the same time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec.structs import replace

@@ -4,8 +4,6 @@ Theory: a message writes a command in backticks, as `encamp job why web`, and ne
 the message knows the namespace and the cluster that it is about, and adds those options here.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Mapping

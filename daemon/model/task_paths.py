@@ -1,7 +1,5 @@
 """Where the paths that a job file gives for a task's files lie in the directory of its allocation. Pure."""
 
-from __future__ import annotations
-
 import posixpath
 
 #: in the secrets directory of every task.

@@ -1,7 +1,5 @@
 """Times, sizes and counts as text, for commands and notifications. Pure."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -4,8 +4,6 @@ Theory: their script checks may still pass, but no client can reach them. If ano
 servers move the ports there. The node remembers what each address was for, because the change may come with a boot.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 from collections.abc import Callable, Iterable, Mapping

@@ -10,8 +10,6 @@ Not here: what becomes of each allocation (allocations.py), the list of servers 
 configuration, the process itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

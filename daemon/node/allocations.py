@@ -1,7 +1,5 @@
 """The allocations of a node: gives each one a runner, and tells the runners what servers and drivers say."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Collection, Sequence

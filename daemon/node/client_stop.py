@@ -7,8 +7,6 @@ end meanwhile does not start again. After a reboot only the time of day says how
 nobody knows, and the time counts as up.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

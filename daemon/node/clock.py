@@ -6,8 +6,6 @@ the offset from the time of day; a file passes it on to later agents. The server
 (daemon/server/nodes/reports.py).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -4,8 +4,6 @@ Theory: an allocation is removed only after the servers have accepted how it end
 a record without a directory; the next collection removes it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

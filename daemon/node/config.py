@@ -1,7 +1,5 @@
 """The part of the agent's configuration that the node agent needs. Pure."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Starts a process that outlives the agent (daemon/proxy/control.py), gives it its table, and notices its end."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -5,8 +5,6 @@ the old one. When a probe fails, its last result stays, the node's record says w
 probe that hangs is not started again until it has ended.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import logging

@@ -6,8 +6,6 @@ failed ones of each group stay longest, because people will ask about them. At m
 so that there is room for others, and they stay only while the disk has space. A collection by command removes them too.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 

@@ -6,8 +6,6 @@ quickly, because the servers replace the work of a node whose heartbeats are mis
 node is more patient: thousands that gave up and retried sooner than they usually ask would keep a busy server busy.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

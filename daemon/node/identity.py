@@ -4,8 +4,6 @@ Theory: servers recognise a node by its secret. Only the owner of the file can r
 becomes a new node.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

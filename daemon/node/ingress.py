@@ -3,8 +3,6 @@
 While no leader responds, the last routes stay in effect, also after a restart or a reboot.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -4,8 +4,6 @@ Theory: the agent accesses disks and threads only through this class. So the sim
 memory that crashes. All methods block, except `driver_host`.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The node's metadata: that of its configuration, and the changes of `encamp node meta apply`, which it stores."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import sqlite3

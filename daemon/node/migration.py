@@ -5,8 +5,6 @@ pages are gathered beside the new allocation, which gets all of the data or none
 for too long, the tasks start with an empty disk, and their events say why.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ Theory: after a reboot, an allocation resumes when those that it depends on are 
 together, each waits for those that depend on it. Both waits have a limit, so a broken one only delays the others.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress

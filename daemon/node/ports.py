@@ -1,7 +1,5 @@
 """Interfaces that the node agent needs from the process that creates it."""
 
-from __future__ import annotations
-
 from typing import Protocol, TypeVar
 
 from daemon.api.operation import Operation

@@ -1,7 +1,5 @@
 """Checks whether a task of another node could start on this one, before it is stopped there."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from daemon.aio.threads import in_thread

@@ -4,8 +4,6 @@ Theory: a node keeps no credentials, and asks for them at each start. It only st
 a cluster without them pays nothing, and after a reboot the node knows that a pull may need the servers.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable
 from contextlib import suppress

@@ -5,8 +5,6 @@ accepted it. A newer state is sent after it. Nothing is lost, however long the s
 each batch. On a quiet node, the end of an allocation cuts it short, because other work may wait for that end.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

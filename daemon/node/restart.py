@@ -4,8 +4,6 @@ Theory: both messages are heartbeats with a status, which need nothing but the n
 for ordinary heartbeats. They have no write id, because they must not count as the writes of a second agent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Keeps the runs of a colocated job from starting while its services are paused."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

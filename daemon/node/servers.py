@@ -1,7 +1,5 @@
 """Remembers the servers of the region, so that the node finds them again when none is where it was configured."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sqlite3

@@ -5,8 +5,6 @@ over. That is not stored, so the next agent starts them, with or without servers
 `reschedule` block. Once all has stopped, the node sends no heartbeats, so that servers treat it as switched off.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 

@@ -8,8 +8,6 @@ used.
 Not here: the meaning of the records (`runner.records`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import queue

@@ -3,8 +3,6 @@
 The agent must have stopped. Each step can be repeated, and none deletes a file of a task.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

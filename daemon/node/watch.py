@@ -6,8 +6,6 @@ indexes also reveal an answer from a server that lags behind; the node then asks
 mostly gets a partial list, which removes nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

@@ -1,7 +1,5 @@
 """The shapes of tokens, policies, roles, auth methods and binding rules. Pure."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Iterable

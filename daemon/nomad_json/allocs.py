@@ -1,7 +1,5 @@
 """The shapes of allocations, evaluations and deployments. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.model.alloc import Allocation, AllocHealth, DesiredTransition, NetworkStatus

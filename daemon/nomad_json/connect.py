@@ -1,7 +1,5 @@
 """The shapes of the `connect` block of a service. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.connect import (
     Connect,
     Expose,

@@ -1,7 +1,5 @@
 """The JSON of CSI volumes and plugins. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The JSON of the event stream. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.api.events import PAYLOADS, Event, EventBatch

@@ -4,8 +4,6 @@ Theory: the schema reports a problem at a place in a text. Here each value's pla
 a message names the field, and no text is parsed twice. The rules of a whole job are the servers' to check.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

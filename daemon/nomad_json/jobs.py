@@ -1,7 +1,5 @@
 """The shapes of a job and its parts, as the servers store them. Pure."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from dataclasses import replace
 from typing import Any

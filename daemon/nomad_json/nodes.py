@@ -1,7 +1,5 @@
 """The shapes of nodes, and of the statistics of their machines. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.api.devices import DeviceFigure, DeviceUsage

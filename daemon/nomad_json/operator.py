@@ -1,7 +1,5 @@
 """The shapes of servers, and of the settings that operators change. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.config.keys import split

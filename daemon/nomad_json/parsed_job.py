@@ -1,7 +1,5 @@
 """A job file as Nomad's clients hold it before they submit it: what the file does not say is `null`. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.jobspec.apijson import json_fields

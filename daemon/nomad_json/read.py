@@ -4,8 +4,6 @@ Theory: keys match in any case, and `null` means that a key is missing. An unkno
 it is a warning. A key that Nomad honours and encamp does not is an error, unless it has its neutral value.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import datetime, timedelta
 from functools import cache

@@ -1,7 +1,5 @@
 """JSON schemas of the structs, as their shapes write and read them. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec import inspect

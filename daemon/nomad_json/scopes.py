@@ -1,7 +1,5 @@
 """The shapes of namespaces, node pools and quotas. Pure."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from typing import Any

@@ -1,7 +1,5 @@
 """The shapes of service registrations. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.model.service import ServiceInstance

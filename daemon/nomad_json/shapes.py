@@ -5,8 +5,6 @@ for an empty list or map, as Go does. A shape lists only the exceptions. Writing
 all follow the same shape.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cache

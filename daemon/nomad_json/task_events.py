@@ -4,8 +4,6 @@ Theory: Nomad repeats what an event says in a key for each type of event, and al
 with strict models drop a whole response that lacks one.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.model.tasks import EventType, TaskEvent

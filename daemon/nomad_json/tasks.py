@@ -1,7 +1,5 @@
 """The shapes of what nodes tell about tasks: files, checks and resource usage. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Any
 

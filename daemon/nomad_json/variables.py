@@ -1,7 +1,5 @@
 """The shapes of variables and their locks. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.model.variable import Variable, VariableLock, VariableStub

@@ -1,7 +1,5 @@
 """The shapes of dynamic host volumes. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Turns structs into the objects of Nomad's JSON. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from functools import cache

@@ -7,8 +7,6 @@ Theory: the process keeps the deadline itself. So the time begins only after the
 until the deadline is known.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

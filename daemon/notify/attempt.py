@@ -1,7 +1,5 @@
 """What all ways of sending share: how a refusal is judged, and how it is shown without secrets."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

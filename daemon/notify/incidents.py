@@ -3,8 +3,6 @@
 Theory: an alert with a `cause` has no incident. That of its cause names it, and is as severe as its worst alert.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Any
 

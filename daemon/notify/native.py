@@ -3,8 +3,6 @@
 Theory: Apprise recognizes many more. But whatever reads the JSON, as Slack does, must keep getting it.
 """
 
-from __future__ import annotations
-
 import re
 from urllib.parse import parse_qsl, urlencode, urlsplit
 

@@ -3,8 +3,6 @@
 Theory: the key of an incident follows from its alert, so a repeated request changes nothing, and nothing is stored.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ Theory: Apprise has one result for all targets of a URL, and offers no access to
 serves a single order, wraps the functions through which Apprise speaks HTTP and SMTP.
 """
 
-from __future__ import annotations
-
 import logging
 import smtplib
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Posts encamp's own JSON, or calls a heartbeat URL."""
 
-from __future__ import annotations
-
 import base64
 import hmac
 import json

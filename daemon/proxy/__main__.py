@@ -1,7 +1,5 @@
 """`python -m daemon.proxy DIR`: the proxy of one node. It exits when its table has no allocation left."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from functools import partial

@@ -5,8 +5,6 @@ byte. The sending proxy reads nothing from its client before that byte, so it ca
 data, even if the catalog still lists an instance that has just stopped. A connection that cannot be made is reset.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

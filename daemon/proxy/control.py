@@ -1,7 +1,5 @@
 """The main loop of a process that outlives the agent, and gets its table through a socket in its directory."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import gc

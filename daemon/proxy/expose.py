@@ -4,8 +4,6 @@ Theory: the service gets one GET or HEAD request without a body, and no later by
 by h11 and written anew, so the service cannot read it differently than the proxy did.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import h11

@@ -1,7 +1,5 @@
 """The listeners of the allocations, which follow the table."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

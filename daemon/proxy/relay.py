@@ -5,8 +5,6 @@ one buffer at most. The end of one direction is passed on with `shutdown`, and t
 TLS transport can do neither cheaply: it takes 300 KB for each connection, and has no half-closed connections.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

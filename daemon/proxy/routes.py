@@ -1,7 +1,5 @@
 """What all connections share: certificates, intentions, and the order in which instances are tried."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

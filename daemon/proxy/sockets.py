@@ -1,7 +1,5 @@
 """Non-blocking sockets in the network namespace of an allocation."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -4,8 +4,6 @@ Theory: the table is complete, so a new proxy or a new agent needs nothing else 
 its agent: add fields only with defaults that mean "as before". Services are named by their identities.
 """
 
-from __future__ import annotations
-
 from daemon.model.base import Wire
 from daemon.model.connect import Traffic
 from daemon.model.intention import Intention

@@ -1,7 +1,5 @@
 """Mutual TLS between two proxies: the contexts of the node's identities, and the handshake."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections.abc import Callable, Sequence

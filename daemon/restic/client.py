@@ -5,8 +5,6 @@ a large backup takes hours, so a command has no overall deadline: it fails when 
 while.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import hmac

@@ -3,8 +3,6 @@
 Every command imports this file, and pathlib would take a twentieth of the time of a short one: paths are text here.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Iterator, Mapping

@@ -6,8 +6,6 @@ client also fails over from a server that has no leader or does not answer (fail
 runs first, then the client calls `on_connect`, so that a node can register again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

@@ -5,8 +5,6 @@ derived key reveals anything about another. With several cluster keys the first 
 as well.
 """
 
-from __future__ import annotations
-
 import hmac
 import secrets
 

@@ -5,8 +5,6 @@ address has answered. Servers list their peers in their answers to the node. The
 configuration is what the operator wants; they help when all configured servers have moved.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

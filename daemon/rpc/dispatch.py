@@ -4,8 +4,6 @@ Theory: handlers are typed coroutines and know nothing of the wire format. Reque
 (daemon/aio/throttle.py), however many arrive at once and whatever their sender; only heartbeats go first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass

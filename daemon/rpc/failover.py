@@ -7,8 +7,6 @@ backoff.
 Not here: the switch itself, and failover after a lost connection (`daemon/rpc/client.py`).
 """
 
-from __future__ import annotations
-
 import math
 
 from daemon.rpc.timeouts import FAILOVER_MAX_S

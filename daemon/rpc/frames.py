@@ -10,8 +10,6 @@ bytes, but saves wake-ups of the other side and of ZeroMQ's threads.
     REQUEST -> (DATA | CREDIT | END)* <-> (DATA | CREDIT | END)* <- ANSWER or FAILURE;  CANCEL -> at any time
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
 from typing import Any

@@ -7,8 +7,6 @@ this allows key rotation. Secrets never appear in an error, a repr or a log; err
 Not here: keys that are derived from the cluster key (cluster_key.py).
 """
 
-from __future__ import annotations
-
 import base64
 import hmac
 import os

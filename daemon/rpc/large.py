@@ -5,8 +5,6 @@ read while all others are skipped, which takes no memory. With them, the servers
 operation's capability for anything at all. The request itself is authorized later, like any other.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.api.access import Capable

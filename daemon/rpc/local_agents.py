@@ -7,8 +7,6 @@ agents that have ended are skipped. Every command imports this file, so rarely n
 functions that use them.
 """
 
-from __future__ import annotations
-
 import _socket  # `socket` is a thin layer over it that takes several times as long to import
 import os
 from contextlib import closing

@@ -5,8 +5,6 @@ thread sends them, also while the command is blocked in a pager or a prompt. A l
 from using the socket at the same time, which TLS does not allow. Older agents ignore heartbeats.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import select

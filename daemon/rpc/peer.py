@@ -5,8 +5,6 @@ ends, exactly one ANSWER, FAILURE or CANCEL closes it, and later frames for it a
 all outgoing calls fail and all incoming calls are cancelled.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

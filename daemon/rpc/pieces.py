@@ -4,8 +4,6 @@ Theory: no piece depends on another, so a transfer can continue at any byte, and
 Source: RFC 8878.
 """
 
-from __future__ import annotations
-
 from compression import zstd
 
 from daemon.model.errors import InvalidInput

@@ -1,7 +1,5 @@
 """Finds out whether a firewall is between this machine and the listeners of another."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -3,8 +3,6 @@
 Theory: a reader grants credit as it consumes frames. At most STREAM_CREDIT frames wait unread on each side.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

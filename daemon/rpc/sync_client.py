@@ -3,8 +3,6 @@
 Theory: `Connection.open` makes sure that an agent answers. After that, `call` and `stream` work with plain deadlines.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from abc import ABC, abstractmethod

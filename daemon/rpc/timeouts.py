@@ -4,8 +4,6 @@ Theory: a process that forwards a call gives it less time than it has itself (`i
 error instead of a timeout.
 """
 
-from __future__ import annotations
-
 import math
 
 #: the interval of a node's heartbeats, and the time without one after which it counts as down. That leaves time for two

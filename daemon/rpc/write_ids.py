@@ -1,7 +1,5 @@
 """Numbers the writes of a client that makes one at a time, so that a late copy of a write does no harm."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

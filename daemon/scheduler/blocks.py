@@ -1,7 +1,5 @@
 """Turns the chosen rows into what a plan contains: blocks of columns, or single allocations. Pure."""
 
-from __future__ import annotations
-
 import msgspec
 import numpy as np
 

@@ -5,8 +5,6 @@ lost or drained. A new node must suit every group and have room for all of them,
 most of them back for now. Nothing reserves that room meanwhile.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The data that placement code shares while it builds a plan: for the whole plan, and for one group. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from daemon.fleet.fleet import Fleet

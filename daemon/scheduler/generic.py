@@ -1,7 +1,5 @@
 """Schedules service and batch jobs: reconcile, place, report. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from msgspec.structs import replace

@@ -4,8 +4,6 @@ Theory: they come from SHAKE-128 of (seed, evaluation, attempt, counter). The sa
 Another evaluation or attempt gives other ids, even with the same seed.
 """
 
-from __future__ import annotations
-
 from hashlib import shake_128
 
 import numpy as np

@@ -10,8 +10,6 @@ found; an older one is updated when its driver is healthy again. A node with a f
 an allocation that must be replaced waits for space.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Builds the attempt from what was placed: the plan, the finished evaluation, and the follow-up evaluations. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import msgspec

@@ -4,8 +4,6 @@ Theory: the order is destructive updates, replacements, canaries, new placements
 group may use; place_group.py places the allocations on them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace

@@ -5,8 +5,6 @@ counts the predecessor's room as free, but only for this replacement. If the ser
 predecessor continues, so no other allocation may use its room. New allocations are placed in bulk and become blocks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 

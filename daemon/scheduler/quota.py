@@ -6,8 +6,6 @@ least charge is checked first, and the exact one on each node that is chosen. A 
 over.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from daemon.model.budget import Budget

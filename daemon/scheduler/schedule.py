@@ -4,8 +4,6 @@ Theory: the same input, fleet and seed give the same attempt in every process. T
 fails, with a reason.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 import msgspec

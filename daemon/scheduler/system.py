@@ -7,8 +7,6 @@ until promotion. A node without an allocation gets one whatever the deployment d
 the previous version.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from daemon.fleet.columns import Mask, true_rows

@@ -4,8 +4,6 @@ Theory: a system job has no reschedule policy, and its replacements carry no his
 node's recent failures. The first one is replaced at once, and a new version of the job forgets them all.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from daemon.model.alloc import Allocation

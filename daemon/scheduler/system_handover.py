@@ -3,8 +3,6 @@
 Theory: a system group has no count, so what its successors lack is known only when the pass has placed them.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from daemon.model.alloc import Allocation

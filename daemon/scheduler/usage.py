@@ -4,8 +4,6 @@ Theory: tasks with lifecycle hooks do not all run at once. The peak use of each 
 phases before, during and after the main tasks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec.structs import replace

@@ -5,8 +5,6 @@ node. Every other allocation counts as long as it runs. If a replacement is reje
 dropped, too. So the room of that stop is for this replacement only (`close_pair`).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Warns about a service that is registered with an address which Docker closes to other networks. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from daemon.model.job import Job

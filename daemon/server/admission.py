@@ -5,8 +5,6 @@ wait for the disk. Each queue has a limit. Beyond it, the leader refuses a reque
 when to try again. Accepted work is never dropped. For requests that stop work, the limits are twice as high.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

@@ -4,8 +4,6 @@ Theory: every server with this setting writes its own backups, followers too, so
 The name of a backup contains its time, so a restarted server knows when the next one is due.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

@@ -6,8 +6,6 @@ the time of day. An idle leader writes an entry every TICK_S, so that a restarte
 that was not long. Time in which no server was running does not count.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

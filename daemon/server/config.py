@@ -1,7 +1,5 @@
 """ServerConfig: the settings of the server role. Pure."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

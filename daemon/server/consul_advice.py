@@ -1,7 +1,5 @@
 """Warns about a job that seems to need Consul's names or API where no node serves them. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

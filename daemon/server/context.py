@@ -1,7 +1,5 @@
 """What all parts of the server role share: state, log, clock, ids."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

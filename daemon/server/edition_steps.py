@@ -1,7 +1,5 @@
 """The step of admission that keeps a Compose project in its edition."""
 
-from __future__ import annotations
-
 from daemon.model.editions import RELEASES_EDITION, edition_of
 from daemon.model.errors import InvalidInput
 from daemon.server.submission import Submission

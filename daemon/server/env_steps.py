@@ -1,7 +1,5 @@
 """The steps of admission for `encrypted_env`, which daemon/model/encrypted_env.py explains."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 

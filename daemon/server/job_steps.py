@@ -1,7 +1,5 @@
 """The steps of admission that every job takes, whatever features it uses."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

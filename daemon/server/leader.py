@@ -4,8 +4,6 @@ Theory: all of them run in one scope. Each election creates it again, from the s
 leadership ends. So nothing from an old leadership can act in a new one, and a follower runs none of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
 from typing import TypeVar

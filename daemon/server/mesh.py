@@ -1,7 +1,5 @@
 """Whether the upstreams of a group lead anywhere, for `connect status` and `job why`. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from daemon.api.connect import MeshUpstream

@@ -1,7 +1,5 @@
 """The steps of admission for jobs that use the private network, or leave it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from daemon.model.errors import InvalidInput

@@ -1,7 +1,5 @@
 """The steps of admission that hold a job to its namespace, node pool and quota, by the rules of `places.py`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from daemon.api.jobs import JobRegisterRequest

@@ -4,8 +4,6 @@ Theory: limits are checked when somebody asks for new work. A new limit stops no
 allocations and launching periodic jobs. No message names a namespace or a pool that the caller may not read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from msgspec.structs import replace

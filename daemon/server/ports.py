@@ -1,7 +1,5 @@
 """ServerPorts: the time, randomness, disk, processes and network of a server, which the simulation replaces."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Helpers for reads: blocking queries, id prefixes, pages."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from operator import gt, lt
 from typing import Any, TypeVar

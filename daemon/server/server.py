@@ -5,8 +5,6 @@ Shutdown is the reverse, and works after a start that is only half done. Only th
 each leadership creates a new `Leader`, and closes it at its end.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

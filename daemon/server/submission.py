@@ -1,7 +1,5 @@
 """Submission: a job on its way through the steps of admission, which `endpoints/job_admission.py` lists."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum, auto

@@ -5,8 +5,6 @@ calendar has no steps, the two times are the same, and answers stay as they are.
 already, because cron uses it.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any, TypeVar, get_args, get_type_hints
 

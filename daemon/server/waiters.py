@@ -5,8 +5,6 @@ may change, and costs nothing for the others. No log entry is applied between th
 moment when its query starts to wait, so no change is missed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from contextlib import suppress

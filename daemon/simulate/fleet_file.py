@@ -7,8 +7,6 @@ is filled in, so that the usual constraints hold.
 Source: docs/manual/simulate.md.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

@@ -7,8 +7,6 @@ fleet, and the same machines come out each time.
 Not here: reading kinds from a file (fleet_file.py); how many are needed (sizing.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from hashlib import blake2b

@@ -1,7 +1,5 @@
 """What a simulation found, as data: for the tables of the command line, and as its JSON. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import Wire
 from daemon.model.metrics import NodeScore

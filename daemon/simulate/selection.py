@@ -1,7 +1,5 @@
 """Which nodes `-lose` means: `meta.rack=r1`, `datacenter=dc2`, `node_class=big`, `attr.KEY=VALUE`, or a name. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from daemon.jobspec.diagnostics import nearest

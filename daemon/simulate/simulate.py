@@ -4,8 +4,6 @@ Theory: first the jobs, each as `job run` would do it; then the loss, as if hear
 two it is said where everything is, why something has no node, and which machines would change that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace

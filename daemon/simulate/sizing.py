@@ -8,8 +8,6 @@ step adds none too many for the order in which the scheduler fills them. A cleve
 Not here: prices.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from daemon.model.job import Job

@@ -8,8 +8,6 @@ that of the input. Same input and seed: same world. Time stands still, so nothin
 Not here: reading fleets and clusters; what people are told (report.py); heartbeats, the log, conflicts of workers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Reads policies, roles and tokens. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Builds a state from rows that a cluster has returned: for a simulation, never for a server. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from daemon.model.alloc import Allocation

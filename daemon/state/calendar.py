@@ -6,8 +6,6 @@ time the leader sees that the two have drifted apart, the calendar gets a step. 
 calendar computes.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable
 from typing import NamedTuple

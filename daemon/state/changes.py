@@ -8,8 +8,6 @@ must forget what they know and read the state again.
 Not here: history; a bounded ring in the server keeps it (daemon/server/events/buffer.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, TypeVar, cast
 

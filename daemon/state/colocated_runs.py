@@ -3,8 +3,6 @@
 Theory: a run names no node. It records `is_colocated`, and each rule looks up where its parent is at that moment.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from daemon.model.alloc import Allocation

@@ -1,7 +1,5 @@
 """Reads CSI volumes, their attachments and their plugins. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from msgspec.structs import replace

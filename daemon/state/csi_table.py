@@ -1,7 +1,5 @@
 """The table of CSI attachments, and that of controller calls, with indexes by volume and by node. Pure."""
 
-from __future__ import annotations
-
 from typing import TypeVar
 
 from daemon.model.csi import ControllerCall, CSIAttachment, VolumeKey

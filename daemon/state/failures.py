@@ -1,7 +1,5 @@
 """Derives the failure history from the reports of nodes, so that it costs the log nothing. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

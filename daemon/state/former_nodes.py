@@ -1,7 +1,5 @@
 """Remembers the nodes of deleted allocations, for as long as those nodes keep their usage history. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from daemon.model.alloc import Allocation

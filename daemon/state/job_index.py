@@ -5,8 +5,6 @@ binary search finds the start of a page. Jobs with a parent are in a separate li
 have to skip them. When their parent is gone, they move to the main list, because nothing else would show them.
 """
 
-from __future__ import annotations
-
 import heapq
 from bisect import bisect_left
 from collections.abc import Iterator

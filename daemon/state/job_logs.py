@@ -1,7 +1,5 @@
 """Finds the job to which archived logs belong. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 

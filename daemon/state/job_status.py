@@ -1,7 +1,5 @@
 """The status of a job, derived from its allocations, evaluations and deployments. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.enums import JobStatus, JobType
 from daemon.model.job import Job
 

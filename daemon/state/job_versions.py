@@ -1,7 +1,5 @@
 """Versions of a job: when a spec is a new one, and which old ones are kept. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from msgspec.structs import replace

@@ -4,8 +4,6 @@ Theory: an allocation belongs to one version, and only those of the newest versi
 moved to the new version, unless that asks for other work. Everything else then treats it as it did before.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """The table of enrolled keys, with an index of the key that each node uses. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.key import EnrolledKey
 from daemon.state.table import ID_SHARDS, Table, id_shard
 

@@ -1,7 +1,5 @@
 """Levels: nothing is written that a server of the cluster cannot read. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.base import Wire
 from daemon.model.errors import Unavailable
 from daemon.model.levels import LEVEL, Newer, newest

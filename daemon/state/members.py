@@ -1,7 +1,5 @@
 """The nodes and servers of a region, with only their names and addresses. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from daemon.model.consul import CatalogMember

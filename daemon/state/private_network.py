@@ -1,7 +1,5 @@
 """Reads the private network from the state. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.enums import JobStatus
 from daemon.model.job import Job
 from daemon.model.private_network import Member, NetworkSettings, Sighting, supersedes

@@ -4,8 +4,6 @@ Theory: the usage is a table of the state, so a snapshot contains it and nothing
 of allocations is counted once, with its size. An entry's changes are summed up, and written at its end.
 """
 
-from __future__ import annotations
-
 from daemon.model.alloc import Allocation
 from daemon.model.budget import Budget, QuotaView
 from daemon.model.quota import Amounts, QuotaUsed, StoredQuota, charge_of

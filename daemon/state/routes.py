@@ -4,8 +4,6 @@ Theory: the latest version of a job claims requests. A stopped job claims none, 
 namespace. Two jobs claim the same requests only while one of them replaces the other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator
 
 from msgspec.structs import replace

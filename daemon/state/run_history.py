@@ -4,8 +4,6 @@ Theory: the history is written when a child ends. A launch that runs again ends 
 between, the stored entry is out of date, so readers get the history from `with_restarts`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Reads namespaces and node pools, including those that always exist. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.budget import QuotaView

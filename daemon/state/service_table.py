@@ -8,8 +8,6 @@ The instances of a node that is not ready stay in the table, because its tasks m
 do not get them. Only the mesh and routes do, as a last resort (apply/suspects.py).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import takewhile

@@ -8,8 +8,6 @@ between.
 Not here: history, waiting for changes, access rights.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any
 

@@ -5,8 +5,6 @@ key's shard depends on the key alone, never on Python's hash, which differs betw
 of an id give its shard, so that a prefix search reads one shard.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
 from typing import Generic, TypeVar

@@ -5,8 +5,6 @@ what may change, and write through a `Draft`. A snapshot contains exactly what `
 from it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol, TypeVar

@@ -1,7 +1,5 @@
 """The table of ACL tokens, with an index by the hash of their secrets. Pure."""
 
-from __future__ import annotations
-
 import hashlib
 
 from daemon.model.acl import SealedToken

@@ -1,7 +1,5 @@
 """Uploads in the state: how one is found, and what keeps it. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Reads dynamic host volumes: which one a placement would use, its writers, and the claims on it. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 

@@ -4,8 +4,6 @@ The table has a limited size. It forgets the writers that have been silent for t
 that may be a copy of one of theirs.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import asdict
 
 from daemon.model.errors import Conflict, EncampError

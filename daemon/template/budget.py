@@ -4,8 +4,6 @@ Theory: counting steps is not enough, because one step may copy a large text, an
 again and again. So what goes into a function and what comes out of it is weighed as if it were written out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cache
 from typing import Any

@@ -1,7 +1,5 @@
 """Whether arguments fit a function. Its annotations say what it takes."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Mapping
 from functools import lru_cache

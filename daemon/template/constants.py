@@ -1,7 +1,5 @@
 """The values of strings, characters and numbers as they are written in actions."""
 
-from __future__ import annotations
-
 import re
 
 from daemon.template.faults import TemplateFault

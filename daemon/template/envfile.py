@@ -1,7 +1,5 @@
 """Reads `NAME=value` lines, which a template with `env = true` makes."""
 
-from __future__ import annotations
-
 import re
 
 from daemon.template.faults import TemplateFault

@@ -1,7 +1,5 @@
 """From text to tokens. Text outside of actions is one token; an action is cut into words, values and signs."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Literal, NamedTuple, NoReturn

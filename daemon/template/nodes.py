@@ -1,7 +1,5 @@
 """The tree of a template. `at` is a position in its text."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 

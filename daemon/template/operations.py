@@ -1,7 +1,5 @@
 """Go's own functions: comparing, choosing from lists and maps, and escaping."""
 
-from __future__ import annotations
-
 import html as html_
 from typing import Any
 from urllib.parse import quote_plus

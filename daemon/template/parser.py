@@ -1,7 +1,5 @@
 """From tokens to a tree. Names of functions and variables are checked here, also in branches that are never taken."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from typing import NoReturn
 

@@ -1,7 +1,5 @@
 """Renders a template: the way into this package."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """From a tree and data to text."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """How values become text: what an action prints, and the verbs of printf."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Iterator

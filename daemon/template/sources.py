@@ -1,7 +1,5 @@
 """Where a template gets its data from. Whoever renders implements `Sources`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime

@@ -5,8 +5,6 @@ anything. Python's own types stand for the most frequent ones: int, float (float
 (map[string]any). The classes here stand for the others, and behave like those that they derive from.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Mapping
 from typing import Any
 

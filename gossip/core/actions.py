@@ -1,7 +1,5 @@
 """The actions that the core asks its shell to perform, in order. Pure."""
 
-from __future__ import annotations
-
 import msgspec
 
 from gossip.model import Address, Event, QueryResult

@@ -5,8 +5,6 @@ member, or with None. Every member decides for itself, so all should have the sa
 is called again whenever the same member is reported. A check that fails admits nobody.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Callable, Mapping
 

@@ -7,8 +7,6 @@ Source: Lifeguard paper (LHA-Probe). Our addition: delays of the event loop also
 interpreter is exactly the kind of failure for which Lifeguard was made.
 """
 
-from __future__ import annotations
-
 
 class Awareness:
     """A score from 0 to `score_max`."""

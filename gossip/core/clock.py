@@ -3,8 +3,6 @@
 Source: Lamport 1978; serf has three of them, for membership, events and queries.
 """
 
-from __future__ import annotations
-
 from gossip import limits
 
 

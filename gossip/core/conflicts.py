@@ -10,8 +10,6 @@ Members of an old version have no vote. If two names have the same id, the later
 Source: serf's resolution of name conflicts, without its case in which both leave.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Sequence
 

@@ -5,8 +5,6 @@ Theory: the parts call each other directly, and append actions to one list, whic
 then intents, queries and user events.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

@@ -9,8 +9,6 @@ querying, keys, conflicts. They share a Context.
 Source: the structure follows etcd's raft: input, step, ready.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Mapping
 from typing import Any

@@ -9,8 +9,6 @@ with the cluster, so that the load stays constant.
 Source: memberlist's push/pull; the clocks in it are from serf.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 

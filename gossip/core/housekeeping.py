@@ -8,8 +8,6 @@ without end.
 Source: serf's reconnector and reaper; memberlist#253 for the kind that grew.
 """
 
-from __future__ import annotations
-
 from gossip import limits
 from gossip.core.context import Context
 from gossip.core.exchanging import Exchanger

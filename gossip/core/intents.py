@@ -8,8 +8,6 @@ it answers with a later join intent. For a failed member, a leave intent means t
 Source: serf's intents; consul#7960 and #1062 for the storms of repeated intents.
 """
 
-from __future__ import annotations
-
 from gossip.core.context import Context
 from gossip.core.membership import Membership
 from gossip.errors import Refused

@@ -7,8 +7,6 @@ instead of keys. A member confirms a step after it has stored its keys on disk.
 Source: serf's key queries; serf#579 for members that were down, memberlist#59 for unencrypted channels.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from gossip.core.actions import SaveKeys

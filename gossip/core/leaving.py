@@ -8,8 +8,6 @@ the news has spread. A leave cannot be undone: to return, the application must c
 Source: serf's leave; memberlist#140 for the new instance.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from gossip.core.actions import Stopped

@@ -8,8 +8,6 @@ the holder has left, or it has been dead for long enough. In any case, the claim
 Source: memberlist's rules for merging states.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 

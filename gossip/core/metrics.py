@@ -1,7 +1,5 @@
 """Counters and gauges of one member. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 

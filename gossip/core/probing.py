@@ -11,8 +11,6 @@ Source: SWIM section 4; Lifeguard LHA-Probe and buddy system; memberlist for TCP
 copy in small clusters, where random positions could miss the only candidate.
 """
 
-from __future__ import annotations
-
 from gossip import limits
 from gossip.core.context import Context
 from gossip.core.membership import Membership

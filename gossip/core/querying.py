@@ -8,8 +8,6 @@ answers queries whose names begin with `_gossip.`.
 Source: serf's queries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from gossip import limits

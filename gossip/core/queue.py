@@ -8,8 +8,6 @@ packet costs one search per message.
 Source: memberlist's transmit-limited queue. The limit when adding is our own (serf removes messages at intervals).
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, insort
 from collections.abc import Callable

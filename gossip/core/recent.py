@@ -7,8 +7,6 @@ nothing more: only an attacker would send 64 different events with the same Lamp
 Source: serf's event buffer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Generic, TypeVar
 

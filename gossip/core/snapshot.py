@@ -9,8 +9,6 @@ Not here: files (shell/snapshots.py).
 Source: serf's snapshot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 

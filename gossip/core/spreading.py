@@ -8,8 +8,6 @@ Source: memberlist's gossip loop. There, dead members take the places of living 
 many members die.
 """
 
-from __future__ import annotations
-
 from gossip.core.context import Context
 from gossip.core.membership import Membership
 from gossip.core.table import Record

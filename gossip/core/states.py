@@ -9,8 +9,6 @@ Source: the SWIM paper, section 4.2; memberlist adds `left`. One rule is our own
 even a suspicion, revives a member that was declared dead, because the order of arrival must not matter.
 """
 
-from __future__ import annotations
-
 import enum
 
 from gossip.model import State

@@ -7,8 +7,6 @@ is confirmed quickly.
 Source: Lifeguard paper (LHA-Suspicion); memberlist for the constants.
 """
 
-from __future__ import annotations
-
 import math
 
 from gossip.config import Timing

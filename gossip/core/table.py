@@ -9,8 +9,6 @@ limited number, until the member is introduced.
 Not here: decisions about beliefs (membership.py).
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 

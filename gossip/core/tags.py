@@ -4,8 +4,6 @@ Theory: a marker byte, then a msgpack map from text to text, at most 512 bytes t
 tags, so that metadata of another application cannot break the membership.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import lru_cache
 from types import MappingProxyType

@@ -5,8 +5,6 @@ creation, so that a run is repeatable. A cancelled timer stays in the heap until
 since the last cleanup.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable
 

@@ -6,8 +6,6 @@ to members that have missed it. Never use events to transfer state, because they
 Source: serf's user events.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from gossip import limits

@@ -5,8 +5,6 @@ has its own random delay, so packets may overtake each other. Streams are reliab
 once.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, field
 

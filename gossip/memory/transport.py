@@ -1,7 +1,5 @@
 """A transport in memory for asyncio programs and tests: uses `Links`, and the clock of the running event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 

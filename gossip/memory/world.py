@@ -9,8 +9,6 @@ Not here: checks; the tests observe the run through `on_emit` and `on_packet`.
 Source: deterministic simulation, as in FoundationDB.
 """
 
-from __future__ import annotations
-
 import heapq
 import random
 from collections.abc import Callable

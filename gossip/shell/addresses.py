@@ -1,7 +1,5 @@
 """Addresses: what a text means, what others are told about this member, and whether two members reach each other."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import socket

@@ -6,8 +6,6 @@ report changes. A member does not keep a feed that its reader has dropped. It ke
 because perhaps nothing else does.
 """
 
-from __future__ import annotations
-
 import asyncio
 import weakref
 from collections import deque

@@ -5,8 +5,6 @@ crash at any moment leaves either the old or the new file complete. Only one wri
 was given up goes on in its thread.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Sequence

@@ -6,8 +6,6 @@ is alone, and one at a time, at a slow pace, when it has company. In a large clu
 that the load stays constant.
 """
 
-from __future__ import annotations
-
 import logging
 import random
 from collections.abc import Awaitable, Callable, Iterable, Mapping

@@ -5,8 +5,6 @@ Theory: create it from a Config, call `start()` on a running event loop, `join()
 other members see a failure, as after a crash.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

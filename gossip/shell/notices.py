@@ -1,7 +1,5 @@
 """Writes the core's messages to the log; a condition that lasts is not told again and again."""
 
-from __future__ import annotations
-
 import logging
 
 from gossip import limits

@@ -1,7 +1,5 @@
 """The wait between retries: exponential backoff with jitter and a limit."""
 
-from __future__ import annotations
-
 import random
 
 

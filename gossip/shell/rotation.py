@@ -4,8 +4,6 @@ Theory: each step can be repeated without harm. So members whose answer was lost
 through other members. A step fails only when a member stays silent for several questions, or reports an error.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from gossip.core.keys import INSTALL, LIST, REMOVE, USE, KeyAnswer, Keys, judge

@@ -7,8 +7,6 @@ writer, and streams and query handlers run in their own tasks. An error in the c
 the input that caused it, and the member continues.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import logging

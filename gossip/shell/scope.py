@@ -4,8 +4,6 @@ Theory: tasks are kept in the order in which they were started, and are cancelle
 repeatable (a TaskGroup cancels in the order of addresses). The failure of a task is logged, and does not affect others.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Coroutine

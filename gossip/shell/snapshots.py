@@ -5,8 +5,6 @@ lines are dropped, and the whole file is written again from the table as soon as
 logged once and retried; the membership works without the snapshot.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

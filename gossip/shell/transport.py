@@ -4,8 +4,6 @@ Theory: there are two adapters, which must pass the same contract tests: UDP and
 (memory/transport.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Protocol
 

@@ -8,8 +8,6 @@ common limit for buffered bytes. A FrameReader reads each frame, and does not tr
 that form.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import ipaddress

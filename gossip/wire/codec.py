@@ -8,8 +8,6 @@ a header. Every failure is a DecodeError, whatever error the underlying library 
 Source: memberlist's format of compounds.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any

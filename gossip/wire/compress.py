@@ -5,8 +5,6 @@ limit, so a decompression bomb costs no more than a valid frame. Packets are nev
 room.
 """
 
-from __future__ import annotations
-
 import zlib
 
 from gossip import limits

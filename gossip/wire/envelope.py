@@ -8,8 +8,6 @@ if no known key fits. Nonces come from `entropy`, which a simulation derives fro
 Source: memberlist's security notes; a label binds a packet to one cluster.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 

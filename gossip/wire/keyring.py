@@ -14,8 +14,6 @@ impersonate any member. Therefore, no privileged action may depend on gossip alo
 Source: memberlist's keyring; NIST SP 800-38D for the limit.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -7,8 +7,6 @@ message cannot cause a large allocation.
 Source: memberlist's message set (0-13); our own numbers from 14 up for intents, events and queries.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import Annotated
 

@@ -5,8 +5,6 @@ a wrong label, an unknown type or a length above the limit as soon as the header
 error, because a valid peer never sends more than one frame.
 """
 
-from __future__ import annotations
-
 from gossip import limits
 from gossip.errors import DecodeError
 from gossip.wire.envelope import FRAME_HEAD_BYTES, PLAIN_FRAME

@@ -6,8 +6,6 @@ not move by itself there: systemd would start the next agent in the unit's own g
 scope is never started again, so there the agent moves itself, provided that the scope is its own and not a terminal's.
 """
 
-from __future__ import annotations
-
 import os
 
 AGENT_GROUP = "agent"

@@ -8,8 +8,6 @@ group, because CPU weights and memory protection count only among siblings. Unde
 Source: cgroups(7), the kernel's admin-guide/cgroup-v2.
 """
 
-from __future__ import annotations
-
 import os
 
 from plugins.cgroups.delegation import own_subtree

@@ -6,8 +6,6 @@ member through a pidfd, and thaw the group. The caller repeats this until no pro
 that we have read from a group. So we open a pidfd first, and signal the process only if it is still in the group.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

@@ -5,8 +5,6 @@ can use it after a restart. CPU shares use v1's scale: 2 to 262144, with 1024 as
 weight is 1 to 10000, with 100 as the default.
 """
 
-from __future__ import annotations
-
 import math
 import os
 

@@ -3,8 +3,6 @@
 Source: the kernel's cgroup-v1/memory, scheduler/sched-bwc and admin-guide/cgroup-v2.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 

@@ -8,8 +8,6 @@ the files of its slices and scopes at every reload, so their values are set thro
 All functions block. They are for cgroup v2, and do nothing where its files are missing.
 """
 
-from __future__ import annotations
-
 import subprocess
 import threading
 from collections.abc import Mapping

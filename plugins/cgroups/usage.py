@@ -3,8 +3,6 @@
 Source: the kernel's cgroup-v1/memory, cgroup-v1/cpuacct and admin-guide/cgroup-v2.
 """
 
-from __future__ import annotations
-
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from plugins.cgroups.layout import Layout

@@ -5,8 +5,6 @@ only tag is ours. All of them accept an archive without the layers that they hav
 fast.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import tarfile

@@ -4,8 +4,6 @@ Theory: Docker gives up on the rest of a container's output two seconds after it
 the container only while it runs. From its end on, what the engine still has is read into memory at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Theory: the first source that knows the registry is used. Secrets go to the engi
 nor stored. An `AuthError` names the source, never what was found there. The functions block, so they run in a thread.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import subprocess

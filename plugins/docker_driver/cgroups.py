@@ -6,8 +6,6 @@ parent. Runtimes convert CPU shares to a weight with formulas that depend on the
 after the start.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -5,8 +5,6 @@ changes with every build, and differs between engines. An engine's description o
 configuration file give the same hash here.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterable, Mapping

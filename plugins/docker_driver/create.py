@@ -6,8 +6,6 @@ can be found. The labels are encamp's own: a Nomad agent on the same engine remo
 but are unknown to it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -7,8 +7,6 @@ only if the driver does not know its task and it is older than a grace period, b
 first search waits for one period, so that a restarted agent can recover its tasks first.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -4,8 +4,6 @@ Theory: since version 28, Docker drops such packets, unless a setting of the net
 The API shows the former. The latter is only in the daemon's command line and configuration file.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

@@ -7,8 +7,6 @@ the container's id, which is enough to recover the task, even while the engine i
 Not here: container settings (create), images (images), output (logpump), commands (execution).
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

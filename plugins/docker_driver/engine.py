@@ -5,8 +5,6 @@ imported at the first request, because that takes 120 ms. Every failure becomes 
 a retry may help) or EngineError (the engine refused). The messages are for the person who wrote the job.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

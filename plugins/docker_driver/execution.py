@@ -6,8 +6,6 @@ host. The engine names the pid. The driver holds the process by a pidfd, and kil
 to the container.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

@@ -1,7 +1,5 @@
 """Reads the engine's answers: how a container ended, what it uses, why a start failed. Pure."""
 
-from __future__ import annotations
-
 import hashlib
 import ipaddress
 import re

@@ -1,7 +1,5 @@
 """Tells commands what a node allows, so that they can name all missing settings before a container stops."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from pathlib import Path

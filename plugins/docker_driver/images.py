@@ -6,8 +6,6 @@ restart does not pull again. An image that the operator has loaded by hand stays
 driver's images across restarts of the agent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping

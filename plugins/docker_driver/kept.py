@@ -5,8 +5,6 @@ Theory: a tag of encamp's own keeps an image in the engine when its name moves t
 never by the tag, which anybody who may load an archive could move.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import re

@@ -6,8 +6,6 @@ not belong to the task is an error. A cancelled request still finishes in its th
 for each other. Otherwise a late removal could hit the container that the next start has taken over.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -5,8 +5,6 @@ restarted agent has no handle from which it could learn that. encamp gives no co
 may have (`docker update`). So the removal is forced, and comes before any other start.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

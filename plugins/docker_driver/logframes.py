@@ -10,8 +10,6 @@ A stream that is resumed with `since` begins again just before the position's ti
 that were seen before. If they do not come again, the engine has deleted some output.
 """
 
-from __future__ import annotations
-
 import datetime
 import re
 from functools import lru_cache

@@ -13,8 +13,6 @@ the container, and copies its output as it comes.
 Not here: the format of a stream (logframes).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

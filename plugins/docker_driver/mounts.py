@@ -9,8 +9,6 @@ Pure except for `keep_anonymous`, `is_empty`, `resolve`, which follows symbolic 
 they are changed (see pins).
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable, Iterable

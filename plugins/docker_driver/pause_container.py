@@ -6,8 +6,6 @@ containers of the tasks join its network. The programs in it are the machine's o
 is pulled. The engine asks it for the network's statistics; so it stays until the last of these tasks is gone.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -6,8 +6,6 @@ capabilities (drop all, add these), so that its own defaults do not matter.
 Pure except for seccomp profiles, which are files on the node.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from fnmatch import fnmatchcase

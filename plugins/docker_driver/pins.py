@@ -9,8 +9,6 @@ An engine that does not see the driver's mounts would show empty directories. Th
 when the agent may not mount. The functions block, so they run in a thread.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Registers the docker driver. The Docker SDK is not imported here, but at the first use of the engine."""
 
-from __future__ import annotations
-
 from plugins.docker_driver.driver import DockerDriver
 from plugins.driver import Driver
 from plugins.spec import hookimpl

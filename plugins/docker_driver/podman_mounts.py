@@ -5,8 +5,6 @@ options, so the data would go into a plain volume, which is removed with the con
 are created by a request of their own. The text has no escapes either, so a comma in a path would begin another option.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import ExitStack
 from functools import partial

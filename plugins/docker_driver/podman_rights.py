@@ -6,8 +6,6 @@ those of the job's `cap_add` are added, and all that are not kept are dropped by
 user can listen on low ports only through the sysctl that Docker sets, and Podman does not.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any, Final

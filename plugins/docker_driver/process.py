@@ -5,8 +5,6 @@ engine that hangs, and under Podman. But the kernel knows. A container has ended
 cgroup is empty. The cgroup also covers a container that somebody has restarted, which has another first process.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

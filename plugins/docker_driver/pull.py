@@ -4,8 +4,6 @@ Theory: the total time and the time without any progress have separate limits. S
 long as data arrives. When the driver closes the stream, the engine cancels the pull, too. `Progress` is pure.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 Other host paths keep their labels, unless the job or the operator says otherwise: relabelling /etc breaks a machine.
 """
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

@@ -4,8 +4,6 @@ Theory: everything that affects more than the container is off until it is allow
 containers, capabilities beyond the default set, other runtimes.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, ClassVar, Final
 
 import msgspec

@@ -4,8 +4,6 @@ Theory: a pinned image is looked for among the kept ones, then under its name, a
 Whatever is found under a name counts only if it has the pinned content. Nothing here falls back to another image.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final

@@ -7,8 +7,6 @@ cancels the engine's work for it, for example a pull.
 Not here: requests with one short answer; they use the SDK (plugins.docker_driver.engine).
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -5,8 +5,6 @@ because only the engine knows how the container has ended. The result is returne
 after a timeout. That it has ended can also be seen without the engine (process.py).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import signal

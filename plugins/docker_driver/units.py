@@ -1,7 +1,5 @@
 """Parses the short notations in docker settings: durations (`1h30m`), sizes (`64m`) and image names. Pure."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Finds the process through which the node reaches a container's files and network."""
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

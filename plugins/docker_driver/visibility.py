@@ -4,8 +4,6 @@ Theory: Docker checks the source of a bind mount before it looks for the image. 
 that cannot exist creates nothing, and its error says whether the engine sees the source.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, Final
 

@@ -3,8 +3,6 @@
 Pure, except that it checks whether some paths exist.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Sequence

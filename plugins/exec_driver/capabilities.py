@@ -4,8 +4,6 @@ Theory: a task that is not root loses every capability at exec, except ambient o
 become ambient. The default set only matters for tasks that run as root.
 """
 
-from __future__ import annotations
-
 ALL = (
     *("AUDIT_CONTROL", "AUDIT_READ", "AUDIT_WRITE", "BLOCK_SUSPEND", "BPF", "CHECKPOINT_RESTORE", "CHOWN"),
     *("DAC_OVERRIDE", "DAC_READ_SEARCH", "FOWNER", "FSETID", "IPC_LOCK", "IPC_OWNER", "KILL", "LEASE"),

@@ -8,8 +8,6 @@ operator allows it. If the job names no user, the allocation has its own (`alloc
 Not here: downloads. A task's files come from the node and from the host.
 """
 
-from __future__ import annotations
-
 import asyncio
 import grp
 import json

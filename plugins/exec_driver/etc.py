@@ -8,8 +8,6 @@ because some programs, e.g. cron, ignore files that have two names. A copy is no
 during the boot in which it was made.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

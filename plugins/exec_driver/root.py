@@ -8,8 +8,6 @@ Paths inside the task: / is the task directory, so there are /local, /secrets an
 of the allocation.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """The OCI runtime on this machine: finds it, calls it, and reads its errors."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

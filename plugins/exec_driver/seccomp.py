@@ -11,8 +11,6 @@ moby/profiles), and refuse what that no longer allows. These stay allowed on pur
 runtimes use them and they affect only the caller: personality, get_mempolicy and the lsm_ calls.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 #: capability -> calls that are allowed with it.

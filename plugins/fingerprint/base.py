@@ -1,7 +1,5 @@
 """The interface of a fingerprinter: a probe that finds facts about this machine."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from pathlib import Path
 from typing import Any, ClassVar

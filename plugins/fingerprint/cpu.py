@@ -9,8 +9,6 @@ source. The client setting `cpu_total_compute` overrides everything.
 Source: Documentation/admin-guide/pm/cpufreq.rst.
 """
 
-from __future__ import annotations
-
 import platform
 import re
 from pathlib import Path

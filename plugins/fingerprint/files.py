@@ -1,7 +1,5 @@
 """Reads the kernel's small text files. A missing file means that the value is not known."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Finds the kernel, the distribution, the host name, the memory, the version of control groups and the signals."""
 
-from __future__ import annotations
-
 import platform
 import shlex
 import signal

@@ -5,8 +5,6 @@ IPv4 is preferred to IPv6, and link-local addresses are used only when there are
 listed if they belong to hardware: bridges and veth pairs of container engines do not have addresses of this machine.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 from collections.abc import Callable

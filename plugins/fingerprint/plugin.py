@@ -1,7 +1,5 @@
 """Registers the built-in fingerprinters."""
 
-from __future__ import annotations
-
 from plugins.fingerprint.base import Fingerprinter
 from plugins.fingerprint.cpu import CpuProbe
 from plugins.fingerprint.host import CgroupProbe, HostProbe, MemoryProbe, SignalProbe

@@ -8,8 +8,6 @@ if it is much higher, as after somebody has cleaned up a full disk. The client s
 Not here: the data that allocations wrote before the agent started. The node adds it to the capacity.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

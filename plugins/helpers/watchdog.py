@@ -1,7 +1,5 @@
 """Pings a helper process, and kills it if it hangs. Its owner then starts another, as after a crash."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -6,8 +6,6 @@ plugin brings, as JSON; with `examine`, what is wrong with it. A further argumen
 installed yet.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -1,7 +1,5 @@
 """What a plugin may ask of the agent: to tell of a task's progress, and to speak with the caller of a command."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator

@@ -1,7 +1,5 @@
 """What the agent and the process of a plugin tell each other."""
 
-from __future__ import annotations
-
 import os
 import sys
 from typing import Any

@@ -6,8 +6,6 @@ form is an error that names the call. Messages have a largest size, which also b
 keep in memory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import struct

@@ -6,8 +6,6 @@ restart would add to the load.
 Source: the kernel's documentation of scheduler statistics, /proc/PID/schedstat.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from pathlib import Path

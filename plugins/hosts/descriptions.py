@@ -4,8 +4,6 @@ Theory: a short-lived process imports the plugin, and prints its description. Th
 answer is kept in the user's cache until a file of the plugin changes. A failure is kept for a few minutes.
 """
 
-from __future__ import annotations
-
 import hashlib
 import importlib.util
 import os

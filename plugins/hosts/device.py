@@ -1,7 +1,5 @@
 """A device plugin that runs in a process of its own."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import ClassVar, TypeVar
 

@@ -1,7 +1,5 @@
 """Examines a plugin on this machine, as an agent would use it, and says what is wrong. Runs in the plugin's process."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import tempfile

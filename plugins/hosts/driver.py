@@ -7,8 +7,6 @@ says so and may be repeated. A task that the supervisor runs does not depend on 
 fault, the supervisor tells the task's end, stops it and removes it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Sequence

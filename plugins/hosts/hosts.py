@@ -7,8 +7,6 @@ the plugin is back. A node that has tasks must be heard again before the servers
 briefly for plugins (`hurry`), and those that are late are asked again afterwards.
 """
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import logging

@@ -1,7 +1,5 @@
 """The plugin's side: carries out the agent's calls to its drivers and fingerprinters."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable

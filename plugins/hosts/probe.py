@@ -1,7 +1,5 @@
 """A fingerprinter whose plugin runs in a process of its own."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from plugins.fingerprint.base import Fingerprinter, ProbeContext, ProbeResult

@@ -5,8 +5,6 @@ is ended, and started again after a pause that grows while this goes on. `genera
 notice that theirs have to be made again. Everything here runs on the event loop of `Hosts`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import signal

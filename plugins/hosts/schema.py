@@ -5,8 +5,6 @@ blocks with. Rules on values (the method `problems()`) are code and stay in the 
 Pure.
 """
 
-from __future__ import annotations
-
 from typing import Any, Literal
 
 import msgspec

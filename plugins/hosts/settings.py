@@ -1,7 +1,5 @@
 """The settings that every third-party driver has in the agent's configuration, unless it declares them itself. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

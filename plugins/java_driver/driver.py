@@ -5,8 +5,6 @@ it, with the same isolation, settings and requirements.
 The JVM reads the task's memory limit from its cgroup, and sizes its heap by it, as in a container.
 """
 
-from __future__ import annotations
-
 import os
 
 import msgspec

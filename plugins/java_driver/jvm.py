@@ -1,7 +1,5 @@
 """The Java virtual machine of this node: where it is, where a task sees it, and what it says about itself."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Entry point of the java driver."""
 
-from __future__ import annotations
-
 from plugins.driver import Driver
 from plugins.java_driver.driver import JavaDriver
 from plugins.spec import hookimpl

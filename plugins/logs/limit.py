@@ -5,8 +5,6 @@ The caller reads at most `allowed` bytes, and waits `delay_s` when that is zero.
 and a full pipe slows down the task. No output is ever dropped.
 """
 
-from __future__ import annotations
-
 
 class Bucket:
     """The byte budget of one task, shared by both of its streams. A rate of 0 means no limit."""

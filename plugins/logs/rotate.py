@@ -13,8 +13,6 @@ Then a kill between the two loses these bytes.
 Not here: rate limits (`limit`), the index of times (`times`), reading logs (the node does this).
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import time

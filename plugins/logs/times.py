@@ -6,8 +6,6 @@ a millisecond share a record; when the index outgrows a quarter of its log, writ
 a help: an error in it never delays or loses output.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 

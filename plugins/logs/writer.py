@@ -1,7 +1,5 @@
 """A writer for the logs of tasks that are no processes."""
 
-from __future__ import annotations
-
 from plugins.common import LogConfig
 from plugins.logs.rotate import RotatingFile
 

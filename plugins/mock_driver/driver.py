@@ -7,8 +7,6 @@ as with a real driver. The driver is for tests, dev mode and the simulation, whi
 undetected.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import Any, Literal

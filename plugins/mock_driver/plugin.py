@@ -1,7 +1,5 @@
 """Entry point of the mock_driver."""
 
-from __future__ import annotations
-
 from plugins.driver import Driver
 from plugins.mock_driver.driver import MockDriver
 from plugins.spec import hookimpl

@@ -7,8 +7,6 @@ A task gets the variable NVIDIA_VISIBLE_DEVICES, by which NVIDIA's container run
 and the device files, for drivers that hide the machine's devices. For the others, the node adds CUDA_VISIBLE_DEVICES.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator, Sequence

@@ -7,8 +7,6 @@ counts as its parts. Such a part has no facts about clocks, power or the bus; th
 Source: https://docs.nvidia.com/deploy/nvml-api
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple

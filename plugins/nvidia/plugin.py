@@ -1,7 +1,5 @@
 """The plugin `nvidia-gpu`."""
 
-from __future__ import annotations
-
 from plugins.device import DevicePlugin
 from plugins.nvidia.gpus import NvidiaPlugin
 from plugins.spec import hookimpl

@@ -6,8 +6,6 @@ its settings and each task's `config` become docker's, and docker's facts and er
 Not here: pods. Tasks of an allocation share a network by `network_mode = "task:NAME"`.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, ClassVar
 

@@ -4,8 +4,6 @@ Theory: the docker driver does the work, and its messages name Docker, its comma
 configuration. Whoever writes a podman job shall read about podman.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Coroutine
 from typing import Any, Final, TypeVar

@@ -1,7 +1,5 @@
 """Registers the podman driver."""
 
-from __future__ import annotations
-
 from plugins.driver import Driver
 from plugins.podman_driver.driver import PodmanDriver
 from plugins.spec import hookimpl

@@ -3,8 +3,6 @@
 Theory: as for docker, everything that affects more than the container is off until it is allowed here.
 """
 
-from __future__ import annotations
-
 import os
 from typing import Any, ClassVar, Final
 

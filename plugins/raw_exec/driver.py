@@ -9,8 +9,6 @@ enables it, because its jobs have the rights of the agent.
 Not here: isolation (exec), logs, reaping and killing (supervisor).
 """
 
-from __future__ import annotations
-
 import fnmatch
 import os
 from typing import ClassVar

@@ -8,8 +8,6 @@ else is read from the records again. The read ends of the FIFOs also stay open, 
 agent is absent. The process that was started first is the witness (see `witness`), which is the supervisor's parent.
 """
 
-from __future__ import annotations
-
 import fcntl
 import gc
 import os

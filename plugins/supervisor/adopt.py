@@ -6,8 +6,6 @@ its exit status, or until it is clear that neither will. In the state `starting`
 ended by itself when the pipe from the old supervisor closed.
 """
 
-from __future__ import annotations
-
 import time
 
 from plugins.supervisor.kernel import boot_id, open_process, read_stat

@@ -4,8 +4,6 @@ Theory: the supervisor opens them by their paths, so they also reach it from a p
 holds the other ends. The kernel keeps what the task has written until the agent has read it, also after the task's end.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -6,8 +6,6 @@ keep their bytes. Of the others only the number of bytes is kept, for a line in 
 named in the supervisor's own log.
 """
 
-from __future__ import annotations
-
 import time
 
 from plugins.supervisor.loop import Loop, Timer, log

@@ -8,8 +8,6 @@ loop on which it was created. Its methods may be awaited on any loop, because dr
 Not here: the choice of what runs and when (drivers, node).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

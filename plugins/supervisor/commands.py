@@ -1,7 +1,5 @@
 """Finds the program for a job file's `command`, and the number of a named signal."""
 
-from __future__ import annotations
-
 import os
 import signal
 import stat

@@ -5,8 +5,6 @@ not read its answers is disconnected. After a reconnect, it repeats its requests
 belong to the connection, and are killed when it closes.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import struct

@@ -4,8 +4,6 @@ Theory: the supervisor has the authoritative data. For each task, a driver store
 `recover` is just a request to the supervisor. Subclasses decide what is started.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Any

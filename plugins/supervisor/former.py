@@ -5,8 +5,6 @@ still use ports and memory. The old supervisor can be recognised: its command li
 its open files is in our directory. All its descendants were started for a node that does not exist any more.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import time

@@ -8,8 +8,6 @@ With `may_idle`, a supervisor that has had no task for a while is ended to free 
 Everything runs on the event loop on which the keeper was created; `here` transfers calls from other loops to it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

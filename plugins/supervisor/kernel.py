@@ -7,8 +7,6 @@ first, compares the start time afterwards, and sends signals only through the pi
 Not here: waiting and reaping (server and client do that).
 """
 
-from __future__ import annotations
-
 import os
 from functools import cache
 

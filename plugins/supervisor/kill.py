@@ -9,8 +9,6 @@ environment.
 The fingerprint of the drivers says when there is no cgroup.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 

@@ -1,7 +1,5 @@
 """Starts a supervisor and connects to it. Used by the agent."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

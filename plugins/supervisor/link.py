@@ -4,8 +4,6 @@ Theory: asyncio has no transport for SEQPACKET sockets, so this class watches th
 is never reused; its owner creates a new one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -6,8 +6,6 @@ because all tasks of the node depend on this process. A timer's callback is then
 which stays readable.
 """
 
-from __future__ import annotations
-
 import heapq
 import os
 import selectors

@@ -14,8 +14,6 @@ a supervisor that was stopped for a while drops requests for which no client wai
 The error KIND is one of: `not-found`, `spawn`, `launch`, `busy`, `expired`, `bad-request`, `internal`.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import socket

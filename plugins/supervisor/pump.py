@@ -7,8 +7,6 @@ oldest bytes are dropped whenever the pipe fills, and the log later says how man
 reading and writing. So it never gets SIGPIPE, and the pipe exists as long as the task.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

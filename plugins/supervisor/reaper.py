@@ -7,8 +7,6 @@ never reaps other children of the agent's process (helpers of the Docker engine,
 their own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os

@@ -12,8 +12,6 @@ An exit status is also fsynced. Other data need not be, because no process survi
 arguments may contain secrets, so neither is written to a disk.
 """
 
-from __future__ import annotations
-
 import json
 import os
 

@@ -10,8 +10,6 @@ kill, wait, destroy, run, cancel, exited, upgrade, shutdown.
 Not here: asynchronous code on the agent's side (client).
 """
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -4,8 +4,6 @@ Theory: the command is in the task's cgroup, so it never outlives the task. A pa
 supervisor, and `cancel` ends it with the client's connection. The client that started it gets its exit status.
 """
 
-from __future__ import annotations
-
 import os
 
 from plugins import syscalls

@@ -9,8 +9,6 @@ dies before that, the pipe closes, and the child ends without running anything. 
 Source: fork(2), execve(2), setsid(2), credentials(7).
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import signal

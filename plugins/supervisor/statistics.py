@@ -1,7 +1,5 @@
 """Resource usage of supervised tasks, from their cgroup, or from /proc without a cgroup."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Mapping, Sequence

@@ -6,8 +6,6 @@ command has ended, output that is already written is still delivered. There is n
 pipe open.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

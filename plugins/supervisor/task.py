@@ -9,8 +9,6 @@ processes are dead: see `kill`. The record is always written before the action, 
 any point. If the disk is full, only a start depends on the record: other changes take effect, and the write is retried.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import time

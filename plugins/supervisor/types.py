@@ -3,8 +3,6 @@
 The supervisor itself uses plain JSON objects (see `protocol`), because msgspec would double its size.
 """
 
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Finds the users that job files name, and checks them against the ids that an operator forbids."""
 
-from __future__ import annotations
-
 import grp
 import os
 import pwd

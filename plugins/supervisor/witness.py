@@ -6,8 +6,6 @@ outlives both the supervisor and the agent. It ends when it has no descendants l
 witness.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 

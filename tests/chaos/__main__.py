@@ -1,7 +1,5 @@
 """Reads the options of `make chaos`, and plays the rounds."""
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import math

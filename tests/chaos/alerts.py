@@ -1,7 +1,5 @@
 """The alerts that a step can explain, by the ids of docs/manual/alerts.md. Pure."""
 
-from __future__ import annotations
-
 from tests.chaos.timeline import QUIET_JOB, Explained
 
 #: a machine is examined once a minute, the notifier's `after` is another, and messages are 30 s apart.

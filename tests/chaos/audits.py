@@ -1,7 +1,5 @@
 """Compares the data, the open ports and the probes with what the clients were promised."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

@@ -1,7 +1,5 @@
 """The round `batch`: one command on the laptop runs a project over 200 inputs, while a node and the laptop fail."""
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections import Counter

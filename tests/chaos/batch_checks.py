@@ -1,7 +1,5 @@
 """Judges the round `batch` by what its witness and the laptop have seen. Pure."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections import Counter, defaultdict

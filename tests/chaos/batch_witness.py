@@ -1,7 +1,5 @@
 """What the project of the round `batch` calls outside the cluster: a package index, and a witness of its runs."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

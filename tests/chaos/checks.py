@@ -1,7 +1,5 @@
 """Judges a timeline by the first three guarantees. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """The steady users of six jobs. They never retry, and write what they see into the timeline."""
 
-from __future__ import annotations
-
 import http.client
 import itertools
 import json

@@ -1,7 +1,5 @@
 """The cluster of docs/manual/production.md with the files of stack/, and what its operator can do and see."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

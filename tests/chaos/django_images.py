@@ -3,8 +3,6 @@
 The Python image has pip and the example's wheels, so the example's Dockerfile runs as it is, without a network.
 """
 
-from __future__ import annotations
-
 import sys
 import zipfile
 from pathlib import Path

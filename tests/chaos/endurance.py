@@ -3,8 +3,6 @@
 Those with a boot let the shop start at once, so that their times are encamp's own.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

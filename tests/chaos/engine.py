@@ -4,8 +4,6 @@ Every engine responds at Docker's socket, also Podman: a Compose project consist
 the command `docker` with each of them.
 """
 
-from __future__ import annotations
-
 import json
 import resource
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """What goes wrong. Each fault ends by itself, and no operator repairs its consequences."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

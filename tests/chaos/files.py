@@ -1,7 +1,5 @@
 """The files of an agent that a power loss may damage, and the ways in which it does."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """The round `behind-nat`: a machine at home serves a route, across a path that drops large packets silently."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import time

@@ -1,7 +1,5 @@
 """The version of encamp that is judged."""
 
-from __future__ import annotations
-
 import fcntl
 import shutil
 import sys

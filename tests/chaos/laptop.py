@@ -1,7 +1,5 @@
 """A user's computer, outside the private network. It runs only while a round uses it: see docs/chaos.md."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 It shares only /usr and the installations of encamp and the engine with this computer, all read-only.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import uuid

@@ -1,7 +1,5 @@
 """Rounds in which machines leave the cluster for good, and join it again as new ones."""
 
-from __future__ import annotations
-
 import re
 
 from tests.chaos import audits, operations

@@ -1,7 +1,5 @@
 """What surrounds the machines: a private and a public network, a resolver, and a certificate authority."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Collection, Iterator

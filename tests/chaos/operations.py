@@ -1,7 +1,5 @@
 """Planned work, as an operator would type it. Each operation leaves the cluster ready for any other."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

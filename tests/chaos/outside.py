@@ -1,7 +1,5 @@
 """The web service that the cluster calls: the notifier's webhook, and what the jobs report to."""
 
-from __future__ import annotations
-
 import json
 import math
 import time

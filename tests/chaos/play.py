@@ -1,7 +1,5 @@
 """Plays one round: its actions, the wait for the recovery, and then all checks."""
 
-from __future__ import annotations
-
 import time
 from functools import partial
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Connects from the network of any process, and records what passes the switches."""
 
-from __future__ import annotations
-
 import re
 import selectors
 import socket

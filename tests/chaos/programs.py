@@ -1,7 +1,5 @@
 """Runs programs and waits, always with a deadline."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import signal

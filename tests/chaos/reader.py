@@ -1,7 +1,5 @@
 """Somebody who follows a page of the manual: types its commands, and expects the output that it shows."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Mapping

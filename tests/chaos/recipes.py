@@ -1,7 +1,5 @@
 """Rounds that follow docs/manual/operations.md."""
 
-from __future__ import annotations
-
 import re
 
 from tests.chaos import alerts, membership, network, operations

@@ -1,7 +1,5 @@
 """A registry of container images in the public network. It runs only while a round uses it."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import tempfile

@@ -1,7 +1,5 @@
 """The verdict on a round, its timeline, and the table of all rounds. Pure."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from itertools import groupby

@@ -1,7 +1,5 @@
 """The catalog of rounds, and how they are chosen."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

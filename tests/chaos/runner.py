@@ -1,7 +1,5 @@
 """Plays rounds one after the other, on as few clusters as possible, and prints their results."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

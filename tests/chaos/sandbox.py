@@ -5,8 +5,6 @@ memory. So it has no route to anywhere, and however it ends, the kernel removes 
 Only empty cgroups remain, which the parent process removes, or else the next run.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import signal

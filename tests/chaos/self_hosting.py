@@ -1,7 +1,5 @@
 """The round that follows docs/manual/self-hosting.md, on spare machines that form a cluster of their own."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

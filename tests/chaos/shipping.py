@@ -1,7 +1,5 @@
 """The rounds that follow docs/manual/deploy.md: a user without root ships a Django project from the laptop."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import threading

@@ -1,7 +1,5 @@
 """The round `spread`: the Django project of docs/manual/deploy.md goes from one machine to several."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

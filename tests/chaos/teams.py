@@ -1,7 +1,5 @@
 """The rounds that follow docs/manual/teams.md, up to a member who sees their job in the web UI."""
 
-from __future__ import annotations
-
 from tests.chaos.cluster import Cluster
 from tests.chaos.laptop import URL, USER, Laptop, invite, sign_in
 from tests.chaos.reader import Reader, blocks_in, read_page

@@ -1,7 +1,5 @@
 """What was done and seen in a round. Times are seconds since its start."""
 
-from __future__ import annotations
-
 import math
 import time
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ ones. So visitors come in waves, in which each ingress node gets one kind of vis
 alert would have been sent. A wave is longer than most rounds, so no round waits for it.
 """
 
-from __future__ import annotations
-
 import base64
 import http.client
 import itertools

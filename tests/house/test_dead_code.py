@@ -4,8 +4,6 @@ vulture compares names, and gives every unused definition a confidence of only 6
 out at that level: most of them are fields that a serializer reads, or settings of a library.
 """
 
-from __future__ import annotations
-
 from fnmatch import fnmatchcase
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Every Python process that encamp starts is started in the same way."""
 
-from __future__ import annotations
-
 import ast
 import subprocess
 

@@ -1,7 +1,5 @@
 """Rules of the house that no linter knows; each failure says what to do."""
 
-from __future__ import annotations
-
 import ast
 import configparser
 import re

@@ -1,7 +1,5 @@
 """No module needs itself, by whatever way round: also not inside functions or for types alone."""
 
-from __future__ import annotations
-
 import ast
 import sys
 from graphlib import CycleError, TopologicalSorter

@@ -1,7 +1,5 @@
 """What works below allocations reaches files by descriptors: a task may have put a link into any path there."""
 
-from __future__ import annotations
-
 import ast
 from pathlib import Path
 

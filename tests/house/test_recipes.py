@@ -1,7 +1,5 @@
 """The examples in CONTRIBUTING.md are real: each block of code is part of the source."""
 
-from __future__ import annotations
-
 import re
 
 from tests import ROOT

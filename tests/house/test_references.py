@@ -1,7 +1,5 @@
 """What a comment, a docstring or a page names is there: files, and the commands of this program."""
 
-from __future__ import annotations
-
 import ast
 import io
 import re

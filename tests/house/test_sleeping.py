@@ -1,7 +1,5 @@
 """Tests wait for a condition: a pause of fixed length is too long on a fast machine and too short on a busy one."""
 
-from __future__ import annotations
-
 import ast
 
 import pytest

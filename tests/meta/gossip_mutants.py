@@ -4,8 +4,6 @@ A mutant is put in place of the right code while its context is entered. `hunt` 
 need a certain meeting of events are hunted by a script of their own besides the random stories.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any

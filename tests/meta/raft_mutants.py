@@ -4,8 +4,6 @@ The first twelve are the classic ones; `SEEDS` says within how many seeds each m
 not find are found by the scripts named in `SCRIPTS`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 from unittest import mock

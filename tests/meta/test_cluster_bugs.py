@@ -1,7 +1,5 @@
 """The simulation proves itself: every deliberate bug in a cluster is caught."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.bugs import BUGS

@@ -1,7 +1,5 @@
 """The conformance kit can fail: drivers that break one rule each are caught by the test of that rule."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The simulation proves itself: every deliberate bug is found, and the right code passes the same grounds."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.meta.gossip_mutants import GROUNDS, MUTANTS, hunt

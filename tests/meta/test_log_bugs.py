@@ -1,7 +1,5 @@
 """The crash test of the log proves itself: it finds a deliberate bug."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.consensus.logstore import StoreCorrupt

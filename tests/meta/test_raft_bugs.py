@@ -1,7 +1,5 @@
 """The simulation and the scripts prove themselves: every deliberate bug is found; the right code passes the scripts."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.meta.raft_mutants import MUTANTS, SEEDS, hunt

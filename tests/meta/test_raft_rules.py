@@ -1,7 +1,5 @@
 """The unit tests of raft prove themselves: each of these fails when the rule that it tests is removed."""
 
-from __future__ import annotations
-
 from unittest import mock
 
 import pytest

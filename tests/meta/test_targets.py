@@ -1,7 +1,5 @@
 """Every test is run by one of the targets that CI calls, and by one part of `make long`."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -9,8 +9,6 @@ there are a sticky route, a mount of a volume's subfolder, and a silence of one 
 an uploaded folder and a value of `env set`.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -3,8 +3,6 @@
 `python tests/released/names.py` prints it for the version on the PYTHONPATH. names.json is that of the first release.
 """
 
-from __future__ import annotations
-
 import importlib
 import inspect
 import json

@@ -1,7 +1,5 @@
 """The sources of the releases, from the history of this repository."""
 
-from __future__ import annotations
-
 import compileall
 import subprocess
 import tarfile

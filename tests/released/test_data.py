@@ -1,7 +1,5 @@
 """What each release left on disk is opened by this version, whole: the archives that make.py has made."""
 
-from __future__ import annotations
-
 import shutil
 import tarfile
 from collections.abc import Iterator

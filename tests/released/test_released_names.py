@@ -1,7 +1,5 @@
 """Drivers and programs written for the first release go on working: all names are there and take the same arguments."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -3,8 +3,6 @@
 Exits 1 on a violation that is not a known failure.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import sys

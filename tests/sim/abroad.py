@@ -1,7 +1,5 @@
 """A second region beside the simulated cluster: one server, to which people send jobs by way of the first region."""
 
-from __future__ import annotations
-
 import asyncio
 
 from daemon.api import catalog as api

@@ -1,7 +1,5 @@
 """A notifier whose receiver fails at times: every lasting condition is reported once, and so is its end."""
 
-from __future__ import annotations
-
 import asyncio
 
 from daemon.api import catalog as api

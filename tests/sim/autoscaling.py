@@ -1,7 +1,5 @@
 """Two services with targets and `pre_stop`: one whose load rises and falls, and one that must never be scaled down."""
 
-from __future__ import annotations
-
 from daemon.api import catalog as api
 from daemon.model.job import PreStop
 from daemon.model.policies import SECOND, UpdateStrategy

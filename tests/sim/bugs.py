@@ -6,8 +6,6 @@ tests/unit/consensus/raft.
 `seeds`: so many of its plan, from `first_seed` on, are enough for at least one to fail.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Scenarios in which only servers suffer. The nodes are healthy all the time, so none of them may count as down."""
 
-from __future__ import annotations
-
 import itertools
 
 

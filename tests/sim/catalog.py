@@ -7,8 +7,6 @@
 The first two hold in every seed. The third is watched by the scenario, which knows that nothing else is wrong.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.api import catalog as api

@@ -5,8 +5,6 @@ know that it is watched. Entries are the same on all servers, and what was ackno
 hold one list of what was applied at each index.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections import Counter
 from zlib import crc32

@@ -4,8 +4,6 @@ The plugin `disk` attaches its volumes, as for block storage. The plugin `nfs` h
 keep a second writer away.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`depends_on` in a cluster: a scenario with a pipeline and a stack of services, and the rules that they must keep."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.api import catalog as api

@@ -5,8 +5,6 @@ return. A process that dies in the middle of a write leaves all of it or nothing
 promise). A deliberate bug can make a store keep what it was given in a cache that dies with the machine.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import sqlite3

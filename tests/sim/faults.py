@@ -1,7 +1,5 @@
 """What goes wrong: drawn from the seed, each with its end, and all of it over when the cluster has to recover."""
 
-from __future__ import annotations
-
 import msgspec
 
 HOUR_S = 3600.0

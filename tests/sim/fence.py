@@ -6,8 +6,6 @@ this process (a socket, a file that is written, a program, a thread) raises Esca
 seed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

@@ -1,7 +1,5 @@
 """The servers' gossip over the simulated network: packets as datagrams, and one frame in each direction for streams."""
 
-from __future__ import annotations
-
 import asyncio
 
 from gossip import LAN, WAN, Config, Gossip

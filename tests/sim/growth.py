@@ -5,8 +5,6 @@ separately. In a sum, a scan of all nodes for each node would vanish behind the 
 afford; alone, it grows 16 times where the size grows 4 times. The lines of numpy's loops are not counted.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from contextlib import contextmanager

@@ -7,8 +7,6 @@
 The route has no certificate, because random signatures would make a seed irreproducible.
 """
 
-from __future__ import annotations
-
 from daemon.api import catalog as api
 from daemon.model.policies import SECOND, UpdateStrategy
 from daemon.model.resources import Network, Port

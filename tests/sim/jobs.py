@@ -1,7 +1,5 @@
 """Jobs that the simulated users submit: several shapes, all with short delays, so that a cluster can come to rest."""
 
-from __future__ import annotations
-
 from zlib import crc32
 
 from msgspec.structs import replace

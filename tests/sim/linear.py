@@ -5,8 +5,6 @@ come next (it began before any open one ended) and go on. A write without an ans
 moment, or never.
 """
 
-from __future__ import annotations
-
 from math import inf
 
 #: configurations looked at before a key is given up as undecided.

@@ -7,8 +7,6 @@ asyncio copies with every callback): what belongs to a dead process is never run
 belongs to a paused one waits. Sockets, signals and subprocesses do not exist here.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import heapq

@@ -1,7 +1,5 @@
 """Jobs in two regions: a scenario with good and bad versions, and the rules that their rollouts must keep."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.api import catalog as api

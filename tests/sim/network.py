@@ -5,8 +5,6 @@ link its frames wait, and after a while without a sign of life each side gives i
 be lost, doubled and overtaken. What a machine sends is in flight even when its process dies a moment later.
 """
 
-from __future__ import annotations
-
 
 class Network:
     """All links. A link is a pair (from, to) of machine names; what is not said of it is ordinary."""

@@ -1,7 +1,5 @@
 """A node's machine: the production node agent over disks, tasks and a driver's thread in memory."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import uuid

@@ -1,7 +1,5 @@
 """Plans: the size of a run and what it is about."""
 
-from __future__ import annotations
-
 import msgspec
 
 from tests.sim.scenarios import SCENARIOS

@@ -5,8 +5,6 @@ killing it needs no cooperation: its steps are never run again, as after SIGKILL
 writing at that moment reached the disk, or did not.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 from random import Random

@@ -1,7 +1,5 @@
 """The proxy of an ingress node. It has the routes that its agent has last received, also while that agent is away."""
 
-from __future__ import annotations
-
 import asyncio
 
 from daemon.api import catalog as api

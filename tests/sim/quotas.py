@@ -1,7 +1,5 @@
 """Quotas in a cluster: a scenario in which an operator keeps changing one, and the rules that it must keep."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from daemon.api import catalog as api

@@ -1,7 +1,5 @@
 """Rebalances, and groups that start first, among the faults; and the rules that they must keep."""
 
-from __future__ import annotations
-
 import contextlib
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """The other end of a notifier's webhook."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 URL = "http://receiver.invalid"

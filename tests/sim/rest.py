@@ -1,7 +1,5 @@
 """Whether a cluster has come to rest: what is asked for runs, nothing else does, and every evaluation has ended."""
 
-from __future__ import annotations
-
 import itertools
 
 from daemon.model.enums import ClientStatus, EvalStatus, JobType, NodeStatus

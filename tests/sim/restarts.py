@@ -1,7 +1,5 @@
 """Slow restarts of agents, nodes that return late, and restored backups; and the rules that they must keep."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.api import catalog as api

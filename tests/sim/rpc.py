@@ -4,8 +4,6 @@ Theory: the client that chooses servers, waits and tries again is the real one, 
 Here is only a connection: it stands or it is over, each side learns of its end in its own time, and never comes back.
 """
 
-from __future__ import annotations
-
 import itertools
 from types import SimpleNamespace
 

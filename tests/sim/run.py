@@ -1,7 +1,5 @@
 """One seed: a cluster, its users, its faults, and the verdict."""
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import itertools

@@ -4,8 +4,6 @@ A scenario is a function of the cluster that schedules what happens, and names w
 that it cannot quietly become a story about nothing. What is seen is noted by the checkers and by the scenario itself.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from functools import partial
 

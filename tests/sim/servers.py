@@ -1,7 +1,5 @@
 """A server's machine: the production server over a log in memory, simulated workers, and wires to the other servers."""
 
-from __future__ import annotations
-
 from random import Random
 
 from daemon.api.access import Role

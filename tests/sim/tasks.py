@@ -7,8 +7,6 @@ is the mock_driver's. While the machine's supervisor is away nothing can be star
 A task responds to checks and requests after the seconds in its variable START_S, until it hangs or is signalled.
 """
 
-from __future__ import annotations
-
 import asyncio
 from math import inf
 

@@ -1,7 +1,5 @@
 """What an entry has changed, in lines that a person can follow. Part of the story, not of the digest."""
 
-from __future__ import annotations
-
 
 def tell(changes):
     """One line per changed thing."""

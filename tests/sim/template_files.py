@@ -1,7 +1,5 @@
 """The files that templates write, in the memory of their machine. Like a task's secrets, they survive no boot."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 from importlib import import_module
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """A few short runs of whole clusters. The banks of seeds are in tests/system/test_simulated_*.py."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.checked import check

@@ -1,7 +1,5 @@
 """The simulation's own parts: its loop, its fence, its checker of histories."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

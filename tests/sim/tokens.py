@@ -1,7 +1,5 @@
 """Tokens in a cluster: an administrator grants and revokes them, while their owners use them at any server."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import uuid

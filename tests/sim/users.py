@@ -4,8 +4,6 @@ Every call is kept with the moments at which it began and was answered; an answe
 not a failure. The checkers hold the cluster to what was acknowledged.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import msgspec

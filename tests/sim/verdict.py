@@ -1,7 +1,5 @@
 """Sorts the violations of a run into known failures and unknown ones, and puts them into words."""
 
-from __future__ import annotations
-
 from tests.support import known_failures
 
 KNOWN = [entry for entry in known_failures.load() if entry.plan]

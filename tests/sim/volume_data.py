@@ -1,7 +1,5 @@
 """The contents of host volumes and of their backups, and the steps that copy them. The contents are numbered rows."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

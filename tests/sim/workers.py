@@ -4,8 +4,6 @@ Each worker has its own fleet, fed by messages alone; work takes time, answers c
 hold, and now and then one hangs until somebody kills it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

@@ -4,8 +4,6 @@ Everything that happens is `note`d into one digest, so two runs of a seed can be
 themselves are kept only when somebody wants to read the story.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

@@ -1,7 +1,5 @@
 """The main uses of encamp, with real agents and the real executable. They need no root and no system package."""
 
-from __future__ import annotations
-
 import re
 import socket
 import sys

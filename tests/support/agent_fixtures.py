@@ -1,7 +1,5 @@
 """Fixtures: agents that are ended and checked for leaks whatever happens."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Directories of allocations, and their transfer to another node."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.api.disks import Position

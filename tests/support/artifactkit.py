@@ -1,7 +1,5 @@
 """The artifacts of one task without an agent: the hook, the processes that download, and a folder of an allocation."""
 
-from __future__ import annotations
-
 import io
 import stat
 import tarfile

@@ -3,8 +3,6 @@
 Each of these targets has its own profile of Hypothesis: "sample", "same" and "new".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -5,8 +5,6 @@ one has `NAME.expected.txt`: the messages as a terminal shows them. `ENCAMP_REWR
 change is then reviewed as a diff. A first line `# test: ...` gives `-var`, `env NAME=VALUE` and `hcl1`.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """CSI against a server alone: nodes that say that they have a plugin, and that do what the test tells them."""
 
-from __future__ import annotations
-
 from daemon.api import catalog as api
 from daemon.model.csi import CSI_MODES, CallResult, CSISecrets, CSIVolume
 from daemon.model.job import VolumeRequest

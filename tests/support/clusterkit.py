@@ -1,7 +1,5 @@
 """Several server roles in this process, joined in memory; calls go through the dispatchers' coding."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager

@@ -1,7 +1,5 @@
 """The conformance kit, filled in for the drivers raw_exec and mock_driver."""
 
-from __future__ import annotations
-
 from plugins.kit import DriverContract
 from plugins.mock_driver.driver import MockDriver
 from plugins.raw_exec.driver import RawExecDriver

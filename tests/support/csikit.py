@@ -1,7 +1,5 @@
 """The strict CSI plugin of `csi_plugin/`: its build, its storage, and the files and commands that use it."""
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import json

@@ -4,8 +4,6 @@ A disk fails for real: the device loses its size, so that the kernel refuses eve
 was in its caches and not yet synced is lost then, and `fsync` says so.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

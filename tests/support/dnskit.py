@@ -1,7 +1,5 @@
 """A server that knows some services, for tests of the node's DNS responder."""
 
-from __future__ import annotations
-
 import dns.asyncquery
 import dns.flags
 import dns.message

@@ -1,7 +1,5 @@
 """What the docker driver's tests share: tasks to start, and drivers that clean up behind them."""
 
-from __future__ import annotations
-
 import contextlib
 import uuid
 from collections.abc import Callable

@@ -7,8 +7,6 @@ Fixtures: `docker_engine` (session; busybox and redis images are there), `privat
 which it may kill). Import them into a conftest.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import json

@@ -1,7 +1,5 @@
 """What a Docker engine that somebody else runs may lack: asked of the engine itself, without the driver under test."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from typing import Any

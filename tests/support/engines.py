@@ -6,8 +6,6 @@ Its programs refer to that folder by its absolute path, so a test machine must s
 Not here: starting an engine (engine.py, podman.py, tests/chaos).
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

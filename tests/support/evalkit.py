@@ -1,7 +1,5 @@
 """An evaluation service with a scripted pool of workers and a log that applies at once; plans to check."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Builders of nodes, jobs, fleets and inputs for the tests of the scheduler and the evaluation cores."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any

@@ -9,8 +9,6 @@ another program or interpreter, a PYTHONPATH with a release or a plugin, another
 Not here: whether the executable itself starts. That is for tests/stories, and tests that use `real_executable`.
 """
 
-from __future__ import annotations
-
 import atexit
 import json
 import os

@@ -1,7 +1,5 @@
 """Real agents as processes, and the commands a person would type against them."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

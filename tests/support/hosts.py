@@ -1,7 +1,5 @@
 """A cluster whose members have machines of their own, with links and disks that can be damaged; and who uses it."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import random

@@ -6,8 +6,6 @@ the tests' own, because an engine that was already running may have other images
 Also a program: `python -m tests.support.images [ENDPOINT]` makes both.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import re

@@ -1,7 +1,5 @@
 """Job files of the end-to-end tests."""
 
-from __future__ import annotations
-
 from tests.support.harness import Agent, wait_for
 
 

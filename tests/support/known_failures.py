@@ -1,7 +1,5 @@
 """Violations of the guarantees, and the list of those that are known and not yet fixed: tests/known_failures.toml."""
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Iterable
 from dataclasses import dataclass

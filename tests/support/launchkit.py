@@ -1,7 +1,5 @@
 """Periodic jobs, and clocks that a test sets."""
 
-from __future__ import annotations
-
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobType
 from daemon.model.job import Job

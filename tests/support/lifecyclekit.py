@@ -5,8 +5,6 @@ servers would, and plays nodes that start, stop, fail and vanish as told. What t
 moment. Networks, disks, threads and their faults belong to tests/sim.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Evaluation workers in the test's own process: the production pool and the production worker, without a socket."""
 
-from __future__ import annotations
-
 import asyncio
 
 from daemon.evaluation.messages import Answer, Work

@@ -1,7 +1,5 @@
 """Logs and stores for the tests of the consensus."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.consensus.log import Log

@@ -1,7 +1,5 @@
 """A cluster of real agents on loopback addresses, for the tests that kill its members."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

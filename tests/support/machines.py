@@ -4,8 +4,6 @@ Links can be cut, one way or both, lose packets, and be narrow. Who receives dro
 nothing of it, as with a pulled cable. Delay is no part of this: the kernel of the test machines has no netem.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator

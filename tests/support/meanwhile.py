@@ -1,7 +1,5 @@
 """Something done again and again while a test does something else."""
 
-from __future__ import annotations
-
 import threading
 from typing import Self
 

@@ -1,7 +1,5 @@
 """Certificates and tables for tests of the proxy, without an agent."""
 
-from __future__ import annotations
-
 import os
 import time
 

@@ -1,7 +1,5 @@
 """For tests of moves: a server whose made-up nodes obey it, and small clusters with their exact solutions."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 

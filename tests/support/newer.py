@@ -1,7 +1,5 @@
 """Makes a field that everybody knows count as one that came with a later version, for tests of running upgrades."""
 
-from __future__ import annotations
-
 import contextlib
 
 from daemon.model import levels

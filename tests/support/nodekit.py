@@ -1,7 +1,5 @@
 """A scripted server in memory, and factories for what it hands out."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

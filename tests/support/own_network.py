@@ -4,8 +4,6 @@ The test and all threads and processes that it starts are there, so that the mac
 they are. `neighbour` is a second machine, on a cable to the first one.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A twin of placement that cannot be wrong for cleverness: every node, every rule, one placement after the other."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 

@@ -3,8 +3,6 @@
 The machine's own podman is never used. Fixture: `podman_engine` (session), the path of the socket; busybox is there.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import resource

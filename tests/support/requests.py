@@ -1,7 +1,5 @@
 """The least request of any operation, for tests that walk through all of them."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any
 

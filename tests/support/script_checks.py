@@ -1,7 +1,5 @@
 """The test of script checks that the contract of every driver with a shell includes."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 

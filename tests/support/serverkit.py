@@ -1,7 +1,5 @@
 """A whole server role in this process, in memory, with made-up nodes; calls go through the dispatcher's coding."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Nodes that register instances of services with a server."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.api import catalog as api

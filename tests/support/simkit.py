@@ -1,7 +1,5 @@
 """Builders for the tests of the simulation."""
 
-from __future__ import annotations
-
 from daemon.jobspec.parse import parse_job
 from daemon.model.job import Job
 from daemon.simulate.fleet_file import read_fleet

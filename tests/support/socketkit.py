@@ -1,7 +1,5 @@
 """Real members for the socket tests: as objects on one loop, and as processes of their own."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Builders of rows and commands for the tests of state and consensus."""
 
-from __future__ import annotations
-
 import struct
 import uuid
 from typing import Any

@@ -1,7 +1,5 @@
 """Helpers for tests of the supervisor: a client that cleans up, and a check that nothing is left."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

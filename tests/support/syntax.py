@@ -1,7 +1,5 @@
 """Resolves the names in a syntax tree, so that a rule of the house holds however a module was imported."""
 
-from __future__ import annotations
-
 import ast
 
 

@@ -1,7 +1,5 @@
 """Recorded /proc, /sys and /etc trees of machines that are not here, written under a directory."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

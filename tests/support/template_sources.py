@@ -1,7 +1,5 @@
 """Data for templates in tests."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import defaultdict
 from datetime import UTC, datetime

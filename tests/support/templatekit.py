@@ -1,7 +1,5 @@
 """Tasks with templates, and a server whose data the templates read."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 
 from daemon.aio.signal import Signal

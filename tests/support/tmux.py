@@ -1,7 +1,5 @@
 """A real terminal for tests."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What is to be seen on a screen, as text."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from contextlib import asynccontextmanager, suppress

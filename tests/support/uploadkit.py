@@ -1,7 +1,5 @@
 """Real servers in virtual time, with real files, for the blocking client of uploads and for commands."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

@@ -1,7 +1,5 @@
 """Jobs with a `vault` block on a real agent, and the search for their secrets in all that the agent shows or stores."""
 
-from __future__ import annotations
-
 import base64
 import re
 import tarfile

@@ -5,8 +5,6 @@ work. Its wall clock always starts at the same instant, so the time of day canno
 It has no sockets and no subprocesses; a test that needs them has the marker `real_time`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import time

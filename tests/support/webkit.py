@@ -1,7 +1,5 @@
 """A web server of a test's own on a loopback address, with what it was asked, and a smart server for git."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import threading

@@ -1,7 +1,5 @@
 """Adds a kind of stored object to a copy of the source, as the recipe in CONTRIBUTING.md says."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Whole clusters from seeds: the bank, the scenarios and the replay."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

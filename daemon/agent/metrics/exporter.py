@@ -1,7 +1,5 @@
 """The metrics in the text format of Prometheus, written by its own client library."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from prometheus_client import CollectorRegistry

@@ -1,7 +1,5 @@
 """Reads the current values of all metrics: of the process, of the server role, and of the node role."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import resource

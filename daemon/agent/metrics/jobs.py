@@ -1,7 +1,5 @@
 """The metrics of single jobs. Launches count for their parent, so that they create no series. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from daemon.agent.metrics.names import figure

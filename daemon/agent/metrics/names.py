@@ -3,8 +3,6 @@
 Names follow the conventions of Prometheus: base units, and `_total` at the end of counters.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from daemon.api.agent import Figure

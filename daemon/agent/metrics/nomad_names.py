@@ -1,7 +1,5 @@
 """Nomad's names for the metrics that mean the same there, so that dashboards and alerts keep working. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from daemon.api.agent import Figure

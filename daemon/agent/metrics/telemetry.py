@@ -1,7 +1,5 @@
 """Telemetry: measures the agent, and reports to systemd and to whoever asks."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable

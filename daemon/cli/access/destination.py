@@ -1,7 +1,5 @@
 """The group or the allocation that a forward or a copy goes to, and its instances at this moment."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from daemon.api.task_access import ALLOC_INSTANCES, RunningInstance

@@ -4,8 +4,6 @@ Theory: the instances are looked up for each connection, and tried in turn. What
 a server can cause is tried again until a deadline, so that a connection that arrives during a gap only waits.
 """
 
-from __future__ import annotations
-
 import shlex
 import threading
 import time

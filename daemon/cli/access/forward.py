@@ -4,8 +4,6 @@ Theory: each local connection has a thread and a session of its own, so none wai
 itself. One thread accepts connections, and one asks the servers now and then whether the forward still has a purpose.
 """
 
-from __future__ import annotations
-
 import select
 import socket
 import struct

@@ -1,7 +1,5 @@
 """Listens on this machine's loopback interface."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

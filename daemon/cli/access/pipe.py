@@ -4,8 +4,6 @@ Theory: neither direction ever waits for the other, or two programs that both wr
 good. At most one frame is held here; beyond that, the stream's credit and the socket's buffer slow the writer down.
 """
 
-from __future__ import annotations
-
 import select
 import socket
 import threading

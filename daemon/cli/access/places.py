@@ -1,7 +1,5 @@
 """Reads the two words of `encamp cp`. Pure."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from daemon.model.errors import InvalidInput

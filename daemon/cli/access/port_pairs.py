@@ -1,7 +1,5 @@
 """Reads `[LOCAL:]REMOTE`. Pure."""
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """A pool of sessions for threads, because a connection to the agent serves only one thread at a time."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """This machine's end of a copy."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Iterator

@@ -5,8 +5,6 @@ create index tells a recorded object from one that somebody else has made later 
 steps, `apply` and `finish`. While the jobs become healthy between them, the lock is free for a run that corrects them.
 """
 
-from __future__ import annotations
-
 import uuid
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence

@@ -4,8 +4,6 @@ Theory: a job that was reverted after a failure differs from its file for a good
 because a later `job scale` or `job stop` would hide the revert.
 """
 
-from __future__ import annotations
-
 from daemon.api.deployments import DEPLOYMENT_LIST
 from daemon.api.rollouts import ROLLOUT_GET
 from daemon.cli.apply.changes import Change, Run

@@ -1,7 +1,5 @@
 """Reads a folder into resources. The name of a file says what it declares."""
 
-from __future__ import annotations
-
 import dataclasses
 import graphlib
 import os

@@ -1,7 +1,5 @@
 """Runs git: the commit of a folder, and a checkout that follows a branch."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Waits until the jobs of a set are healthy."""
 
-from __future__ import annotations
-
 import shlex
 import time
 from collections.abc import Mapping, Sequence

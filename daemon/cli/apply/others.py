@@ -4,8 +4,6 @@ Theory: a set's record lists all that it declared when it was last applied. A fi
 folder is read too if that is at hand. Only the sets whose records the caller may read are known.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ declare it. Sets that declare one object all own it, and the last one that drops
 object in each region, so a region that the folder still names is never touched. What stays also keeps what it uses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any

@@ -1,7 +1,5 @@
 """The record of a set: a variable that lists what the set has created, and whose lock admits one `apply` at a time."""
 
-from __future__ import annotations
-
 import time
 import uuid
 from collections.abc import Iterator, Mapping

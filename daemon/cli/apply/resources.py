@@ -1,7 +1,5 @@
 """The kinds of objects that a folder can declare: how each is compared with the cluster, written, and removed."""
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 import os

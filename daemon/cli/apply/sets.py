@@ -1,7 +1,5 @@
 """The name of a set, which ties the runs of `apply` together."""
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ Theory: an object is missing from a folder also when its file was renamed, damag
 anything is removed, the other files are searched for its name. A wrong guess only keeps an object, with a warning.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Iterator

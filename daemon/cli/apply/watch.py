@@ -5,8 +5,6 @@ has failed for another reason than the commit's own content is retried. Later po
 commit's jobs for as long as a removal, or the result of a batch job, waits for it.
 """
 
-from __future__ import annotations
-
 import tempfile
 import time
 from contextlib import suppress

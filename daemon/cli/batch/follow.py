@@ -1,7 +1,5 @@
 """Follows a batch job to its end: shows its progress, and writes its results into a folder."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shlex

@@ -1,7 +1,5 @@
 """Prints the output of a job that runs once, while it runs, and knows whether that was all of it."""
 
-from __future__ import annotations
-
 import sys
 import time
 from contextlib import suppress

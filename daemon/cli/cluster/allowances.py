@@ -1,7 +1,5 @@
 """Finds the settings that a node's agent lacks for a job."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Chooses the address of a new machine, writes its configuration, and checks that its agent could start."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

@@ -1,7 +1,5 @@
 """The joining machine's side of a join token: it verifies the cluster, checks that it fits, and gets its keys."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import select

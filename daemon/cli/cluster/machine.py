@@ -5,8 +5,6 @@ is written before the agent starts. From then on the cluster may count on this m
 setup instead of undoing it.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shlex

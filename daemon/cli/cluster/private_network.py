@@ -1,7 +1,5 @@
 """What `cluster join` says about the private network, once the new node runs."""
 
-from __future__ import annotations
-
 import shlex
 
 from daemon.api import catalog as api

@@ -1,7 +1,5 @@
 """`encamp acl auth-method ...` and `encamp acl binding-rule ...`: manage who can log in, and with which rights."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`encamp acl policy ...`, `encamp acl role ...` and `encamp acl check`."""
 
-from __future__ import annotations
-
 import click
 from click.core import ParameterSource
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """`encamp acl bootstrap` and `encamp acl token ...`."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable

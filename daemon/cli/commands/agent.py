@@ -3,8 +3,6 @@
 This is the only command that does not ask a running agent: it calls `daemon.agent` in its own process.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """`encamp agent-info`: the figures of one agent."""
 
-from __future__ import annotations
-
 from daemon.api.agent import AGENT_SELF
 from daemon.cli.framework import command, json_option
 from daemon.cli.session import Session

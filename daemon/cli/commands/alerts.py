@@ -1,7 +1,5 @@
 """`encamp alerts` and `encamp notifier`."""
 
-from __future__ import annotations
-
 import re
 import time
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """`encamp alloc stop`, `restart` and `signal`."""
 
-from __future__ import annotations
-
 import click
 
 from daemon.api.allocs import ALLOC_RESTART, ALLOC_SIGNAL, ALLOC_STOP

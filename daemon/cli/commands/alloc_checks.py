@@ -1,7 +1,5 @@
 """`encamp alloc checks`."""
 
-from __future__ import annotations
-
 import click
 
 from daemon.api.allocs import ALLOC_CHECKS

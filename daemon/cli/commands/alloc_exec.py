@@ -1,7 +1,5 @@
 """`encamp alloc exec`: runs a command inside a task, with a terminal if there is one."""
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

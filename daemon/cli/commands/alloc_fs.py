@@ -1,7 +1,5 @@
 """`encamp alloc fs`: the files of an allocation."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

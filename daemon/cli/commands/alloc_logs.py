@@ -1,7 +1,5 @@
 """`encamp alloc logs`: the output of one task. For a job, it passes on to `job logs`."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """`encamp alloc status`."""
 
-from __future__ import annotations
-
 import time
 
 import click

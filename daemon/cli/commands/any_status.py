@@ -1,7 +1,5 @@
 """`encamp status ID` for an id that is not that of a job."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import click

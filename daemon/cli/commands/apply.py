@@ -1,7 +1,5 @@
 """`encamp apply`."""
 
-from __future__ import annotations
-
 import gc
 import os
 import signal

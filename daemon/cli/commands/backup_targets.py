@@ -1,7 +1,5 @@
 """`encamp backup-target test|take-over`. The group's other commands are those of every plain resource."""
 
-from __future__ import annotations
-
 from daemon.api.backups import BACKUP_TARGETS, TARGET_TAKE_OVER, TARGET_TEST
 from daemon.cli import resources
 from daemon.cli.framework import command

@@ -1,7 +1,5 @@
 """`encamp batch`: runs a command over many inputs from a folder, and brings the results back."""
 
-from __future__ import annotations
-
 import glob
 import os
 import shlex

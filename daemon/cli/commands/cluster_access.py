@@ -1,7 +1,5 @@
 """`encamp cluster token`, `invite` and `ca`: what machines and people need to enter a cluster."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """`encamp cluster set-address`: follows the new address of a server, in the configuration and in the contexts."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping

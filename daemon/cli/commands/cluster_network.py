@@ -1,7 +1,5 @@
 """`encamp cluster network`: turns the private network on and off, and shows its pairs."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection
 from typing import NamedTuple

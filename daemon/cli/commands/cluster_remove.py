@@ -1,7 +1,5 @@
 """`encamp cluster remove`: retires a machine. Each step follows from the cluster's state, so it can be repeated."""
 
-from __future__ import annotations
-
 import shlex
 import time
 from collections.abc import Iterator

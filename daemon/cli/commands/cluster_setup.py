@@ -1,7 +1,5 @@
 """`encamp cluster init` and `join`: one command turns a machine into a member of a secure cluster."""
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

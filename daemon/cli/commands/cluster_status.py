@@ -1,7 +1,5 @@
 """`encamp cluster status`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, TypeVar
 

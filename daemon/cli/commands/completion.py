@@ -1,7 +1,5 @@
 """`encamp completion`: the script with which a shell completes encamp's commands, options and ids."""
 
-from __future__ import annotations
-
 import sys
 
 import click

@@ -1,7 +1,5 @@
 """`encamp connect ...`: shows the traffic of the service mesh, and rotates its certificate authority."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import click

@@ -1,7 +1,5 @@
 """`encamp context`: named settings for connecting to clusters."""
 
-from __future__ import annotations
-
 import os
 import sys
 import time

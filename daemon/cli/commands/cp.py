@@ -1,7 +1,5 @@
 """`encamp cp`: copies files and folders between this machine and a task."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

@@ -1,7 +1,5 @@
 """`encamp plugin status`, `volume deregister` and `volume detach`, and the CSI half of the other volume commands."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from contextlib import suppress

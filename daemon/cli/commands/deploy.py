@@ -1,7 +1,5 @@
 """`encamp deploy`: from a folder to a running release."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """`encamp deployment ...`: shows and controls deployments."""
 
-from __future__ import annotations
-
 import shlex
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """`encamp env set|unset|list`."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections.abc import Container, Sequence

@@ -1,7 +1,5 @@
 """`encamp eval list` and `encamp eval status`."""
 
-from __future__ import annotations
-
 import time
 from functools import partial
 

@@ -1,7 +1,5 @@
 """`encamp example`: writes the files that the manual refers to."""
 
-from __future__ import annotations
-
 import difflib
 import shutil
 from importlib.resources import files

@@ -1,7 +1,5 @@
 """`encamp explain`: prints one entry of the reference."""
 
-from __future__ import annotations
-
 import difflib
 import re
 import textwrap

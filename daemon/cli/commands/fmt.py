@@ -1,7 +1,5 @@
 """`encamp fmt`: lays out HCL files."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 import tempfile

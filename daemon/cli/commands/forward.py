@@ -1,7 +1,5 @@
 """`encamp forward`: local ports that lead to a job."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """`encamp operator gossip keyring generate|list|install|use|remove`."""
 
-from __future__ import annotations
-
 import base64
 import secrets
 import sys

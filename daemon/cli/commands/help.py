@@ -1,7 +1,5 @@
 """`encamp help`: shows the pages of the manual, and the help of a command."""
 
-from __future__ import annotations
-
 import difflib
 import sys
 import textwrap

@@ -1,7 +1,5 @@
 """`encamp image push`."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 import tempfile

@@ -1,7 +1,5 @@
 """`encamp image list|delete`: the images and folders that were uploaded to the cluster."""
 
-from __future__ import annotations
-
 import time
 
 import click

@@ -1,7 +1,5 @@
 """`encamp route` and `encamp ingress`."""
 
-from __future__ import annotations
-
 import shutil
 import time
 from typing import TextIO

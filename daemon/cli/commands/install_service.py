@@ -4,8 +4,6 @@ Theory: the files are templates in `daemon/systemd`. Units are overwritten at ea
 drop-ins (`systemctl edit encamp`); a unit that encamp has not written is left alone. The configuration is written once.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import stat

@@ -1,7 +1,5 @@
 """`encamp intention ...`: says which services of the mesh may connect to which."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

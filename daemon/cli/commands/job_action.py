@@ -1,7 +1,5 @@
 """`encamp job action`: runs a command that the job file names."""
 
-from __future__ import annotations
-
 import click
 
 from daemon.cli import alloc_choice, complete

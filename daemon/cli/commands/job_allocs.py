@@ -1,7 +1,5 @@
 """`encamp job allocs`: the allocations of all versions of a job."""
 
-from __future__ import annotations
-
 import time
 
 import click

@@ -1,7 +1,5 @@
 """`encamp job convert`: prints the job file that a Compose file becomes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

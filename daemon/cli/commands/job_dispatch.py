@@ -1,7 +1,5 @@
 """`encamp job dispatch` and `encamp job periodic force`: launch parameterized and periodic jobs."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from pathlib import Path

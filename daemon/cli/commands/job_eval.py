@@ -1,7 +1,5 @@
 """`encamp job eval`: makes the servers evaluate a job again."""
 
-from __future__ import annotations
-
 import click
 
 from daemon.api.jobs import JOB_EVALUATE

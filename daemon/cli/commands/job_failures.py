@@ -1,7 +1,5 @@
 """`encamp job failures`: what has gone wrong with a job in the last seven days."""
 
-from __future__ import annotations
-
 import time
 
 import click

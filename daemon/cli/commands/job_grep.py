@@ -1,7 +1,5 @@
 """`encamp job grep`: the search of both UIs, which the nodes do."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

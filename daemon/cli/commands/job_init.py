@@ -1,7 +1,5 @@
 """`encamp job init`: writes an example job file."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

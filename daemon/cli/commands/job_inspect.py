@@ -1,7 +1,5 @@
 """`encamp job inspect` and `encamp job history`: show the submitted versions of a job."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The launches of a job by outcome, for `encamp job status`."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from daemon.api.launches import JOB_LAUNCHES

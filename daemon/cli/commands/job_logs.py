@@ -1,7 +1,5 @@
 """`encamp job logs`: the output of all tasks of a job, merged."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import sys

@@ -1,7 +1,5 @@
 """`encamp job outdated`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import click

@@ -1,7 +1,5 @@
 """`encamp job rehearse`: begins a rehearsal, which the servers carry out, and follows it."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import time

@@ -1,7 +1,5 @@
 """`encamp job restart`: restarts the allocations of a job in batches."""
 
-from __future__ import annotations
-
 import math
 import time
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """`encamp job retry`: runs again what has failed in a batch job, or a failed deployment."""
 
-from __future__ import annotations
-
 import shlex
 
 import click

@@ -1,7 +1,5 @@
 """`encamp job run`: submits a job file, then follows the job until it is healthy, placed or complete."""
 
-from __future__ import annotations
-
 import os
 from typing import TYPE_CHECKING, Any
 

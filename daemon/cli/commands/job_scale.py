@@ -1,7 +1,5 @@
 """`encamp job scale` and `encamp job scaling-events`."""
 
-from __future__ import annotations
-
 import click
 
 from daemon.api.jobs import JOB_SCALE, JOB_SCALE_STATUS

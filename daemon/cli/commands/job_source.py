@@ -1,7 +1,5 @@
 """`encamp job source`: gives back the Compose files of a job."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from contextlib import ExitStack, suppress

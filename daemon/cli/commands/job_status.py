@@ -1,7 +1,5 @@
 """`encamp job status`: lists jobs, or shows one."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 

@@ -1,7 +1,5 @@
 """`encamp job stop`."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """`encamp job validate`: checks a job file without an agent."""
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

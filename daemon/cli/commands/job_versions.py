@@ -1,7 +1,5 @@
 """Versions and deployments of one job: `encamp job promote`, `deployments`, `revert`, `start` and `tag`."""
 
-from __future__ import annotations
-
 import shlex
 from contextlib import suppress
 from typing import Any

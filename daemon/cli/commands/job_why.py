@@ -1,7 +1,5 @@
 """`encamp job why`: explains why something is not running."""
 
-from __future__ import annotations
-
 import time
 
 import click

@@ -1,7 +1,5 @@
 """`encamp operator keygen`: makes the cluster key, and derives the keys of nodes and operators. Needs no agent."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

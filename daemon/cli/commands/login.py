@@ -1,7 +1,5 @@
 """`encamp login`: exchanges the proof of an identity provider for an ACL token."""
 
-from __future__ import annotations
-
 import os
 import secrets
 from urllib.parse import parse_qsl, urlsplit

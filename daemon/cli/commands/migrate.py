@@ -1,7 +1,5 @@
 """`encamp migrate`: copies the objects of a running Nomad cluster."""
 
-from __future__ import annotations
-
 import os
 import ssl
 

@@ -1,7 +1,5 @@
 """`encamp monitor`: shows the live log of an agent."""
 
-from __future__ import annotations
-
 import click
 
 from daemon.api.agent import AGENT_MONITOR, NODE_MONITOR

@@ -1,7 +1,5 @@
 """`encamp namespace ...`: creates, shows and deletes namespaces."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

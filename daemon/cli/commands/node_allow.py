@@ -1,7 +1,5 @@
 """`encamp node allow`: adds what jobs need to the configuration of this machine's agent."""
 
-from __future__ import annotations
-
 import os
 from contextlib import closing
 from functools import partial

@@ -1,7 +1,5 @@
 """`encamp node drain`."""
 
-from __future__ import annotations
-
 import sys
 
 import click

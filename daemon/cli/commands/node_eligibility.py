@@ -1,7 +1,5 @@
 """`encamp node eligibility`."""
 
-from __future__ import annotations
-
 import click
 
 from daemon.api.nodes import NODE_ELIGIBILITY

@@ -1,7 +1,5 @@
 """`encamp node leave`: what a machine does with its work before it shuts down, and when it is back."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """`encamp node meta ...`: reads and changes the metadata of a running node."""
 
-from __future__ import annotations
-
 import click
 
 from daemon.api.node_meta import NODE_META_APPLY, NODE_META_READ, NodeMetaResponse

@@ -1,7 +1,5 @@
 """`encamp node pool ...`: creates, shows and deletes node pools."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import click

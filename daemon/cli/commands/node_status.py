@@ -1,7 +1,5 @@
 """`encamp node status`."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import click

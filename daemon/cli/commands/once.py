@@ -1,7 +1,5 @@
 """`encamp once`: runs a command in a new instance of a job's group."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

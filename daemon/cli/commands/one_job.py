@@ -3,8 +3,6 @@
 It is separate from the list of jobs. The list is used most, and starts faster without the imports of this module.
 """
 
-from __future__ import annotations
-
 import shlex
 import time
 from typing import Any

@@ -1,7 +1,5 @@
 """Shows one node, for `encamp node status NODE`. The list of nodes starts faster without these imports."""
 
-from __future__ import annotations
-
 import time
 
 from daemon.api.allocs import ALLOC_LIST, ALLOC_STATS

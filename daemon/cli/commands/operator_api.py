@@ -1,7 +1,5 @@
 """`encamp operator api`: sends one request to the HTTP API."""
 
-from __future__ import annotations
-
 import http.client
 import os
 import socket

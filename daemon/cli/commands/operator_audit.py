@@ -1,7 +1,5 @@
 """`encamp operator audit`: shows and follows the audit logs of all servers, merged by time."""
 
-from __future__ import annotations
-
 import heapq
 import json
 from time import sleep

@@ -1,7 +1,5 @@
 """`encamp operator autopilot get-config|set-config|health`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

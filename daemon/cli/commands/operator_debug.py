@@ -1,7 +1,5 @@
 """`encamp operator debug`: everything that helps to find a fault, in one archive, without secrets."""
 
-from __future__ import annotations
-
 import io
 import tarfile
 import time

@@ -1,7 +1,5 @@
 """`encamp operator keys list|revoke|create`: manages the keys that the servers accept."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """`encamp operator metrics`."""
 
-from __future__ import annotations
-
 import click
 
 from daemon.agent.metrics.names import METRICS

@@ -1,7 +1,5 @@
 """`encamp operator raft list-peers|remove-peer|transfer-leadership`."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import click

@@ -1,7 +1,5 @@
 """`encamp operator rebalance`."""
 
-from __future__ import annotations
-
 import sys
 
 import click

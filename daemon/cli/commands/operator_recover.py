@@ -1,7 +1,5 @@
 """`encamp operator recover`."""
 
-from __future__ import annotations
-
 import sys
 import time
 

@@ -1,7 +1,5 @@
 """`encamp operator scheduler get-config` and `set-config`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`encamp operator snapshot save|restore|inspect|fetch`."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Iterator

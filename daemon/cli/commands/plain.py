@@ -1,7 +1,5 @@
 """The commands of a plain resource. Each function makes one command for the group that the registry names."""
 
-from __future__ import annotations
-
 import time
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """The `encamp plugin` commands for those who write or install drivers and fingerprinters."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`encamp quota ...`: writes, shows and deletes quotas."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

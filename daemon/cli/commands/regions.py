@@ -1,7 +1,5 @@
 """`encamp region list` and `region accept-authority`."""
 
-from __future__ import annotations
-
 from daemon.api.regions import REGION_ACCEPT, REGION_LIST
 from daemon.cli.framework import command, json_option
 from daemon.cli.session import Session

@@ -1,7 +1,5 @@
 """`encamp registry ...`: stores the credentials with which nodes pull a namespace's images."""
 
-from __future__ import annotations
-
 import sys
 import time
 from functools import partial

@@ -1,7 +1,5 @@
 """`encamp rollback`."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

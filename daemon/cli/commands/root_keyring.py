@@ -1,7 +1,5 @@
 """`encamp operator root keyring`: the keys that encrypt variables."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import click

@@ -1,7 +1,5 @@
 """`encamp route logs`: the latest requests for a host name, from all ingress nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from time import sleep

@@ -1,7 +1,5 @@
 """`encamp server join|force-leave`."""
 
-from __future__ import annotations
-
 import click
 
 from daemon.api.gossip import SERVER_FORCE_LEAVE, SERVER_JOIN

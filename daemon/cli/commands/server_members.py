@@ -1,7 +1,5 @@
 """`encamp server members`."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from daemon.api.autopilot import SERVER_MEMBERS

@@ -1,7 +1,5 @@
 """`encamp service ...`: finds services and their instances."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 

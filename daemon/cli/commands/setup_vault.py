@@ -1,7 +1,5 @@
 """`encamp setup vault`: prints a shell script that prepares a real Vault for the logins of tasks."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

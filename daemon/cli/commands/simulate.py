@@ -1,7 +1,5 @@
 """`encamp simulate`: shows what would be placed where, what would not fit, and the effect of losing nodes."""
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -1,7 +1,5 @@
 """`encamp system gc`."""
 
-from __future__ import annotations
-
 from daemon.api.operator import SYSTEM_GC
 from daemon.cli.framework import command
 from daemon.cli.session import Session

@@ -1,7 +1,5 @@
 """`encamp tls`: a CA and certificates for the HTTP API. Needs no agent."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """`encamp tui`: the terminal UI."""
 
-from __future__ import annotations
-
 import gc
 import os
 import sys

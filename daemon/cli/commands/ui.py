@@ -1,7 +1,5 @@
 """`encamp ui`: opens the web page."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from urllib.parse import quote, urlencode
 

@@ -1,7 +1,5 @@
 """`encamp uninstall`: leaves no process, unit, mount, link or rule of encamp on this machine."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """`encamp job usage`, `job recommend` and `node usage`, and the memory curve of a failure."""
 
-from __future__ import annotations
-
 import shutil
 import time
 from functools import partial

@@ -1,7 +1,5 @@
 """`encamp var put|get|list|purge|init`: settings and secrets for jobs."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

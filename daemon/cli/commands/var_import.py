@@ -1,7 +1,5 @@
 """`encamp var import`: copies the secrets of Vault, or the keys of Consul, into variables."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """`encamp var lock`: runs a command while it holds the lock on a variable."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

@@ -1,7 +1,5 @@
 """`encamp vault grant|revoke|grants|ca`: what replaces Vault's policies and its PKI in a cluster without Vault."""
 
-from __future__ import annotations
-
 import click
 
 from daemon.api.vault import VAULT_AUTHORITY, VAULT_GRANT, VAULT_GRANT_LIST, VAULT_REVOKE

@@ -1,7 +1,5 @@
 """`encamp version`."""
 
-from __future__ import annotations
-
 import platform
 import sys
 

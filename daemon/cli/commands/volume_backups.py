@@ -1,7 +1,5 @@
 """`encamp volume backup|backups|restore|confirm`."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """`encamp volume move|accept|cancel|release|export|import`."""
 
-from __future__ import annotations
-
 import sys
 
 import click

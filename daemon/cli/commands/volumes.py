@@ -1,7 +1,5 @@
 """`encamp volume ...`: creates, shows and deletes volumes. What is particular to CSI is in csi.py."""
 
-from __future__ import annotations
-
 import time
 import uuid
 from contextlib import suppress

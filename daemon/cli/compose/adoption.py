@@ -4,8 +4,6 @@ Theory: everything that can be checked is checked before a container stops. Afte
 undone, so that a failure or an interruption starts the Compose project again. The originals are only read.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """What a Compose project needs from the user's own engine: it builds images, and may hold the project's data."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """What the command does for the relative mounts of a Compose project: finds their node, uploads, and checks edits."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import socket

@@ -1,7 +1,5 @@
 """Lets a new project prefer the node on which the command runs."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 

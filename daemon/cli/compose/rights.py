@@ -1,7 +1,5 @@
 """Names all the rights that a token lacks for a Compose project at once, before anything is built or created."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Collection, Iterator
 from functools import cache, partial

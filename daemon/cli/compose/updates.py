@@ -1,7 +1,5 @@
 """What `job run`, `job plan` and `apply` ask of a cluster that may run a Compose project already."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from functools import cache, partial

@@ -1,7 +1,5 @@
 """The user's own Docker engine, through the `docker` command, which knows the user's context and credentials."""
 
-from __future__ import annotations
-
 import json
 import os
 import posixpath

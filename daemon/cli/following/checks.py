@@ -4,8 +4,6 @@ Theory: the servers learn what a check returned only when healthy_deadline has p
 It asks about a few allocations only, because those of one group mostly fail in the same way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from daemon.api.allocs import CheckResult

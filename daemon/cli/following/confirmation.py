@@ -3,8 +3,6 @@
 Theory: a judge counts the health that nodes have reported once. Checks may have begun to fail since then.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Container, Iterable
 

@@ -5,8 +5,6 @@ active, it sets the deadlines and handles failures. When all its canaries are he
 wants to see the rest.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Sequence
 

@@ -5,8 +5,6 @@ drain without a deadline is followed for as long as it takes. After the drain, t
 end.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

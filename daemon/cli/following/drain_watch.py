@@ -4,8 +4,6 @@ Theory: the caller passes the node and its allocations after each read. The watc
 what the drain still waits for. It mentions only allocations that were present at its first step, or that came later.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter
 from collections.abc import Callable, Sequence

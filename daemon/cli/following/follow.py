@@ -5,8 +5,6 @@ Theory: it uses blocking queries, at most `POLL_S` long and at least `PAUSE_S` a
 `limit_s`.
 """
 
-from __future__ import annotations
-
 import shlex
 import time
 from collections.abc import Callable, Container, Iterable, Sequence

@@ -8,8 +8,6 @@ start again whenever another allocation becomes healthy. A deployment has its ow
 allocations; during a deployment, a failure is therefore only reported, and does not end the wait.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Follows a release with one line for each service. If it fails, the verdict has the details."""
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """Reads and follows the rollout of a multiregion job in all its regions."""
 
-from __future__ import annotations
-
 import shlex
 import time
 from collections.abc import Sequence

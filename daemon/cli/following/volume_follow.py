@@ -1,7 +1,5 @@
 """Follows a move, restore or backup of a volume to its end."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

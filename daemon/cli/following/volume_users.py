@@ -1,7 +1,5 @@
 """Waits until the allocations that a move, restore or backup has stopped run again."""
 
-from __future__ import annotations
-
 import shlex
 import time
 from collections.abc import Sequence

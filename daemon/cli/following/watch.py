@@ -5,8 +5,6 @@ same for an evaluation, and detects its end. Both get complete answers each time
 line.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

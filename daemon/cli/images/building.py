@@ -5,8 +5,6 @@ shipped. An image whose name spells out a registry is pushed there. Any other is
 very engine.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 import socket

@@ -3,8 +3,6 @@
 docs/decisions/uploading-images.md has the measurements.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import tempfile

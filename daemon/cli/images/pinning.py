@@ -4,8 +4,6 @@ Theory: a pin stays until the name changes, the image is built again, or a pull 
 a pin gets that of its container. Only where none of this applies, a node looks the name up.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass

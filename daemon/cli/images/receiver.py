@@ -5,8 +5,6 @@ engine knows the random name of its one repository. What arrives is checked by i
 Source: the OCI Distribution Specification, "Push".
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import secrets

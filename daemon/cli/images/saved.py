@@ -4,8 +4,6 @@ Limits: a manifest or a config has at most 4 MiB, an index is at most 4 deep, an
 Tags are ignored. Nothing is extracted by its name, so an archive cannot write anywhere.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import tarfile

@@ -1,7 +1,5 @@
 """All that a command does about the images of one job, in the order in which it calls it: `build`, `publish`, `pin`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass

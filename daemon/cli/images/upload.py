@@ -1,7 +1,5 @@
 """Uploads an image to the cluster: the layers that its namespace lacks, and then its manifest."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress

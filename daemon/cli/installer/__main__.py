@@ -1,7 +1,5 @@
 """The installer's command line. The shell header, contrib/release/header.sh, has its help text."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

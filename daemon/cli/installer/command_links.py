@@ -1,7 +1,5 @@
 """Where the installer links the command, so that both `encamp` and `sudo encamp` find it."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Copies the Python packages that an operator has added, such as drivers, to a new version. Needs no network."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

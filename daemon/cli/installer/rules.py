@@ -1,7 +1,5 @@
 """The installer's decisions. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from enum import Enum, auto

@@ -1,7 +1,5 @@
 """The agent's systemd service. systemd knows when the agent is ready, so no token is needed."""
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

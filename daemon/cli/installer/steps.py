@@ -1,7 +1,5 @@
 """The steps of an installation or upgrade, in their order."""
 
-from __future__ import annotations
-
 import errno
 import json
 from collections.abc import Sequence

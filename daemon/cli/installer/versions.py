@@ -1,7 +1,5 @@
 """The directories of the installed versions, and the links that select one."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Finds the logs that nodes have kept of a job's terminated allocations, and says which are missing."""
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 from typing import NamedTuple

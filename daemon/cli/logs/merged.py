@@ -1,7 +1,5 @@
 """Reads several logs at once, and prints their lines in the order in which they were written."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable

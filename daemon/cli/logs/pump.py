@@ -5,8 +5,6 @@ a task that writes without pause does not block the others. A followed tail firs
 until its window is full or nothing has arrived for QUIET_S. Then it shows the last lines, and continues live.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Reads and prints the result of a search on the nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from typing import Any

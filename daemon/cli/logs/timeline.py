@@ -4,8 +4,6 @@ Theory: the oldest waiting line is shown when no log can still bring an older on
 has ended, or has sent all that it has. In the last case its node may be about to send more, so lines wait for DELAY_S.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import deque
 from collections.abc import Iterator

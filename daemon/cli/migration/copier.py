@@ -4,8 +4,6 @@ Theory: an object that exists in encamp is never changed, so a run can be repeat
 copied whole or not at all: a namespace without one of its limits would allow more than it did.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial

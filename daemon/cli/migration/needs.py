@@ -1,7 +1,5 @@
 """What a job of Nomad needs that `encamp migrate` does not copy. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator
 
 from daemon.cli.cluster.allowances import docker_configs

@@ -1,7 +1,5 @@
 """Reads the secrets of Vault, and an export of Consul's keys, as the variables that templates read instead."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterator

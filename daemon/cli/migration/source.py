@@ -1,7 +1,5 @@
 """Reads from the HTTP API of the Nomad cluster. It sends only GET requests, and follows no redirect."""
 
-from __future__ import annotations
-
 import http.client
 import ssl
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The reference of job files and of the agent's configuration, from their tables of blocks. Pure."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The reference of the commands, from their help."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The reference of the built-in drivers, from the structs of their blocks and the `#:` comments on their fields."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import re

@@ -1,7 +1,5 @@
 """Entries, sections and pages of the reference, and their form in Markdown. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The reference of the functions of job files and of templates. Pure."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The pages of the reference, and the search in them. `python -m daemon.cli.reference.pages DIR` writes the pages."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """The upload of one folder."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """The folders that a job file names as a `source`. A job without one loads none of the other modules."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple

@@ -4,8 +4,6 @@ Theory: the servers say after each piece where the blob continues. So a request 
 and an upload that is started again skips what has arrived.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Sequence
 from typing import IO, Any, NamedTuple, TypeVar

@@ -1,7 +1,5 @@
 """Policies, roles and tokens. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from daemon.api.acl import CheckResponse

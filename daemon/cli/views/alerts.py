@@ -1,7 +1,5 @@
 """Alerts, silences and notifiers. Pure."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 

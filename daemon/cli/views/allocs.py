@@ -1,7 +1,5 @@
 """Views of one allocation: its facts, its addresses, its tasks and their events. Pure."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping
 from datetime import tzinfo

@@ -1,7 +1,5 @@
 """The progress and the outcome of batch work, for people. Pure."""
 
-from __future__ import annotations
-
 import shlex
 from collections import deque
 from typing import TYPE_CHECKING

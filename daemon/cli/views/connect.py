@@ -1,7 +1,5 @@
 """Intentions, and the traffic of the service mesh. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 

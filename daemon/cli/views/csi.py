@@ -1,7 +1,5 @@
 """Views of CSI volumes and plugins. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

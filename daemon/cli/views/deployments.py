@@ -1,7 +1,5 @@
 """Deployments as tables: the list, and one with its groups. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from daemon.cli.text import Cell, Report, Section, clean, iso, job_name, pairs, short, status, table

@@ -1,7 +1,5 @@
 """Devices of a node: which there are, their facts, and what they are doing. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from daemon.api.devices import DeviceFigure, DeviceUsage

@@ -1,7 +1,5 @@
 """The encrypted environment of a job. Pure."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Evaluations as tables: the list, and one evaluation. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import tzinfo
 

@@ -1,7 +1,5 @@
 """The failure history of a job, as a table and in full. Pure."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Views of routes and ingress nodes. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

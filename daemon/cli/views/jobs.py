@@ -1,7 +1,5 @@
 """Jobs as tables: the list, and one job with its groups and allocations. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import tzinfo
 from typing import TYPE_CHECKING

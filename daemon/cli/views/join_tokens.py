@@ -1,7 +1,5 @@
 """The list of join tokens. Pure."""
 
-from __future__ import annotations
-
 from daemon.api.joining import JOIN_TOKEN_LIST
 from daemon.cli.text import clean, iso
 from daemon.cli.views.listing import Field, Listing

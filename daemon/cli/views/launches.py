@@ -1,7 +1,5 @@
 """Launches of a periodic or parameterized job: the next time, the number of children, each outcome. Pure."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from datetime import tzinfo

@@ -1,7 +1,5 @@
 """How a list of objects is shown. A command's table and a page of the terminal UI are both derived from it. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar

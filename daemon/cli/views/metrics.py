@@ -1,7 +1,5 @@
 """Explains from the scheduler's counts why a group was not placed. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from daemon.cli.text import clean, many

@@ -1,7 +1,5 @@
 """Nodes: the list, and one node with drivers, resources and events. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The part of `job plan` that shows where services run, and which survive the loss of a machine. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """`job plan`: the diff, what would be placed, and the command that submits exactly this plan. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from daemon.api.jobs import JobPlanResponse

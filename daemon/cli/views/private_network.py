@@ -1,7 +1,5 @@
 """Reports about the private network. They fit 80 columns, and stay short with many nodes. Pure."""
 
-from __future__ import annotations
-
 import shlex
 import textwrap
 from collections import Counter

@@ -1,7 +1,5 @@
 """Shows quotas and their usage. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from daemon.cli.text import Cell, Report, pairs, table

@@ -1,7 +1,5 @@
 """`operator rebalance`: a plan, and the progress of a rebalance. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import astuple

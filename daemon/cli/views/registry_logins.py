@@ -1,7 +1,5 @@
 """The credentials for image registries. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from daemon.cli.text import Report, age, table

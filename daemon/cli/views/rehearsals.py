@@ -1,7 +1,5 @@
 """Reports about rehearsals. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from daemon.cli.text import Report, age, clean, pairs, section, status, table

@@ -1,7 +1,5 @@
 """The images of a release. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from daemon.cli.text import clean

@@ -1,7 +1,5 @@
 """The runs of a job's groups: by their schedules, and by `encamp once`. Pure."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from datetime import tzinfo

@@ -1,7 +1,5 @@
 """Views of namespaces and node pools. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from daemon.cli.text import Report, pairs, section, table

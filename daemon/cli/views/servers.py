@@ -1,7 +1,5 @@
 """Tables about the servers of a cluster. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from daemon.cli.text import Cell, Report, Styled, boolean, pairs, short, status, table

@@ -1,7 +1,5 @@
 """Views of services and their instances. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from daemon.api.allocs import CheckResult

@@ -1,7 +1,5 @@
 """`simulate`: the groups, the reasons, machines to add, the effect of a loss, and how full machines are. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from textwrap import wrap
 

@@ -1,7 +1,5 @@
 """The list of uploaded images and folders. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from daemon.api.uploads import UploadStub, UploadUsage

@@ -1,7 +1,5 @@
 """Views of the usage history and of recommendations. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """Views of variables and of the keys that encrypt them. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from daemon.cli.text import Cell, Report, Section, clean, iso, pairs, table, title

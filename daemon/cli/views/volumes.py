@@ -1,7 +1,5 @@
 """Views of dynamic host volumes. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`job why`: the reasons, group by group, in plain words. Pure."""
 
-from __future__ import annotations
-
 from daemon.api.jobs import GroupWhy, JobWhyResponse
 from daemon.cli.text import Report, Section, Spans, Styled, clean, title
 from daemon.cli.views.metrics import metric_lines

@@ -11,8 +11,6 @@ Pure.
 Source: thesis 3.10, 4.1-4.2.2; the correction of 2015 to single-server changes.
 """
 
-from __future__ import annotations
-
 from daemon.consensus.port import EntryKind
 from daemon.consensus.raft.context import Context
 from daemon.consensus.raft.leading import Leading

@@ -5,8 +5,6 @@ The term and the vote change only here, and each change marks the hard state for
 Pure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -15,8 +15,6 @@ Not here: sockets, files, the chunks of snapshots, the choice of members.
 Source: Ongaro and Ousterhout, "In search of an understandable consensus algorithm"; Ongaro's thesis.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any
 

@@ -10,8 +10,6 @@ Pure.
 Source: Raft paper 5.2, 5.4.1; thesis 4.2.3, 6.2, 9.6.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from daemon.consensus.port import Role

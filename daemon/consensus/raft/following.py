@@ -8,8 +8,6 @@ Pure.
 Source: Raft paper 5.3, 7.
 """
 
-from __future__ import annotations
-
 from daemon.consensus.port import Entry, SnapshotMark
 from daemon.consensus.raft.context import Context
 from daemon.consensus.raft.log import UNKNOWN

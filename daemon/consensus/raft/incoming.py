@@ -8,8 +8,6 @@ Pure.
 Source: Raft paper 5.1.
 """
 
-from __future__ import annotations
-
 from daemon.consensus.port import Role
 from daemon.consensus.raft.context import Context
 from daemon.consensus.raft.elections import Elections

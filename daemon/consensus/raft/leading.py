@@ -10,8 +10,6 @@ Pure.
 Source: Raft paper 5.3, 5.4.2; thesis 6.2, 10.2.
 """
 
-from __future__ import annotations
-
 from daemon.consensus.port import Entry, EntryKind, Role
 from daemon.consensus.raft.context import Context
 from daemon.consensus.raft.log import UNKNOWN

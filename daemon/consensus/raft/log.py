@@ -12,8 +12,6 @@ is kept, by `compact`.
 Source: Raft paper 5.3.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Sequence
 

@@ -11,8 +11,6 @@ Not here: the choice of members (autopilot and operators decide); joint consensu
 Source: Ongaro's thesis 4.1-4.2.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import IntEnum
 

@@ -10,8 +10,6 @@ Not here: the pieces of a snapshot, which the shell transfers; the core gets `In
 arrived. Encryption and the identity of the sender belong to the connection.
 """
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 import msgspec

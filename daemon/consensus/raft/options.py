@@ -5,8 +5,6 @@ scales all times together, for example for slow links or busy machines.
 Pure.
 """
 
-from __future__ import annotations
-
 from daemon.model.base import Strict
 
 MIB = 1 << 20

@@ -7,8 +7,6 @@ snapshot.
 Pure.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from enum import IntEnum
 

@@ -11,8 +11,6 @@ Not here: leases; they would fail when a process pauses.
 Source: thesis 6.4.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from daemon.consensus.raft.context import Context

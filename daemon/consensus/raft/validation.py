@@ -5,8 +5,6 @@ Messages that are only late, or from an unknown server, are ignored by the parts
 Pure.
 """
 
-from __future__ import annotations
-
 from typing import Any, NoReturn
 
 from daemon.consensus.port import Entry, EntryKind

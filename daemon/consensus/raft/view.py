@@ -3,8 +3,6 @@
 Pure.
 """
 
-from __future__ import annotations
-
 from daemon.consensus.port import Role
 from daemon.consensus.raft.changing import Changing
 from daemon.consensus.raft.context import Context

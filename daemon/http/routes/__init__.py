@@ -1,7 +1,5 @@
 """The routes of the API, one module for each subject."""
 
-from __future__ import annotations
-
 from importlib import import_module
 from pkgutil import iter_modules
 

@@ -1,7 +1,5 @@
 """Access control: tokens, policies, roles, auth methods, binding rules and logins."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The agent itself, and its view of the cluster."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

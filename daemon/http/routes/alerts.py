@@ -1,7 +1,5 @@
 """The routes of silences and notifiers."""
 
-from __future__ import annotations
-
 from daemon.api import alerts as api
 from daemon.http.route import serve
 

@@ -1,7 +1,5 @@
 """Allocations and evaluations as the servers know them, and the running tasks of an allocation."""
 
-from __future__ import annotations
-
 from typing import Any
 from uuid import UUID
 

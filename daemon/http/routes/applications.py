@@ -3,8 +3,6 @@
 All of them are only in encamp.
 """
 
-from __future__ import annotations
-
 import shlex
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What `encamp cluster status` and `cluster network status` conclude. Only in encamp."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Any, TypeVar

@@ -3,8 +3,6 @@
 Theory: Nomad's clients expect every error after the upgrade, as the reason of the frame that closes the connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """CSI volumes and plugins. The list of volumes is in volumes.py, because it shares its route with host volumes."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """Deployments."""
 
-from __future__ import annotations
-
 from daemon.api import deployments as api
 from daemon.api.rollouts import DEPLOYMENT_UNBLOCK
 from daemon.http.errors import HttpError

@@ -1,7 +1,5 @@
 """The API's description of itself."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.http.exchange import Exchange

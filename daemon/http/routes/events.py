@@ -4,8 +4,6 @@ Theory: a stream outlasts the server that it was opened to. This process subscri
 heartbeats meanwhile. If the client has lost the right to the stream, or would miss events, a last line says so.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing
 

@@ -1,7 +1,5 @@
 """The files and logs of allocations, and the log of the agent."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """The public documents with which other programs verify the identities of tasks."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from starlette.responses import JSONResponse, Response

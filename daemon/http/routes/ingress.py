@@ -1,7 +1,5 @@
 """The API's routes about ingress."""
 
-from __future__ import annotations
-
 from daemon.api import ingress as api
 from daemon.http.route import serve
 

@@ -1,7 +1,5 @@
 """Routes that take a job: parse, validate, plan and register."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

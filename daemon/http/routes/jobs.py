@@ -1,7 +1,5 @@
 """Jobs that exist: lists, versions, scaling, launches, and stopping."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The search in the logs of a job."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from datetime import UTC, datetime

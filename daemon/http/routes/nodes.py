@@ -1,7 +1,5 @@
 """Nodes, and what their agents answer about their machines."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

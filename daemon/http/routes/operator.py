@@ -1,7 +1,5 @@
 """The servers, their settings and their keys."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 

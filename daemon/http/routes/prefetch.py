@@ -1,7 +1,5 @@
 """The route with which a browser does what the commands do before a rollback or a revert. Only in encamp."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

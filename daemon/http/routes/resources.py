@@ -1,7 +1,5 @@
 """The routes of plain resources: the body and the answer are the object itself, as in Nomad's routes."""
 
-from __future__ import annotations
-
 from daemon.api.resource import payload_field
 from daemon.api.resources import PLAIN_RESOURCES
 from daemon.http.route import serve

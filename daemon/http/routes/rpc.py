@@ -4,8 +4,6 @@ Theory: each message of the WebSocket is one frame of the RPC. Every request is 
 guard has found, so a client has the same rights here as on the other routes, whatever it claims to be.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

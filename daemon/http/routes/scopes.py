@@ -1,7 +1,5 @@
 """Namespaces, node pools and quotas."""
 
-from __future__ import annotations
-
 from typing import Any, TypeVar
 
 from starlette.responses import Response

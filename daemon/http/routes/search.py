@@ -1,7 +1,5 @@
 """Search, and the scaling policies of jobs."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.api.scaling_policies import SCALING_POLICY_GET, SCALING_POLICY_LIST

@@ -1,7 +1,5 @@
 """Backups. They pass through temporary files: a checksum precedes a download, and an upload is checked before use."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib

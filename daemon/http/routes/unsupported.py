@@ -1,7 +1,5 @@
 """Nomad's routes for features that encamp lacks. Lists are empty, as in a Nomad that does not use the feature."""
 
-from __future__ import annotations
-
 from starlette.responses import Response
 
 from daemon.http.errors import HttpError

@@ -1,7 +1,5 @@
 """Uploaded images and folders, and the results of batch jobs. Their data travels uncompressed, in pieces."""
 
-from __future__ import annotations
-
 from starlette.responses import Response
 
 from daemon.aio.threads import in_thread

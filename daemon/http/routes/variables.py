@@ -1,7 +1,5 @@
 """Variables and their locks."""
 
-from __future__ import annotations
-
 import uuid
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The tables that the servers search, sort and page for people, as in the terminal UI."""
 
-from __future__ import annotations
-
 import zlib
 from contextlib import aclosing
 

@@ -1,7 +1,5 @@
 """Dynamic host volumes, and the claims of sticky groups on them."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from contextlib import suppress

@@ -7,8 +7,6 @@ recursion is limited: the scanner limits nested brackets, and `level` limits eve
 Source: python-hcl2 8.4.0, `hcl2/hcl2.lark`.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

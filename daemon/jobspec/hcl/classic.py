@@ -9,8 +9,6 @@ that begin with true or false. Nothing is guessed. One parser is shared under a 
 Source: pyhcl 0.4.5.
 """
 
-from __future__ import annotations
-
 import re
 import threading
 from typing import Any, NoReturn

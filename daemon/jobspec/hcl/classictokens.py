@@ -5,8 +5,6 @@ two tokens. If we find another end of a string than the lexer, then the lexer is
 is refused.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any

@@ -3,8 +3,6 @@
 Source: HCL's syntax specification (type conversions), as Nomad's users know them: `count = "3"` works.
 """
 
-from __future__ import annotations
-
 from decimal import Context, Decimal, InvalidOperation
 from typing import Any
 

@@ -8,8 +8,6 @@ Not here: unknown and marked values, as other HCL programs have them. All values
 Source: HCL's syntax specification.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from decimal import Decimal, DecimalException
 from typing import Any

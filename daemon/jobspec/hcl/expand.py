@@ -4,8 +4,6 @@ Theory: every attribute is evaluated separately, so that one error does not hide
 is left out, and its error and its name are kept. So it is not reported as missing as well.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.jobspec.body import Attribute, Block, Body, kind_of

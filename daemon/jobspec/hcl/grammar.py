@@ -8,8 +8,6 @@ built once in each process.
 Source: python-hcl2 8.4.0, `hcl2/parser.py` (PARSER_FILE) and `hcl2/api.py`.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import stat

@@ -6,8 +6,6 @@ decides. Places are those of the JSON text. An error inside a string with escape
 Source: HCL's JSON syntax specification.
 """
 
-from __future__ import annotations
-
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error
 from daemon.jobspec.hcl import nodes as n

@@ -4,8 +4,6 @@ Theory: strings, comments and heredocs are masked, with their line breaks, so th
 change. The limit of nesting is that of the scanner.
 """
 
-from __future__ import annotations
-
 import re
 from itertools import groupby
 from typing import NamedTuple

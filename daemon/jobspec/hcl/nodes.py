@@ -3,8 +3,6 @@
 Theory: python-hcl2's tree is made for writing files; these nodes are made for evaluation. Every node knows its range.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec import Struct

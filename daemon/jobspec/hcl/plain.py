@@ -5,8 +5,6 @@ exactly the same nodes. When the text has anything else (operators, function cal
 up, and the full grammar reads the whole text.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

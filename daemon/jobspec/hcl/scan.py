@@ -5,8 +5,6 @@ endless recursion. Which bracket was never closed? A parser only knows that the 
 an interpolation in a heredoc? It uses an explicit stack, so the depth costs no recursion.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

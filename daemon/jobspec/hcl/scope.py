@@ -1,7 +1,5 @@
 """The names that an expression can use, and the error when its evaluation fails. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -9,8 +9,6 @@ Source: HCL's syntax specification, template expressions. The white-space rules 
 lines do not count for the indentation, a tab counts as one character).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Type constraints of variables: `string`, `list(number)`, `object({...})` ..., and conversion to them. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """Handles typographic characters that word processors, chats and web pages put in place of plain ones. Pure."""
 
-from __future__ import annotations
-
 import re
 
 from daemon.jobspec.diagnostics import Diagnostic, warning

@@ -6,8 +6,6 @@ number or boolean, and is parsed as an expression for other types. Locals may re
 evaluated repeatedly until none is left. A circular reference is an error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

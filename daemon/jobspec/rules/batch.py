@@ -1,7 +1,5 @@
 """Rules for a group's `inputs` and a task's `workspace`. Pure."""
 
-from __future__ import annotations
-
 from daemon.jobspec.rules.problem import Report, step
 from daemon.model.batch import INPUT_BYTES_MAX, INPUTS_BYTES_MAX, INPUTS_MAX, Workspace, is_output_path
 from daemon.model.enums import JobType

@@ -1,7 +1,5 @@
 """Rules for the `connect` blocks of a group. Pure."""
 
-from __future__ import annotations
-
 from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.services import SERVICE_NAME
 from daemon.model.addresses import parse_ip

@@ -1,7 +1,5 @@
 """Rules for constraints. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

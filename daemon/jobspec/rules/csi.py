@@ -1,7 +1,5 @@
 """Rules for CSI: the `csi_plugin` block, a group's request for a volume, and a volume's specification. Pure."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 

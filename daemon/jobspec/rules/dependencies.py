@@ -1,7 +1,5 @@
 """Rules for `depends_on` blocks, and for groups that run once. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from graphlib import CycleError, TopologicalSorter
 

@@ -1,7 +1,5 @@
 """Warns of files that the node would write where their task cannot see them. Pure."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Rules for a group: its tasks together, its network, volumes and disk. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 

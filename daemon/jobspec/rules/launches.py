@@ -1,7 +1,5 @@
 """Rules for launches: by cron, by dispatch, and how many run at once. Pure."""
 
-from __future__ import annotations
-
 from daemon.jobspec.rules.problem import Report, step
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup

@@ -1,7 +1,5 @@
 """Checks a job against the limits of its namespace: drivers, network modes and node pools. Pure."""
 
-from __future__ import annotations
-
 from daemon.jobspec.rules.problem import Problem, Report, step
 from daemon.model.job import Job, TaskGroup
 from daemon.model.scopes import ALL, Capabilities, Namespace

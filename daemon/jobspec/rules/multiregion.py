@@ -1,7 +1,5 @@
 """Rules for the `multiregion` block. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from daemon.jobspec.rules.problem import Report, step

@@ -1,7 +1,5 @@
 """Rules for the restart, reschedule, update, migrate and disconnect blocks. Pure."""
 
-from __future__ import annotations
-
 from daemon.jobspec.diagnostics import nearest
 from daemon.jobspec.rules.problem import Report
 from daemon.model.defaults import default_reschedule

@@ -1,7 +1,5 @@
 """Rules for affinities and spread blocks. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

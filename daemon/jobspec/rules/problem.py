@@ -1,7 +1,5 @@
 """The result of a rule: where in the job the problem is, what is wrong, and what to do. Pure."""
 
-from __future__ import annotations
-
 from msgspec import Struct, field
 
 Path = tuple[str, ...]

@@ -9,8 +9,6 @@ gets the rules of those that share the node's users and network.
 Not here: which keys are allowed, limited or refused (schema/tables.py). This module has the rules of the limited ones.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from functools import cache

@@ -1,7 +1,5 @@
 """Rules for the routes of services. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Rules for namespaces and node pools, whether they come from a file or from a request. Pure."""
 
-from __future__ import annotations
-
 import re
 
 from daemon.jobspec.rules.problem import Problem, Report

@@ -1,7 +1,5 @@
 """Rules for services and checks. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Sequence

@@ -1,7 +1,5 @@
 """The rule for names of signals. Pure."""
 
-from __future__ import annotations
-
 import signal
 
 from daemon.jobspec.diagnostics import nearest

@@ -1,7 +1,5 @@
 """Rules for a task. Pure."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """Rules for the templates, secrets and actions of a task. Pure."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections import Counter

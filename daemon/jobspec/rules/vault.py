@@ -1,7 +1,5 @@
 """Rules for the `vault` block of a task. Pure."""
 
-from __future__ import annotations
-
 import re
 
 from daemon.jobspec.rules.policies import one_of

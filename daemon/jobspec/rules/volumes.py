@@ -1,7 +1,5 @@
 """Rules for a dynamic host volume, as an operator asks for it. Pure."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 

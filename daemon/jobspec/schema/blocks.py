@@ -5,8 +5,6 @@ the HTTP API's JSON follow from that field, unless the declaration says otherwis
 reference, `job plan`, the scheduler and the rules of restricted namespaces all work from these declarations.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from enum import Enum, auto
 from functools import cached_property
@@ -192,9 +190,7 @@ def _linked(member: M, struct: Any, defaults: dict[str, Any]) -> M:
     field = next((name for name in names if name in defaults), None)
     if field is None:
         raise TypeError(f'{struct.__name__} has no field for "{member.name}": add one, or pass field=')
-    if isinstance(type_ := struct.__annotations__[field], str):
-        raise TypeError(f"the module of {struct.__name__} must not postpone its annotations")
-    return replace(member, field=field, type=type_, initial=defaults[field])
+    return replace(member, field=field, type=struct.__annotations__[field], initial=defaults[field])
 
 
 def _typed(key: Key) -> Key:

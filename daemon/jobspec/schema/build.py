@@ -4,8 +4,6 @@ Theory: missing keys get the defaults of the struct. Rules that can be checked o
 here, so that a server applies the same rules to every struct, wherever it comes from.
 """
 
-from __future__ import annotations
-
 from typing import Any, get_args, get_origin
 
 from msgspec import NODEFAULT

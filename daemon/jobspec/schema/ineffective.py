@@ -5,8 +5,6 @@ these keys are dropped from it. A key with its default value causes no warning: 
 Not here: keys that never have an effect (support.py), and keys that depend on other blocks (rules/).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from daemon.jobspec.diagnostics import warning

@@ -5,8 +5,6 @@ block wins over the outer one, and both win over the defaults of the job's type.
 inherited whole. The `check_restart` block, `task` and `on_update` of a service are the defaults of its checks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -4,8 +4,6 @@ Theory: a label that only one task uses keeps its name in the group. A label tha
 already, becomes TASK_LABEL. The task still sees its own label (`Task.port_labels`).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 import msgspec

@@ -5,8 +5,6 @@ place of every path (`group "g" > task "t" > driver`), so that a rule which is c
 to the text.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec import Struct, field

@@ -4,8 +4,6 @@ Each block says what a change of its keys does to running allocations, and each 
 with it. Neither has a default, so that nobody can forget to decide.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

@@ -5,8 +5,6 @@ nanoseconds. A small whole number as a duration nearly always lacks its unit, so
 it is accepted, because nanoseconds are usual there.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

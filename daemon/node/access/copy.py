@@ -1,7 +1,5 @@
 """Serves one copy. The agent touches no file of the task: a process with the task's rights does (daemon/copying)."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """The handlers of forwarded connections and copies, and their limits."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Opens a connection to a task's port, in the task's own network, and relays it."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -4,8 +4,6 @@ Theory: a caller names a port, and never a host. In a network of the task's own,
 node's network only those do that the allocation was given.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 

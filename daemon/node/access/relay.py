@@ -1,7 +1,5 @@
 """Copies between a caller's stream and a socket, in both directions. Each direction may end before the other."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable, Coroutine

@@ -5,8 +5,6 @@ matter who has downloaded it, and a damaged file harms nobody. When the cache is
 ago goes. A file that is open remains readable until it is closed. Blocking; run in a thread.
 """
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import os

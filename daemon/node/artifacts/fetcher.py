@@ -5,8 +5,6 @@ commit, is downloaded once: the first task that needs it downloads it, the other
 cache.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

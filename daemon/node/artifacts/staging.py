@@ -7,8 +7,6 @@ exist appears at once. What is there already stays, unless the artifact has a fi
 thread.
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import os

@@ -1,7 +1,5 @@
 """Finds the allocations whose connections to an upstream all fail. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

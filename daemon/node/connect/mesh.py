@@ -5,8 +5,6 @@ that part; one more loop gives every new table to the proxy, and starts a proxy 
 responds, the last values stay. The node creates this object when an allocation needs it, or when it finds a table.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

@@ -1,7 +1,5 @@
 """Derives the listeners of an allocation from its group, and what a table needs from the servers. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Which addresses belong to the node and its containers. Consul's ports answer no others."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import socket

@@ -1,7 +1,5 @@
 """Follows the servers' catalog with one blocking query, and defines what the API's process gets of it."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

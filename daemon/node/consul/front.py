@@ -5,8 +5,6 @@ A resolver cannot be given a port, so the agent also answers at port 53: at one 
 network, and at the gateways of container engines and CNI networks. An address that is taken is logged and left out.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ Theory: the process (daemon.consul) has no connection to the servers and no key.
 changes on standard input, and it ends when that is closed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

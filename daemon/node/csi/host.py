@@ -8,8 +8,6 @@ that hangs while its server is away, and is removed only with rmdir, which canno
 All methods block, except `call`.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from contextlib import suppress

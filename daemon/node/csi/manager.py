@@ -4,8 +4,6 @@ Theory: each volume and each call has an asyncio task of its own, so a plugin th
 A node without CSI has none of these tasks, and does not load the modules that talk to plugins.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Collection

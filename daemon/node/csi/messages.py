@@ -3,8 +3,6 @@
 Source: https://github.com/container-storage-interface/spec
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from daemon.node.grpc.codec import Message

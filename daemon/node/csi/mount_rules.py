@@ -4,8 +4,6 @@ Theory: the record is stored before each call that mounts, and changed after eac
 begun is undone, even if it failed or timed out, and also after a restart of the agent. Unmounting needs no server.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from typing import Literal, NamedTuple
 

@@ -1,7 +1,5 @@
 """Mounts and unmounts one CSI volume on a node: carries out the steps of `mount_rules.py`, and reports on them."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sqlite3

@@ -1,7 +1,5 @@
 """One task that runs a CSI plugin: asks it about itself, and makes the calls that its capabilities offer."""
 
-from __future__ import annotations
-
 import posixpath
 
 from msgspec.structs import replace

@@ -4,8 +4,6 @@ Theory: NVIDIA_VISIBLE_DEVICES is read by the container runtime. Without one, on
 Both take the UUIDs of GPUs and of MIG instances. Numbers mean the same GPUs only if CUDA counts them in bus order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 

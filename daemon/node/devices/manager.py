@@ -9,8 +9,6 @@ Not here: which task gets which device (daemon/scheduler/fit/unit_ask.py); when 
 (daemon/node/runner/exclusive.py).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Mapping

@@ -5,8 +5,6 @@ no longer, whatever the plugin does. A call that is late is cancelled; its clean
 next call. The answers are checked, because a plugin may come from anybody.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable

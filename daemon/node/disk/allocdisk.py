@@ -3,8 +3,6 @@
 Theory: this class is an interface. The simulation replaces it with one that keeps the directories in memory.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from pathlib import Path

@@ -5,8 +5,6 @@ because Nomad lets them. Only the allocation's own files are changed: none behin
 volume.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from contextlib import suppress

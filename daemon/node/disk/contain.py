@@ -6,8 +6,6 @@ is refused before anything is opened. Lists show links, but no access follows th
 Blocking; run in a thread.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ the disk is nearly full, and an allocation is evicted only if it holds more beyo
 That concerns batch work and restricted namespaces. A sticky disk is meant to be kept, and is never given up.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Mapping

@@ -4,8 +4,6 @@ Theory: this is a group commit. The callers that arrive during a flush share the
 costs few flushes, and a disk that hangs occupies only one thread for each directory.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path

@@ -7,8 +7,6 @@ ALLOC_DIR/ID.incoming                         data of its predecessor, while it 
 ALLOC_DIR/.logs/ID                            its logs after its end (daemon/node/logs/archive.py)
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 #: directories that users can never read through the agent.

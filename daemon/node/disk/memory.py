@@ -3,8 +3,6 @@
 Theory: they live as long as the task's `secrets` directory: until the allocation is torn down, or the machine restarts.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

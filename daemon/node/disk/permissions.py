@@ -9,8 +9,6 @@ The agent does not revoke this while the task runs.
 Source: acl(5); linux/posix_acl_xattr.h.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import os

@@ -6,8 +6,6 @@ tasks may enter the root directory of an allocation (see `permissions`). Inside,
 image) chooses its user itself, so its `secrets` is open inside the allocation.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import os

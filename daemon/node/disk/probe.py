@@ -1,7 +1,5 @@
 """Measures the file systems on which a node keeps allocations, volumes and images."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

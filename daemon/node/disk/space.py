@@ -7,8 +7,6 @@ subtracts their reservations, so that data would count twice. Measuring it would
 have reserved, and at most what is missing from the highest capacity that the node has had.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sqlite3

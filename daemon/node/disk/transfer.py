@@ -8,8 +8,6 @@ The walking and writing are those of volumes (`daemon.node.volumes.files`). A `D
 and extended attributes, so those do not arrive.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import pwd

@@ -5,8 +5,6 @@ files that are open but deleted. The kernel tells both for every driver. A proce
 shared directory it sees at /alloc.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import stat

@@ -1,7 +1,5 @@
 """Tells the servers which volumes cannot be written, because their disk is full, read-only or gone."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 

@@ -11,8 +11,6 @@ Nothing is created through a symbolic link, because an earlier attempt of the ta
 (`plugins.folder`).
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Collection, Mapping

@@ -5,8 +5,6 @@ standby answers from the last snapshot. It gives the sockets to the next agent, 
 SOCKET. It also answers while the agent hangs, which it notices by the missing pings.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import logging

@@ -9,8 +9,6 @@ member of its parent, to which no name leads.
 Not here: which addresses an alias has in the private network (daemon/node/network/private/aliases.py).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Finds what a name below `consul.` stands for: the instances of a service, or a node."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import suppress

@@ -7,8 +7,6 @@ gets the cached answer, so that programs still find each other, and the refresh 
 Source: RFC 8767, with its client response timer and its failure recheck timer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import OrderedDict

@@ -5,8 +5,6 @@ At the ports that the machine's own resolver asks, they are refused. Queries are
 loop, and each client has a limit, so a flood delays neither heartbeats nor other tasks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import ipaddress

@@ -3,8 +3,6 @@
 The reader may be of a newer version than the writer: add fields only with defaults that mean "as before".
 """
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 See docs/decisions/dns-standby.md.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -1,7 +1,5 @@
 """Forwards queries unchanged to the machine's name servers."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Sequence

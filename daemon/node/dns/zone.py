@@ -13,8 +13,6 @@ Source: RFC 1035, RFC 2782 (SRV), RFC 2308 (negative answers), RFC 8020 (names t
 RFC 6891 (EDNS).
 """
 
-from __future__ import annotations
-
 import ipaddress
 import struct
 from collections.abc import Sequence

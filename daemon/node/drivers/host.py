@@ -6,8 +6,6 @@ coroutine on the drivers' loop and returns its result. Cancelling the call cance
 Not here: external drivers in their own processes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import threading

@@ -1,7 +1,5 @@
 """A driver's `ImageStore` behind the drivers' thread. Callbacks run on the caller's loop."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from typing import Any

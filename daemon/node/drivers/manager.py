@@ -5,8 +5,6 @@ description or attributes change, the manager notifies the node agent, which reg
 fingerprint raises or hangs counts as unhealthy, with the reason. Other drivers are not affected.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -6,8 +6,6 @@ the node ends all unknown tasks before it starts anything. Their `kill_signal` a
 the state, so they get the driver's default signal, and a fixed time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Sequence

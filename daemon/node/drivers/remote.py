@@ -1,7 +1,5 @@
 """The interface through which runners call a driver: every method runs on the drivers' thread."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from typing import Any, Literal

@@ -6,8 +6,6 @@ that a new agent finds belongs to a start that never returned. The agent may hav
 such a start gets a second try, during which no other suspect starts. If the agent ends again, this start is the cause.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -7,8 +7,6 @@ An unknown variable in `env` becomes an empty string. Any other unknown target s
 a shell or to the program itself.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from types import MappingProxyType

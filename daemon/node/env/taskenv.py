@@ -6,8 +6,6 @@ names, characters that a shell does not accept become `_`; interpolation also kn
 names do not change, since programs expect names such as `discovery.type`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from fnmatch import fnmatchcase

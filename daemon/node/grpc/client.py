@@ -4,8 +4,6 @@ Theory: calls are rare, so each has a connection of its own, and nothing is left
 server is a user's task: the call has a deadline, and the connection is closed when the answer exceeds `ANSWER_MAX`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The error of a failed gRPC call, which callers can catch without loading grpclib. Pure."""
 
-from __future__ import annotations
-
 
 class GrpcError(Exception):
     """A call has failed. `code`: the name of its status, such as "NOT_FOUND"; "UNAVAILABLE" without a connection."""

@@ -1,7 +1,5 @@
 """From facts about a machine to what its operator should change. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_interface

@@ -1,7 +1,5 @@
 """Gathers the facts about this machine. Blocking. What needs root is left out without it."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import suppress
 from functools import lru_cache

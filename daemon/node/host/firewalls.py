@@ -4,8 +4,6 @@ Theory: only rules that accept are read, and a condition that is not understood 
 for an unusual firewall, but never stays after the operator has opened the ports in some other way.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

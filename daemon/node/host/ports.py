@@ -1,7 +1,5 @@
 """The mapped ports that are open at a public address, or that hide a program of the machine. Blocking."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from daemon.api.diagnosis import HostNote

@@ -4,8 +4,6 @@ Theory: when an allocation ends, its logs get hard links here, which cost no roo
 budget, the job with the most bytes loses its oldest logs, so that a noisy job does not displace those of the others.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import re

@@ -1,7 +1,5 @@
 """The handlers with which servers list and read a node's archived logs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from daemon.api import catalog as api

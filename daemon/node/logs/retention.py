@@ -1,7 +1,5 @@
 """Puts the logs of terminated allocations into the archive, and removes those that are old, purged or in the way."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -3,8 +3,6 @@
 Checks do not notice that, because their packets are not forwarded. The settings are the operator's, so they stay.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection

@@ -8,8 +8,6 @@ plugins are told to remove it, because many refuse to make one twice. Blocking; 
 Source: the Container Network Interface specification 1.0.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import os

@@ -4,8 +4,6 @@ Theory: a job whose port has hidden a program while it ran depends on that mappi
 allocation may come after a drain or a reboot.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Iterable

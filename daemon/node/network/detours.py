@@ -1,7 +1,5 @@
 """Which nodes the routes and the mesh of this node reach through the private network. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

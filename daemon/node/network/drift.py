@@ -8,8 +8,6 @@ Not here: packet rules, which nft compares as a whole (networks.py).
 Source: ip-link(8), ip-address(8), ip-route(8).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from ipaddress import ip_interface, ip_network

@@ -6,8 +6,6 @@ if an agent has seen them since the boot. Each published port has a rule of its 
 network's.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket

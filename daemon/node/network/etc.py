@@ -3,8 +3,6 @@
 Source: hosts(5), resolv.conf(5).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

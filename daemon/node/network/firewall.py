@@ -8,8 +8,6 @@ front of them.
 Source: iptables(8), iptables-restore(8).
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence

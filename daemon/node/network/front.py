@@ -1,7 +1,5 @@
 """What the rest of the node sees of the private network. Nothing more is loaded until that is turned on."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from typing import TYPE_CHECKING
 

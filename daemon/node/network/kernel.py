@@ -1,7 +1,5 @@
 """Reads and changes what the kernel has in a network namespace, without a process for each one. Blocking."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import socket

@@ -1,7 +1,5 @@
 """All networks that a node has for its allocations: its own bridge, and those of CNI plugins."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Sequence
 from pathlib import Path

@@ -3,8 +3,6 @@
 Each function raises NetworkProblem or OSError, and may then be called again.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Theory: a mapping is a packet rule, so the kernel reports no conflict. But it refuses to bind a socket there.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Iterable

@@ -8,8 +8,6 @@ ours, and the file is kept for the next boot.
 Source: systemd.network(5), networkctl(1).
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import socket

@@ -7,8 +7,6 @@ long as there is a lease. An abstract socket, which is gone as soon as its proce
 machine that the bridge is in use. All methods but the coroutines block, and may be called from several threads.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import shutil

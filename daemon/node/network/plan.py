@@ -7,8 +7,6 @@ Not here: how packets get in and out (rules.py).
 Source: ip-link(8).
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import ipaddress

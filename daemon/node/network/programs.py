@@ -1,7 +1,5 @@
 """Runs the programs that change the machine's network: ip, nft, iptables. Blocking; run in a thread."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Restores the links, addresses, routes and sysctls of the bridge and its allocations. Blocking."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from functools import partial
 

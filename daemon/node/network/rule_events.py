@@ -3,8 +3,6 @@
 Source: netlink(7); linux/netfilter/nfnetlink.h.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

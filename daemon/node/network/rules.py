@@ -8,8 +8,6 @@ Not here: the rules in the machine's own firewall (firewall.py).
 Source: nft(8).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from daemon.node.network.plan import INSIDE, LOCALHOST, PROTOCOLS, Bridge, Lease

@@ -7,8 +7,6 @@ server. Packets are rejected and not dropped, so that a program which tries to s
 Source: nft(8).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from daemon.node.network.plan import PROTOCOLS, Lease

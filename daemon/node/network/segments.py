@@ -7,8 +7,6 @@ passes both the bridge's and the router's chain. So the one that can judge the p
 Source: nft(8).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Opens the sockets at which the agent answers its own tasks."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import ExitStack
 

@@ -1,7 +1,5 @@
 """What a task gets to see of its allocation's network: the namespace, a hostname, and files for /etc. Blocking."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from contextlib import suppress

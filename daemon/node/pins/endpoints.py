@@ -1,7 +1,5 @@
 """ClientImage.*: pins and fetches the images of a job that is about to be submitted, and looks up their tags."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Loads an uploaded image into this node's engine, straight from the servers."""
 
-from __future__ import annotations
-
 import platform
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Lets go of kept images once the leader has said that no job needs them. Without a leader, all of them stay."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

@@ -9,8 +9,6 @@ Not here: the tasks themselves (`task_core`), the reports to the servers
 (`status`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

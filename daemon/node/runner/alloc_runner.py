@@ -6,8 +6,6 @@ its launch waits. Stopping and removing tasks continues, because repeating that 
 the runner resumes from its record, as it does after a restart of the agent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sqlite3

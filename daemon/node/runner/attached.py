@@ -4,8 +4,6 @@ Theory: the run has one client, once. The task starts only when that is there, s
 vanishes does not close the task's input, because a program would take half of its input for the whole.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress

@@ -4,8 +4,6 @@ Theory: an instance that is not ready is *starting* until something shows that w
 since its tasks last started, it keeps crashing, or it has missed its `healthy_deadline`. Then it is *failing*.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ Theory: the servers know only the newest values, but a task may still use older 
 the servers are down. So the node keeps what it has delivered, in a file in memory.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import os

@@ -1,7 +1,5 @@
 """What a runner needs from its node agent."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

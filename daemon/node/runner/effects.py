@@ -4,8 +4,6 @@ Theory: effects are executed in order, and each may be repeated after a crash. D
 id, and timers are set again.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 import msgspec

@@ -1,7 +1,5 @@
 """Decides whether an allocation whose driver does not work should fail, so that another node runs it."""
 
-from __future__ import annotations
-
 from daemon.model.job import TaskGroup
 from daemon.model.local_data import writable_mounts
 from daemon.node.runner.deps import RunnerDeps

@@ -6,8 +6,6 @@ nothing is left of the older one. A name becomes free only if its owner shall en
 allocation that it may replace. An allocation only waits for older ones, so that no two wait for each other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from daemon.model.alloc import Allocation

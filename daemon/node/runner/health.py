@@ -5,8 +5,6 @@ Theory: an allocation is healthy when every main task and sidecar runs and every
 that has missed its deadline is unhealthy, but can still become healthy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from daemon.model.tasks import WAITS

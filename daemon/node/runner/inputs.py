@@ -4,8 +4,6 @@ Theory: an answer carries the number of its `attempt`. An answer that belongs to
 is ignored.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from daemon.model.condition import Cause

@@ -4,8 +4,6 @@ Theory: these lines are part of the event of a failure, and reach the servers an
 few, and they cannot control a terminal: escape sequences are removed, and other non-printable characters become spaces.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import closing

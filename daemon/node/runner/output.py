@@ -1,7 +1,5 @@
 """Makes the output of a completed task durable, because the task does not run again after a power loss."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -4,8 +4,6 @@ Theory: nobody has asked for this restart, so it must not cost data. But a progr
 down for minutes either. Its use of the processor tells the two apart.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

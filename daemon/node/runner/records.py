@@ -5,8 +5,6 @@ are executed. So the runner can continue after a crash at any line. Times are th
 (daemon/node/clock.py).
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from daemon.model.base import Wire

@@ -1,7 +1,5 @@
 """Runs the action of a rehearsal in one allocation of its copy."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from daemon.api.rehearsals import ActionProgress

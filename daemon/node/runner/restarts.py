@@ -7,8 +7,6 @@ a random part of up to 25%, so that tasks which failed together do not restart t
 Not here: rescheduling to another node (the scheduler).
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from daemon.model.policies import RestartPolicy

@@ -5,8 +5,6 @@ running, all others must have ended successfully. Poststart tasks start when all
 start when everything else has ended. A sidecar runs as long as the main tasks.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 import msgspec

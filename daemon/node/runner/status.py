@@ -1,7 +1,5 @@
 """What the node reports about an allocation: client status, task states and health, derived from the core. Pure."""
 
-from __future__ import annotations
-
 import msgspec
 
 from daemon.model.alloc import Allocation, AllocHealth

@@ -9,8 +9,6 @@ ended. A killed task never starts again.
 Not here: which task may start when, and why one is killed (`alloc_core`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from signal import SIGKILL
 from typing import Any

@@ -1,7 +1,5 @@
 """Creates task events with the texts that people read in `alloc status`. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S

@@ -9,8 +9,6 @@ A driver may know that without its engine (`Stranded`). The task has then ended,
 engine's return. If that takes long and another node can run the allocation, the task fails whatever its restart policy.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -4,8 +4,6 @@ Theory: this is pure, except for two things that must be on disk before a start:
 (for drivers that cannot mount), and the execute bits of a command that the job has put there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from types import MappingProxyType

@@ -4,8 +4,6 @@ The first frame is empty, and says that the task has started. The last one has t
 has been sent and nothing is left of the task.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable

@@ -5,8 +5,6 @@ in a small queue on the drivers' loop. Output is sent on the agent's loop, and t
 slow side slows down the other one, in both directions.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Literal

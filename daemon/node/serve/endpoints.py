@@ -3,8 +3,6 @@
 A request names an allocation by its id or a unique prefix of the id. Errors are those of daemon.model.errors.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable, Mapping

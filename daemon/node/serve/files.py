@@ -1,7 +1,5 @@
 """Sends files of an allocation to users: the whole file, a part of it, or new data as it is written."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -4,8 +4,6 @@ Theory: a page ends after a moment, and names the place where the next one begin
 pages, and no search holds a thread for long. The log is read in blocks of whole lines.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator

@@ -6,8 +6,6 @@ end of the file, the reader continues with the next one, if there is one. It ski
 could open them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """Resource usage: of tasks, from their drivers; of the machine, from psutil; of devices, from their plugins."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

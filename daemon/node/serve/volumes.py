@@ -1,7 +1,5 @@
 """ClientVolume.*: what servers ask a node about the data of its volumes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

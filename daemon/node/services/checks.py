@@ -6,8 +6,6 @@ A check that an in-place update adds or edits while its instance is listed is `u
 listed until that check fails, but a deployment waits until it passes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ still established after that delay carries a request. The kernel's table knows t
 whether or not a server or an ingress node can be asked.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor

@@ -4,8 +4,6 @@ Theory: the servers cannot check a value that only the node knows, so their rule
 rules to the result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec.structs import replace

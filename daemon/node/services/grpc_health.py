@@ -3,8 +3,6 @@
 Source: https://grpc.io/docs/guides/health-checking/
 """
 
-from __future__ import annotations
-
 import ssl
 from typing import Annotated
 

@@ -4,8 +4,6 @@ A development agent registers its services at 127.0.0.1. Inside a bridge network
 interface, so an allocation there gets the bridge's address instead, at which the node has the same ports.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec.structs import replace

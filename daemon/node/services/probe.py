@@ -5,8 +5,6 @@ end is the one that counts. A redirect to another host, such as a login page, sa
 passes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import string

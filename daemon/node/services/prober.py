@@ -6,8 +6,6 @@ in place keeps its checks. A check is first run after half its interval, so that
 Only a script is started from the agent's loop, which owns the tasks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Collection, Coroutine, Mapping

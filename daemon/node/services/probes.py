@@ -1,7 +1,5 @@
 """Probe and Result: what a check does, and what came of it. Pure."""
 
-from __future__ import annotations
-
 import msgspec
 
 from daemon.model.service import Health

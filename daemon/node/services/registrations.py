@@ -5,8 +5,6 @@ services while the task runs. `daemon.node.runner.hooks.services` derives that f
 computes the rest, once for each version of the allocation.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple

@@ -4,8 +4,6 @@ Theory: the exit code 0 passes, 1 warns, and any other fails. At the timeout the
 then kills the command with the processes that it has started.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from typing import Literal

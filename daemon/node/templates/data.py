@@ -4,8 +4,6 @@ Theory: a template is rendered again and again until it has asked for nothing ne
 nothing.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime

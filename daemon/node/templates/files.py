@@ -5,8 +5,6 @@ a path of the machine for some drivers, and one inside the task's own file syste
 place below the allocation's directory, and nothing leads out of it. Blocking; run in a thread.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Generates and remembers the private keys that templates ask for. Blocking; run in a thread."""
 
-from __future__ import annotations
-
 from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed25519, rsa
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat

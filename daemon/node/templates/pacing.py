@@ -5,8 +5,6 @@ the files are written, a random splay spreads the signals and restarts of many t
 for a restart slot from the leader, so that only some allocations of a group restart at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from random import Random

@@ -3,8 +3,6 @@
 Rendering runs in threads; the template language itself limits time and memory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import hmac

@@ -3,8 +3,6 @@
 Theory: a task without a `vault` block always reads variables, and one that is meant for a real Vault never does.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Callable, Mapping, Sequence

@@ -11,8 +11,6 @@ After a boot there are no last values. A task that waits to start then takes the
 that server knows less than this node has read before. They have no index, so the next ordinary query replaces them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

@@ -4,8 +4,6 @@ Theory: the agent only joins the parts to one file. Their content is the submitt
 archive: by a process without privileges, whose result is inspected.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import aclosing
 from typing import IO

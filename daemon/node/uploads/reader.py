@@ -4,8 +4,6 @@ Theory: the node asks its server for one piece after the other, and that server 
 request stands alone, so the transfer continues when the node changes its server.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections import deque

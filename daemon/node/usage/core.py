@@ -4,8 +4,6 @@ Theory: a spike of memory between two readings raises the kernel's high-water ma
 which a task does not need, so the spike is the new mark less the cache.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -7,8 +7,6 @@ for each use, so it holds no memory, and may be deleted at any time.
 
 # ruff: noqa: S608 - only this module's constants become SQL; all values are parameters
 
-from __future__ import annotations
-
 import errno
 import logging
 import shutil

@@ -5,8 +5,6 @@ work of starting does not count, and neither does a request that its older sibli
 fail later do not exclude it, because overload may be their cause.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterable

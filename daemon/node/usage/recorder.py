@@ -4,8 +4,6 @@ Theory: runners only say when a run begins and ends, and never wait for anything
 its tasks at once, and independently of the others, so that an engine that hangs leaves a gap only in its own tasks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sqlite3

@@ -3,8 +3,6 @@
 Limits: an answer has at most `BYTES_MAX` bytes, and is nested at most `DEPTH_MAX` deep.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Certificates in the form of Vault's answers: those that the servers issue, and those that a task has already."""
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import suppress

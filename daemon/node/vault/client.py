@@ -1,7 +1,5 @@
 """Sends requests to the HTTP API of Vault or OpenBao, and says in words why one has failed."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -6,8 +6,6 @@ key, and rendering again fetches nothing. Only Vault decides whether a token or 
 expired is renewed first, since the answer to an earlier renewal may have been lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from enum import Enum, auto
 from math import inf

@@ -1,7 +1,5 @@
 """The requests of one task to a real Vault."""
 
-from __future__ import annotations
-
 import json
 import posixpath
 import re

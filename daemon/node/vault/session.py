@@ -4,8 +4,6 @@ Theory: the record is saved, in memory and outside the task's reach, before any 
 is killed at any moment goes on with the token and the passwords that the task has.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Collection

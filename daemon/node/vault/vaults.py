@@ -4,8 +4,6 @@ Theory: an attribute stays when its Vault is away, also over a restart of the ag
 meeting the constraint of the tasks that it runs, and those of system jobs would be stopped.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

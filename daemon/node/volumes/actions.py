@@ -1,7 +1,5 @@
 """Runs the action that the `before` of a backup block names."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

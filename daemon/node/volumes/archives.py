@@ -5,8 +5,6 @@ that directory; its contents then move up. After a crash, `files.settle_import` 
 the second.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 import tarfile

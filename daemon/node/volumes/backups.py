@@ -1,7 +1,5 @@
 """Runs restic for all volumes of one backup or restore."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -1,7 +1,5 @@
 """What a node asks of, and does to, the directory of a volume around restic's work. Blocking."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

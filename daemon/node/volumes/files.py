@@ -1,7 +1,5 @@
 """Lists and creates the files of a volume or ephemeral disk with their metadata. No link is followed. Blocking."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -1,7 +1,5 @@
 """Drives the swap of a restore in place for one node: begins it, and then keeps or undoes it as the servers say."""
 
-from __future__ import annotations
-
 import logging
 import os
 from collections.abc import Collection

@@ -4,8 +4,6 @@ The identity of a volume is that of its top directory. It stays the same when su
 write to the bare mount point, and backups would lack its data.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Collection

@@ -4,8 +4,6 @@ Theory: such a copy is in its allocation's directory, which is garbage-collected
 ends, and waits for a replacement of the same kind, or for a seeded volume. Nothing else deletes it.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 from contextlib import suppress

@@ -10,8 +10,6 @@ Once this node has said that the users of a move or restore have stopped, the sw
 volume stays offline, also after a reboot, until a newer record says how the operation has ended.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -10,8 +10,6 @@ A write through a memory mapping changes ctime only if the page was clean. So th
 a pass, and a ctime counts only if it is older than that.
 """
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import os

@@ -5,8 +5,6 @@ only in memory, and the next agent starts the tasks. A move or restore therefore
 (manager.py).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Sequence
 from contextlib import suppress

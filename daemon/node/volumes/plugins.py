@@ -3,8 +3,6 @@
 A program gets the operation as its argument and the volume in variables DHV_*, and prints JSON, as Nomad's do.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -4,8 +4,6 @@ Theory: nothing is deleted. A file that is replaced or removed moves to `previou
 written last, and each step can be repeated, so a crash only delays a merge. No link of a task is followed.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import os

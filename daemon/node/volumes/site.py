@@ -1,7 +1,5 @@
 """What the volumes of a node need from the rest of its agent."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Checks that the restore of a rehearsal leaves room for the real data on the same disk."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from collections.abc import Mapping

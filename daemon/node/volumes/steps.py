@@ -4,8 +4,6 @@ Theory: a step begins only when the leader has confirmed it, and is cancelled as
 After a restart, an agent repeats the step from its beginning; only a paused backup fails instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import shlex

@@ -6,8 +6,6 @@ follows what is left to do, so the swap and its undoing can be repeated after a 
 volume's disk, because that may be missing at the next boot. It stays until the servers have said how the restore ended.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Collection, Iterable, Iterator

@@ -9,8 +9,6 @@ DIRECTORY/staging/KEY/data
 DIRECTORY/users/ALLOCATION
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

@@ -6,8 +6,6 @@ environment, so the result depends on nothing else, and outlasts changes of the 
 may name other files, and uv gets a copy of the whole folder.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import os

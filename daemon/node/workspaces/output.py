@@ -4,8 +4,6 @@ Theory: the folder is in the task's `private` directory, which the task itself c
 written to the disk: it is produced once for its digest, and again for sending it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import stat

@@ -1,7 +1,5 @@
 """How uv builds the Python environment that a folder declares. Pure."""
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Mapping
 

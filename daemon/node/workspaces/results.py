@@ -1,7 +1,5 @@
 """Sends a task's output to the servers."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Theory: ZeroMQ's I/O thread accepts one connection in each pass over those that 
 is almost always empty, unless that thread is overloaded. The event loop does not notice such an overload by itself.
 """
 
-from __future__ import annotations
-
 import struct
 
 import zmq

@@ -17,8 +17,6 @@ Keys are 32 bytes. Names and tables use the public half as 64 hex digits.
 Source: RFC 26 (CurveZMQ), RFC 27 (ZAP).
 """
 
-from __future__ import annotations
-
 import itertools
 import logging
 from collections.abc import Callable, Iterator

@@ -5,8 +5,6 @@ we work on a duplicate, which cannot change, unless no file descriptor is free f
 connection to our own listener. In the worst case another peer of that listener is cut off and connects again.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

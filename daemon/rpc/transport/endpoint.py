@@ -1,7 +1,5 @@
 """Prepares a ZeroMQ socket for the family of an address."""
 
-from __future__ import annotations
-
 import zmq
 
 

@@ -5,8 +5,6 @@ handshake fails: the keys do not match. The server refuses our key. Or the conne
 during the handshake looks the same as one with other keys, so only a repeated failure says that the keys do not match.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import zmq

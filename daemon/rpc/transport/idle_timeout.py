@@ -6,8 +6,6 @@ thousands of them takes more time than everything else. The kernel counts every 
 ZeroMQ's: a client sends one every 2 s, a server every 10 s.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -8,8 +8,6 @@ signs of life, so that the agent keeps the connection while the caller waits for
 Source: RFC 37 (ZMTP 3.1), with the NULL mechanism.
 """
 
-from __future__ import annotations
-
 import _socket  # `socket` is a thin layer over it that takes several times as long to import
 import select
 import threading

@@ -1,8 +1,6 @@
 """One connection to one server, from its first packet to its loss. A lost Link is not reused; Client makes a new
 one."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import suppress

@@ -4,8 +4,6 @@ Theory: an ipc socket has mode 0600, in a directory that belongs to the same use
 prove a key. Only TCP on loopback may go without keys, for -dev.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

@@ -16,8 +16,6 @@ assigns the lowest free number. So a high file descriptor means that all lower o
 Source: RFC 26 (CurveZMQ), sizes of commands; tcp(7), TCP_INFO; zmq_socket_monitor(3).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import resource

@@ -6,8 +6,6 @@ Reading stops when the budget is used up and continues in the next iteration, so
 Measured: 51,000 messages/s, compared with 26,000 with zmq.asyncio.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque

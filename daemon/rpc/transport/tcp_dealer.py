@@ -1,7 +1,5 @@
 """A blocking DEALER socket of the ZeroMQ library, for the TCP port of an agent, with keys or without."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING

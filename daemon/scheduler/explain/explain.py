@@ -7,8 +7,6 @@ first, and says what would help.
 Not here: fetching the data; printing (the command line indents and colours).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec.structs import replace

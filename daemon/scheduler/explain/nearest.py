@@ -5,8 +5,6 @@ exactly those nodes that fail one check. The nearest miss is a node with the few
 the one that lacks the smallest share of a resource. The texts contain the figures.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

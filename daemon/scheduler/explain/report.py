@@ -4,8 +4,6 @@ Theory: the checks run in order, and each one counts the nodes that it is the fi
 checks but has no room counts under the first resource that is short. No node is counted twice.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import msgspec

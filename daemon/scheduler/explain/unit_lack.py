@@ -1,7 +1,5 @@
 """Says which cores and devices a node lacks for a group: as checks, and in words. Pure."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from daemon.fleet.units import NO_CORES, core_unit, device_unit

@@ -5,8 +5,6 @@ the operator of a node gave to some of its addresses. The name may be a target (
 differ from node to node. Only the address depends on the host network. Port numbers are counted per node, see ports.py.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from daemon.fleet.columns import Mask

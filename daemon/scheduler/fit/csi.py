@@ -4,8 +4,6 @@ Theory: these checks concern only new placements. An allocation that runs has it
 must not make its node infeasible: that would replace the allocation at the next update, or stop that of a system job.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable
 

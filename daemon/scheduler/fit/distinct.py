@@ -6,8 +6,6 @@ and closes all rows with a value that has reached its limit. A system job runs o
 does not apply to it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import numpy as np

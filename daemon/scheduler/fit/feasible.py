@@ -4,8 +4,6 @@ Theory: the checks stay separate, because their order and their counts explain a
 with the fewest failed checks. A suggestion is a check without which, alone, a node would remain.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase

@@ -3,8 +3,6 @@
 Theory: two nodes behind different NATs have no path, so nothing may get there by chance.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from daemon.model.policies import Constraint

@@ -1,7 +1,5 @@
 """What the `${...}` target of a constraint is on one node. Pure, and without NumPy, because commands use it too."""
 
-from __future__ import annotations
-
 from daemon.model.node import Node
 from daemon.model.policies import NODE_TARGETS
 

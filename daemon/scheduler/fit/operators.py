@@ -1,7 +1,5 @@
 """Operators of constraints: compares a left and a right value. None means that the value is absent. Pure."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Any
 

@@ -5,8 +5,6 @@ and goes through the node's whole range, so it fails only when no port is free. 
 address: a number that is taken on one host network is taken on all of them.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -4,8 +4,6 @@ Theory: each distinct value is compared once; an index operation then gives the 
 with the versions of the columns that they came from, because many jobs have the same constraints.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 
 import numpy as np

@@ -5,8 +5,6 @@ nodes, and then fewer of the other candidates. Worse ones are used only if the b
 an instance that reaches some of the others may still be of use.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection
 

@@ -6,8 +6,6 @@ the cores, the lowest free ones are taken. Allocations of such groups are placed
 its own units.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field

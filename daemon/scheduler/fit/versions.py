@@ -7,8 +7,6 @@ versions. Build metadata never counts.
 Source: semver.org 2.0.0 section 11.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from functools import lru_cache

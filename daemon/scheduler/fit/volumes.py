@@ -7,8 +7,6 @@ are checked for one allocation at a time. So is a request of the type `csi`, whi
 has its name, and else a host volume.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial

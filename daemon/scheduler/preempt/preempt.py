@@ -8,8 +8,6 @@ one more part, and takes the best one. It asks first for the nodes that lack lea
 Source: docs/decisions/preemption-in-rounds.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 

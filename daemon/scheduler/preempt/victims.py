@@ -5,8 +5,6 @@ so that few allocations end and little room is wasted. If a group has already lo
 move at once, its allocations come last within their priority. Finally, victims that are not needed are dropped.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 

@@ -4,8 +4,6 @@ Theory: n placements can only use the best n rows, so only these rows enter a he
 returns to the heap with its new key. For groups with spread blocks, spread_one.py and spread_take.py have the heaps.
 """
 
-from __future__ import annotations
-
 import heapq
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The parts of a node's score, by the names that users know. Pure."""
 
-from __future__ import annotations
-
 from daemon.scheduler.fit.unit_ask import DEVICES
 from daemon.scheduler.rank.preferences import BOOST
 from daemon.scheduler.rank.ranker import Ranker

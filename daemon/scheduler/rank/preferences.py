@@ -5,8 +5,6 @@ remembers failures longer than the reschedule trackers of allocations do. A fail
 repaired node is used again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import reduce

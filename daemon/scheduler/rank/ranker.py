@@ -7,8 +7,6 @@ they enter the heap; a row that was used returns with its new key. If the group 
 what depends on the row alone, and the boosts are computed from the current counts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import cached_property
 

@@ -8,8 +8,6 @@ the sum of the row's own parts instead of the mean. The boost is added, and the 
 (`mean_cost`).
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Any, TypeVar
 

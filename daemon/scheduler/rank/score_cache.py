@@ -6,8 +6,6 @@ ranker adds masks, ports, anti-affinity and the plan's own changes. Only a few a
 recently used one is evicted.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from dataclasses import dataclass
 from typing import NamedTuple

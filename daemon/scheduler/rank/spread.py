@@ -11,8 +11,6 @@ Not here: where the next allocation goes; that is ranker.py, and in bulk spread_
 Source: docs/decisions/quirks.md.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from typing import NamedTuple

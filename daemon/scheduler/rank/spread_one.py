@@ -9,8 +9,6 @@ next class.
 Not here: several blocks, where a counter of one block affects most rows; that is spread_take.py.
 """
 
-from __future__ import annotations
-
 import heapq
 from bisect import bisect_left
 

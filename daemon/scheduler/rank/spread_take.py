@@ -8,8 +8,6 @@ node within its combination, and changes the boosts of the classes that its valu
 again, whatever the number of nodes.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable
 

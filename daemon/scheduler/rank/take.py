@@ -1,7 +1,5 @@
 """Chooses the rows for many placements of a group at once, each time the best one. Pure."""
 
-from __future__ import annotations
-
 from daemon.scheduler.fit.distinct import DistinctProperty, PropertyCounts
 from daemon.scheduler.rank.bulk import near_rows, take_best
 from daemon.scheduler.rank.ranker import Ranker

@@ -1,7 +1,5 @@
 """What the rules of a group say about moving one of its allocations, while a plan changes where they are. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Hashable, Iterable
 

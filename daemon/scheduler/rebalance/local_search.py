@@ -7,8 +7,6 @@ allocations need none, because a search for an equal one has shown that no node 
 knowledge stale, so the passes are repeated until one moves nothing.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 from collections import Counter

@@ -1,7 +1,5 @@
 """Decides which allocations a rebalance may move. The planner asks, and the controller again before each move. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import NamedTuple
 

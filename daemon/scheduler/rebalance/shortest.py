@@ -4,8 +4,6 @@ Theory: branch and bound over the moves that the groups' rules allow. A plan is 
 would move nothing. The search has a budget, after which the shortest plan so far is used.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator
 
 from daemon.model.rebalance import EVEN, PACK

@@ -1,7 +1,5 @@
 """Finds the groups of a job whose `spread` is not met, although a rebalance could improve it. Pure."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from daemon.fleet.fleet import Fleet

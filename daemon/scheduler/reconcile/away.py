@@ -7,8 +7,6 @@ stop themselves after that time. Nothing of the group is placed before they must
 once.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from daemon.model.alloc import Allocation

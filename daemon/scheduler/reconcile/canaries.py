@@ -6,8 +6,6 @@ stops. A canary whose node is lost or drained does not move: it ends, and a new 
 canaries matters, not their names.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from daemon.model.alloc import Allocation

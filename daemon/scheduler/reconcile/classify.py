@@ -11,8 +11,6 @@ the node, or until it is back. The same goes for a node whose agent is restartin
 block, which says itself how long to wait.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto

@@ -1,7 +1,5 @@
 """What the reconciler decides for one group, before any node is chosen. Pure."""
 
-from __future__ import annotations
-
 import msgspec
 
 from daemon.model.alloc import Allocation

@@ -9,8 +9,6 @@ again after its deployment has failed, a new deployment of the same version begi
 Not here: counting health (daemon/state), deadlines and reverting (the deployment watcher), choosing canaries.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field

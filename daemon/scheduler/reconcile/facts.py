@@ -1,7 +1,5 @@
 """The data that the reconciler's steps share: for the whole job, and for one group. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property

@@ -5,8 +5,6 @@ deployment, it is replaced only when the deployment watcher has asked for it. A 
 under the old spec starts again at once, unless the deployment holds new work back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 

@@ -6,8 +6,6 @@ a row before any of its tasks had started. It keeps its place meanwhile. It is n
 fail by chance. A changed job is tried at once.
 """
 
-from __future__ import annotations
-
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.scheduler.reconcile.facts import GroupFacts

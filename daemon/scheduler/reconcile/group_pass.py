@@ -6,8 +6,6 @@ limits the rate of destructive updates and of changed checks, not of placements.
 group's count until they are promoted, and until then the other allocations stay as they are.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """When a route moves to another group, the old instances serve it until that group is available. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.alloc import Allocation
 from daemon.model.disruption import Availability, Disruption
 from daemon.model.job import Job, TaskGroup

@@ -4,8 +4,6 @@ Theory: a completed allocation keeps its name, as in a batch job, until a new ve
 that has failed, or that a user has stopped, keeps it until the next deployment.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from daemon.model.alloc import Allocation

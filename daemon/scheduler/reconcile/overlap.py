@@ -5,8 +5,6 @@ is usually the replacement, so it is counted, rescheduled and updated like any a
 overlaps the same old one. If the replacement is given up, they see the old allocation again, which has not changed.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation

@@ -5,8 +5,6 @@ is asked here, when the stop is decided. What it holds back is noted in the eval
 job again when the availability has changed. If the input has no availability for the group, nothing is held back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import cached_property
 

@@ -6,8 +6,6 @@ Theory: allocations that the job no longer asks for stop. Each group of the job 
 Not here: which node takes a placement (place.py), and what a deployment permits (deployments.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 

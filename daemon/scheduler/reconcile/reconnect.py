@@ -7,8 +7,6 @@ that does not run yet. The original wins a tie. If it stays, the mark that it wa
 is made once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ Theory: the policy is applied to the time of the failure, so that a late evaluat
 carries the history of its predecessors, with one event for each replacement.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from daemon.model.alloc import Allocation, RescheduleEvent, RescheduleTracker

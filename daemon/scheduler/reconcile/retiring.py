@@ -5,8 +5,6 @@ still needed are treated as under a paused deployment of their own version: they
 or are lost, but none is added or updated.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.health.budget import Budget

@@ -5,8 +5,6 @@ plus the number that may run at once. Each allocation that ends causes an evalua
 failed allocation that will be replaced keeps its place. If the limit is lowered, running allocations continue.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

@@ -6,8 +6,6 @@ a number, and the highest numbers. With the disruption budget, numbers beyond th
 surplus instances that serve stay until the remaining ones are available.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from daemon.model.alloc import Allocation

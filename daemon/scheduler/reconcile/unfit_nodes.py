@@ -4,8 +4,6 @@ Theory: an input that has failed on such a node has not run, so it is placed aga
 If the group has started nowhere, the fault is probably the job's, and it gives up after a few nodes.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation

@@ -5,8 +5,6 @@ cases pass several dispatchers that way, and count only once: a request that a s
 a request on its way to a node. Anybody can cause failures without end, so only some of them get a line of their own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter, deque

@@ -4,8 +4,6 @@ Theory: a line is made of fields that name things, never of a whole request or a
 rights or by the limits of a namespace, has its message recorded; other errors may quote a job or a variable.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable

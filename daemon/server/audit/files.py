@@ -4,8 +4,6 @@ Theory: `audit.log` is renamed to `audit-TIME.log` when it is too large or too o
 change, so another program may move the file, too. A cursor is the hash of a line: it stays valid through any rotation.
 """
 
-from __future__ import annotations
-
 import errno
 import glob
 import hashlib

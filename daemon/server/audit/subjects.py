@@ -4,8 +4,6 @@ Theory: only the fields that are listed here reach the log, so a new field of a 
 test fails for a change that has no entry.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.api.resource import payload_field

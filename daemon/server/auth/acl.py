@@ -4,8 +4,6 @@ Theory: rights are compiled once for each combination of policies and roles, and
 token is looked up for every request, so a deleted or expired one stops working at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Hashable
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Finds the object that a request is about, and authorizes the request in the namespace of that object."""
 
-from __future__ import annotations
-
 from operator import attrgetter
 from typing import Any
 

@@ -4,8 +4,6 @@ Theory: the cluster key alone says which keys belong to servers, and which join 
 state, which is the same on every server. An unknown key gets the role of a stranger: it may connect, but only to enrol.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable
 from typing import TYPE_CHECKING

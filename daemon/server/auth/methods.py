@@ -1,7 +1,5 @@
 """Stores auth methods with encrypted client secrets."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.acl import as_kind

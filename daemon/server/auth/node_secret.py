@@ -1,7 +1,5 @@
 """A node proves its identity with the secret from its first registration. Pure."""
 
-from __future__ import annotations
-
 import hmac
 
 from daemon.model.alloc import Allocation

@@ -1,7 +1,5 @@
 """Stores ACL tokens with encrypted secrets."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

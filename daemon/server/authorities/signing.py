@@ -4,8 +4,6 @@ Pure: time, serial numbers and new keys come from the arguments. This module loa
 where it is used.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from ipaddress import ip_address

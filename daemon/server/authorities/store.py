@@ -7,8 +7,6 @@ the old root cross-signs the new one, so peers that have not heard of the new ro
 Blocking queries follow an authority with the topic `("authorities", name)`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Writes the job file of `encamp batch run`, for the nodes that the cluster has. Pure."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """What `encamp job retry` runs again. Pure."""
 
-from __future__ import annotations
-
 import shlex
 
 from msgspec.structs import replace

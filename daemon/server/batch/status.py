@@ -1,7 +1,5 @@
 """The status of a batch job, for those who wait for it. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from heapq import nsmallest
 from itertools import islice

@@ -1,7 +1,5 @@
 """Bootstrap: a new server joins its cluster or founds it with others; every server announces its addresses."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

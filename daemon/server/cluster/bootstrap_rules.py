@@ -6,8 +6,6 @@ the others have promised to follow no other server. If there is a cluster alread
 cluster has no leader at the moment. So one configuration never leads to two clusters.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ from the log. It knows it only roughly, because the last entry of an idle cluste
 difference counts, and only when it lasts: a server that catches up reads old entries for a while.
 """
 
-from __future__ import annotations
-
 #: smaller differences between two clocks are not reported.
 APART_S = 300.0
 #: how long a difference must last.

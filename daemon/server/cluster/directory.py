@@ -1,7 +1,5 @@
 """Directory: which servers of its region this server knows, itself included, and the connection to their leader."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import encamp

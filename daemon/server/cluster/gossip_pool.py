@@ -11,8 +11,6 @@ that. Such an address is tried again for as long as no member has it, because gr
 only in this way.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

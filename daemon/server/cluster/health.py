@@ -1,7 +1,5 @@
 """The health of a server, for people: from the consensus and from the server's own record. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from daemon.consensus.peer_status import PeerStatus

@@ -6,8 +6,6 @@ because a server that joins knows no cluster yet. So two clusters could meet in 
 other. In the pool of all regions, only clusters whose regions have the same name refuse each other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 

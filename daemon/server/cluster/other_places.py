@@ -1,7 +1,5 @@
 """Finds out where else the jobs of a node could run, before that node is removed. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

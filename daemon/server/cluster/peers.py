@@ -1,7 +1,5 @@
 """Peers: RPC connections from this server to the others, opened on first use and kept."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager

@@ -5,8 +5,6 @@ which of them have more data, and refuses while there is a better way. Entries t
 this server does not have, are lost. The cluster gets a new id, so that its old servers can never contradict it.
 """
 
-from __future__ import annotations
-
 import logging
 from functools import partial
 

@@ -6,8 +6,6 @@ worker is offered to the current leader. If the worker is busy at that moment, i
 its answer any more.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

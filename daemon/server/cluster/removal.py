@@ -1,7 +1,5 @@
 """Finds the node and the server of a machine, and what stands in the way of its removal. Pure."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple

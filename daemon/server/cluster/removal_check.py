@@ -7,8 +7,6 @@ until its next start, because a majority of the abandoned servers would otherwis
 The same regular check reports a wrong clock (clock_check.py).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

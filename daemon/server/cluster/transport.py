@@ -4,8 +4,6 @@ Theory: a heartbeat must never wait for a job list. So messages have their own p
 (`Wire`), while a snapshot uses an RPC stream, which has flow control.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from typing import Protocol

@@ -5,8 +5,6 @@ what is missing. It is level-triggered: after a refused proposal, a missed chang
 the same need again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from abc import ABC, abstractmethod

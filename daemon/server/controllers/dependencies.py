@@ -5,8 +5,6 @@ them in the state. The controller also pauses and restarts the progress deadline
 deployment when a dependency has timed out.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 

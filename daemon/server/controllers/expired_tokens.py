@@ -1,7 +1,5 @@
 """The controller that deletes expired ACL tokens."""
 
-from __future__ import annotations
-
 from daemon.config.settings import ServerSettings
 from daemon.model.base import NS_PER_S
 from daemon.server.context import ServerContext

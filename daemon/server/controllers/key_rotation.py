@@ -7,8 +7,6 @@ beyond that while an allocation runs that may hold a longer-lived token of it. A
 hour before it signs; one that an operator asks for signs at once.
 """
 
-from __future__ import annotations
-
 import itertools
 import logging
 from collections.abc import Iterator, Sequence

@@ -5,8 +5,6 @@ log entry. A new leader gives every holder a full time from its own start. A loc
 delay: by then its holder has noticed that it lost the servers, and has stopped its work.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The controller of purges: removes a job that was to be purged as soon as its tasks have ended."""
 
-from __future__ import annotations
-
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job
 from daemon.server.controllers.base import Controller

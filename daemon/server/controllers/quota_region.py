@@ -1,7 +1,5 @@
 """Makes quotas enforce this region's limits when the state comes from a region with another name."""
 
-from __future__ import annotations
-
 from daemon.server.controllers.base import Controller
 from daemon.state.commands import QuotaRegionSet
 

@@ -9,8 +9,6 @@ the leader remembers the cluster that it copies from. It follows another one onl
 if an operator agrees.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable

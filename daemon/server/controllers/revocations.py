@@ -5,8 +5,6 @@ that was stolen, and revoked in one region, must not work in another. Each regio
 the last time.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 

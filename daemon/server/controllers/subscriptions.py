@@ -8,8 +8,6 @@ Handlers run synchronously after an entry was applied, so the state's `index` an
 Several tables share a topic, so a handler may be called with no rows or keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from operator import attrgetter, methodcaller
 from typing import Any, NamedTuple, TypeVar

@@ -1,7 +1,5 @@
 """The controller that removes the manifests of uploads which nothing has named for a day."""
 
-from __future__ import annotations
-
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.subscriptions import Subscription, on_topic

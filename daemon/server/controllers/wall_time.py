@@ -6,8 +6,6 @@ moment does not change what people read. While nothing else is written, this con
 at intervals (daemon/server/clock.py).
 """
 
-from __future__ import annotations
-
 import logging
 
 from daemon.model.base import NS_PER_S

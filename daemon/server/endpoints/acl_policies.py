@@ -1,7 +1,5 @@
 """ACL.*: policies and roles, and the question what a caller may do."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import pairwise
 from typing import Any

@@ -1,7 +1,5 @@
 """ACL.*: the bootstrap, tokens, and one-time secrets."""
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Iterable

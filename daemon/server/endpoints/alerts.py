@@ -1,7 +1,5 @@
 """Endpoints of alerts, silences and notifiers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Alloc.*: read and stop allocations."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Reads the audit logs of all servers of the region. Each has only the requests that it has answered itself."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path

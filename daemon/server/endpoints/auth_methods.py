@@ -1,7 +1,5 @@
 """ACL.*: auth methods and binding rules."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

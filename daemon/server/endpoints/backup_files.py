@@ -1,7 +1,5 @@
 """HostVolume.FetchFile: reads one file or folder from a backup. The leader runs restic, so the node may be lost."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import posixpath

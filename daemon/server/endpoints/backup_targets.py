@@ -1,7 +1,5 @@
 """BackupTarget.*: stores, tests and takes over the storage locations of backups."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

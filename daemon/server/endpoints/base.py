@@ -1,7 +1,5 @@
 """The base of endpoints that need no more than the state and the leader's services."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from daemon.server.context import ServerContext

@@ -1,7 +1,5 @@
 """Batch.*, Job.Retry, and the results that nodes send."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """What nodes and other servers ask about uploads. A node gets only what its allocations need."""
 
-from __future__ import annotations
-
 from daemon.api import uploads as api
 from daemon.api.base import Empty
 from daemon.model.errors import InvalidInput, PermissionDenied

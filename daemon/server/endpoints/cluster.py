@@ -1,7 +1,5 @@
 """Server.*, Raft.* and Worker.*: the requests that servers send to each other."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable

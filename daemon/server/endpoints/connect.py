@@ -1,7 +1,5 @@
 """Intention.* and Connect.*: the service mesh, for people and for the nodes' proxies."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from msgspec.structs import replace

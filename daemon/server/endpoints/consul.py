@@ -5,8 +5,6 @@ that have changed. Members and public keys are sent whole, when their digest dif
 The servers decide which variables are public, so that a node's key gives no access to any other.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import logging

@@ -1,7 +1,5 @@
 """CSIVolume.* and CSIPlugin.*: what operators ask of CSI volumes, and what nodes ask and report about them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import cache, partial

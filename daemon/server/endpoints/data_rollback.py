@@ -1,7 +1,5 @@
 """Job.RevertWithData: returns a job to an earlier version, and its volumes to a backup of that, in one switch."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple

@@ -6,8 +6,6 @@ small cluster. A node that has changed its server has not left: its last heartbe
 former server names. If a message from here is lost, the missing heartbeat still counts, only later.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Deployment.*, Job.Deployments and Job.LatestDeployment: read and control deployments."""
 
-from __future__ import annotations
-
 from daemon.api import catalog as api
 from daemon.health.regressions import failing_canaries
 from daemon.model.deployment import Deployment, DeploymentChange, words_of

@@ -1,7 +1,5 @@
 """Server.Diagnose: lets one server examine itself and its connections to the others."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Node.FetchDisk: passes the data of an allocation on to the node of its replacement, and to no other."""
 
-from __future__ import annotations
-
 from daemon.api.access import Caller, Role
 from daemon.api.disks import (
     ALLOC_READ_DISK,

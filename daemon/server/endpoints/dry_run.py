@@ -1,7 +1,5 @@
 """Dry runs: what registering a job would do. The scheduler runs in a worker, nothing is written."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

@@ -1,7 +1,5 @@
 """Env.*: the overrides of a job's environment, which daemon/model/env_overrides.py explains."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Eval.*: read evaluations, with the explanation of what could not be placed."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from msgspec.structs import replace

@@ -4,8 +4,6 @@ Theory: a reader that may read services but no jobs is a proxy. It gets no past 
 does not tell the past either. Wherever a reader of services misses events, it gets SERVICES_CHANGED instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Job.Failures: the failure history of a job."""
 
-from __future__ import annotations
-
 from daemon.api import catalog as api
 from daemon.health.job_health import failures_of
 from daemon.rpc.dispatch import Call, handles

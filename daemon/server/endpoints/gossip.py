@@ -1,7 +1,5 @@
 """Server.Join, Server.ForceLeave and Gossip.Keyring: the gossip between servers, for operators."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 from collections import Counter

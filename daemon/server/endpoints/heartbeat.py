@@ -1,7 +1,5 @@
 """Node.Register and Node.UpdateStatus: registration, heartbeats, and the return of nodes."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ Theory: nobody verifies the name and addresses that a node reports, so its certi
 node could pose as a server to browsers, and collect tokens.
 """
 
-from __future__ import annotations
-
 from daemon.api import catalog as api
 from daemon.api.access import Role
 from daemon.config.settings import CERTIFICATE_TTL_MAX_S

@@ -1,7 +1,5 @@
 """Route.* and Ingress.*, and the query with which ingress nodes follow the routes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

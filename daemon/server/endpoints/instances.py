@@ -1,7 +1,5 @@
 """Alloc.Instances: where a forwarded connection can go, for a caller who may not read the job."""
 
-from __future__ import annotations
-
 import shlex
 
 from daemon.api import catalog as api

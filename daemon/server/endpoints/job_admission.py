@@ -8,8 +8,6 @@ without that feature, for which it would do nothing. Checks of a caller's rights
 Not here: refusing work while the leader is busy (daemon/server/admission.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import cache
 from typing import NamedTuple

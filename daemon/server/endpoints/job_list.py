@@ -5,8 +5,6 @@ jobs there are. Children are in the list only on request. The list entry of a jo
 the entries is most of the cost of a page, and clients read lists again and again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Any

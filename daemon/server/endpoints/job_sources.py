@@ -4,8 +4,6 @@ Theory: they keep the text and its `-var` values, but not what came from other f
 job may have been scaled since. No record could list all such ways. So the text is evaluated, and compared with the job.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Job.*: register, plan, stop, read."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

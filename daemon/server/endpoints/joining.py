@@ -4,8 +4,6 @@ Theory: the stored token decides what a machine gets, never its request. A node 
 enrolled for one pool.
 """
 
-from __future__ import annotations
-
 import hmac
 import re
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Key.*: nodes enrol their keys; operators add, list and revoke keys."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Job.Launches: counts and lists the launches of a job by outcome."""
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter
 from collections.abc import Set

@@ -1,7 +1,5 @@
 """Job.Dispatch and Periodic.Force: launches on demand."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.api import catalog as api

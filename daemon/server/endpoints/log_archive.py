@@ -1,7 +1,5 @@
 """Lists and reads the logs that nodes have kept, and tells nodes which ones were purged."""
 
-from __future__ import annotations
-
 import asyncio
 
 from msgspec.structs import replace

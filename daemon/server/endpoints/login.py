@@ -1,7 +1,5 @@
 """ACL.*: logins, which exchange the proof of an identity provider for an ACL token."""
 
-from __future__ import annotations
-
 import logging
 from collections import Counter
 from collections.abc import AsyncIterator

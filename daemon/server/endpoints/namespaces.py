@@ -1,7 +1,5 @@
 """Namespace.*: create, read and delete namespaces."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Any

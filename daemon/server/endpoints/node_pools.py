@@ -3,8 +3,6 @@
 Not here: the jobs of a pool (job_list.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 from typing import Any

@@ -3,8 +3,6 @@
 Not here: registrations and heartbeats (heartbeat.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Operator.*: settings of the scheduler at run time."""
 
-from __future__ import annotations
-
 from daemon.api import catalog as api
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints

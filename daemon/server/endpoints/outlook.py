@@ -4,8 +4,6 @@ Theory: the scheduler's plan has only the first step of a deployment, because de
 the rest. So the outlook comes from a second dry run, of a job that changes everything at once.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 

@@ -1,7 +1,5 @@
 """Image.* and Node.KeptImages: the servers choose a node, and that node's engine says what a name stands for."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

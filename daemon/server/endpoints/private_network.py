@@ -1,7 +1,5 @@
 """Network.*, and the calls with which nodes follow the private network."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Seals and opens the files of Compose projects; daemon/model/project_files.py explains them."""
 
-from __future__ import annotations
-
 import shlex
 
 import msgspec

@@ -1,7 +1,5 @@
 """Quota.*: quotas and their usage."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Iterable
 from hashlib import sha256

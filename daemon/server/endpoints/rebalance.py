@@ -1,7 +1,5 @@
 """Rebalance.*: plans, and the rebalance that is carried out."""
 
-from __future__ import annotations
-
 import asyncio
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Region.*: the regions, for operators, and the requests that other regions pass on to this one."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.api import catalog as api

@@ -1,7 +1,5 @@
 """The list of the handlers that are about the state. Those about the servers themselves are made in server.py."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

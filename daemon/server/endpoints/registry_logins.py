@@ -1,7 +1,5 @@
 """Registry.* and Node.RegistryCredentials: people store the credentials for registries, and only nodes read them."""
 
-from __future__ import annotations
-
 from daemon.api import catalog as api
 from daemon.model.acl import as_kind
 from daemon.model.registry_login import RegistryLogin, check_credentials, registry_name

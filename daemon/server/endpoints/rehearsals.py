@@ -1,7 +1,5 @@
 """Job.Rehearse, Job.CancelRehearsal and Job.Rehearsals."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Machine.*: the plan and the last steps of `cluster remove`."""
 
-from __future__ import annotations
-
 import hmac
 import logging
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Before a drain or a removal, asks other nodes whether they could start the services that run on only one node."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING

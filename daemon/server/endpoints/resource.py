@@ -4,8 +4,6 @@ Theory: the permission of an operation says who may call it at all. Which object
 so `visible` has no default. Lists are filtered before they are paged.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Sequence
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """Job.Restart: carries out the steps that `daemon/server/controllers/disruptions/restart.py` decides."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Rollout.*: submits, stops and unblocks a job in all its regions, each time with the rights of the caller there."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Route.Logs: collects the latest requests of a host name from the ingress nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable

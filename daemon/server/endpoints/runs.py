@@ -1,7 +1,5 @@
 """Job.RunOnce and Job.WithdrawRun: one-off runs."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.api import catalog as api

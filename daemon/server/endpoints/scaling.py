@@ -1,7 +1,5 @@
 """Job.Scale, Job.ScaleStatus and Scaling.*: the counts of groups, and their scaling policies."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec.structs import replace

@@ -4,8 +4,6 @@ Theory: every context reads only what the caller may list, before anything is co
 note that there are more tell anything about other namespaces.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from heapq import nsmallest

@@ -1,7 +1,5 @@
 """Status.Members, Operator.Raft* and Operator.Autopilot*: the servers of the cluster, for operators."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Service.*: the services and their instances, for people and for programs that look for an address."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 

@@ -5,8 +5,6 @@ pieces (daemon/state/snapshots/incoming.py), and one last entry makes it the sta
 entry, and start again from the new state. So no decision that was made for the old state is written after it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable

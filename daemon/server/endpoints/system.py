@@ -1,7 +1,5 @@
 """Status.*, System.* and Event.*."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from daemon.api import catalog as api

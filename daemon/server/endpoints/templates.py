@@ -5,8 +5,6 @@ one waiting query follows all templates of a node, and a server that lags behind
 a variable only for an allocation that it runs.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
 

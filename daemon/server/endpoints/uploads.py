@@ -1,7 +1,5 @@
 """Upload.*: what clients do with uploads."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.api import uploads as api

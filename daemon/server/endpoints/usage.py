@@ -1,7 +1,5 @@
 """The operations of the usage history. They ask the nodes that have it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Variables.* and Keyring.*: settings and secrets for jobs, their locks, and the keys that encrypt them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable

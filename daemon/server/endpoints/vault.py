@@ -1,7 +1,5 @@
 """Vault.*: the grants that stand for Vault's policies, and the certificates that they allow."""
 
-from __future__ import annotations
-
 from daemon.api import catalog as api
 from daemon.model.errors import NotFound, PermissionDenied
 from daemon.model.vault import (

@@ -1,7 +1,5 @@
 """Job.Revert, Job.Stable and Job.TagVersion: actions on the versions of a job."""
 
-from __future__ import annotations
-
 import shlex
 
 from msgspec.structs import replace

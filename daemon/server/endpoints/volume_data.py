@@ -1,7 +1,5 @@
 """Moves, backups, restores, exports and imports of dynamic host volumes, and what nodes ask for them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Node.BeginVolumeStep and Node.ReportVolumeStep: confirms the steps of volume operations, and stores their results."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec.structs import replace

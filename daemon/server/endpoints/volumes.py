@@ -1,7 +1,5 @@
 """HostVolume.*: what operators ask of dynamic host volumes, and what nodes report about them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection
 from contextlib import suppress

@@ -4,8 +4,6 @@ Theory: the changes of an entry contain whole rows, before and after. A few thou
 would take gigabytes. So the number of rows is limited, too.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from itertools import takewhile

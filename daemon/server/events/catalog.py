@@ -6,8 +6,6 @@ derived from the difference between the rows.
 Not here: the events of Event.Stream, which keep their released form (topics.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, NamedTuple

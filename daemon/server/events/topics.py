@@ -4,8 +4,6 @@ Theory: a busy entry has thousands of rows, and most readers want few of them. S
 that the reader wants it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any
 

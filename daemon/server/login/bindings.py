@@ -1,7 +1,5 @@
 """From verified claims to the policies, roles and name of a token. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from fnmatch import fnmatchcase

@@ -7,8 +7,6 @@ browser's URLs cannot finish the login, and the provider accepts each code only 
 Source: OpenID Connect Core 1.0, section 3.1; RFC 7636.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -5,8 +5,6 @@ and at most every RETRY_S, also if that fails or a token names an unknown key. O
 method are fetched.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

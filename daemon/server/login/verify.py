@@ -3,8 +3,6 @@
 No error repeats a part of the token, or names the values that the auth method expects.
 """
 
-from __future__ import annotations
-
 import math
 import ssl
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 Redirects are not followed: the request may contain the client secret.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -4,8 +4,6 @@ A node keeps one connection to a server and is called over it, so it needs no op
 it has proved the node's secret; that a node only names itself is not enough.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

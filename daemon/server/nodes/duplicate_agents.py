@@ -5,8 +5,6 @@ the old name never comes again. If it does come again with a new write, two agen
 later is refused as long as the other one is active. Agents that do not sign their writes are never refused.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from daemon.model.write import WriteId

@@ -1,7 +1,5 @@
 """Which evaluations follow from changes of nodes and allocations. Pure except for the ids."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 
 from daemon.model.alloc import Allocation

@@ -7,8 +7,6 @@ unknown does not hold its name, and neither does one of a system job, which has 
 that has just started holds nothing.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Callable, Iterator
 

@@ -4,8 +4,6 @@ A node gets all peers, but only the allocations that share a segment with one of
 nodes that run its project, and no node learns the names of other teams' services.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import defaultdict
 from functools import cached_property

@@ -3,8 +3,6 @@
 A node states only addresses. Whose an allocation is, and which segments it has, comes from the job.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.api.private_network import NetworkReportRequest

@@ -5,8 +5,6 @@ it was sent. Its difference to the cluster's time is subtracted from all times i
 all that it knows; what the servers know already must not change the time at which an allocation was modified.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec.structs import replace

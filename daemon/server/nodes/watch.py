@@ -7,8 +7,6 @@ A node that runs short jobs has thousands of terminated allocations until they a
 from a journal. A removal ends the journal, so a node deletes an allocation only because a complete list lacks it.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from daemon.aio.signal import Signal

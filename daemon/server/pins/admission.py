@@ -1,7 +1,5 @@
 """The steps of admission for pins. A submission without pins keeps those that still apply, whatever its client."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Finds the nodes that a submission asks about its images, and what the job's current version says of them. Pure."""
 
-from __future__ import annotations
-
 import numpy as np
 from msgspec.structs import replace
 

@@ -8,8 +8,6 @@ A server that has lost the leader cannot tell how far it lags. Other nodes notic
 The heartbeats of the node in this process are relayed, so its waiting reads are ended, and then relayed too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Iterable

@@ -6,8 +6,6 @@ heartbeat that takes long does not delay the results of the others past theirs. 
 each heartbeat in a call of its own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from dataclasses import dataclass, field

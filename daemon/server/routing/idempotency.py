@@ -1,7 +1,5 @@
 """Rebuilds the first answer to a write, for a copy of the write that comes later."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -4,8 +4,6 @@ Nodes elsewhere connect to another server by themselves. Commands, and the node 
 them, this server passes the request to another server, which answers as if it had received the request directly.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import Any
 

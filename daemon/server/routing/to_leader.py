@@ -11,8 +11,6 @@ copy. A server that has lost the leader tells this to nodes, which then connect 
 node in this process, cannot do that: for them the server asks through another server (server/routing/relay.py).
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable

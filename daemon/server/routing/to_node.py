@@ -4,8 +4,6 @@ The agent's own node is called directly; any other node over the connection that
 connected to another server is reached through the leader, which knows the server of each node.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any, TypeVar
 

@@ -9,8 +9,6 @@ Servers of other regions are known by gossip. It also says which of them are the
 no time after the first requests.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections import Counter
 from collections.abc import Callable

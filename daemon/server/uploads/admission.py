@@ -1,7 +1,5 @@
 """The steps of admission about uploads."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from daemon.model.errors import InvalidInput

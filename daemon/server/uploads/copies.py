@@ -5,8 +5,6 @@ at its end. That is only a shortcut. A server that lacks something fetches it fr
 manifest is written is that a majority has answered `hold`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter

@@ -3,8 +3,6 @@
 Theory: a blob grows in `SPACE/HEX.partial`. It becomes `SPACE/HEX` only when its digest is right and it is synced.
 """
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import os

@@ -4,8 +4,6 @@ Theory: each pass compares the disk with the state. It fetches what is missing, 
 file that was not read for a week. It removes nothing while the state may be out of date.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import ChainMap

@@ -6,8 +6,6 @@ unfinished, and counts towards the limit of its namespace. A manifest that comes
 in memory and follow the monotonic clock, so neither a restart nor a wrong clock shortens one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable
 from dataclasses import dataclass
 

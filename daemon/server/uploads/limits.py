@@ -1,7 +1,5 @@
 """The limits of a namespace's uploads. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Blobs: starts this server's `BlobService` when it is first needed, so that a cluster without uploads pays nothing."""
 
-from __future__ import annotations
-
 import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING

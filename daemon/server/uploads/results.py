@@ -1,7 +1,5 @@
 """The blobs that the results in the state list. It follows single changes, because thousands may arrive. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 

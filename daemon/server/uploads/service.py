@@ -1,7 +1,5 @@
 """BlobService: what clients, nodes and other servers ask of this server's blobs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from pathlib import Path

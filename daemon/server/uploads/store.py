@@ -4,8 +4,6 @@ Theory: whatever changes a blob, or promises to keep it, holds the blob's lock. 
 at its file and its new lease.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Sequence

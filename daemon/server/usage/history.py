@@ -1,7 +1,5 @@
 """Which nodes have a job's history, how their parts merge, and which events a chart marks. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 

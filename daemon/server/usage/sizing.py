@@ -4,8 +4,6 @@ Theory: too little CPU slows a task down, so a percentile is enough. Too little 
 and memory is lowered only when no higher peak can have been missed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import reduce
 from math import ceil

@@ -1,7 +1,5 @@
 """What a `vault` block lets a task read, and warnings about the variables that a job names and cannot read. Pure."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Seals, compares and opens the values of `encrypted_env`; daemon/model/encrypted_env.py explains them."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from daemon.model.enclosure import Enclosure

@@ -5,8 +5,6 @@ cluster key in the servers' key files. So whoever has a backup and no key file c
 open variables; only the leader seals them, before they are proposed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 

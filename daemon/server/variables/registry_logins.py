@@ -1,7 +1,5 @@
 """Seals the passwords for image registries, and opens them for the nodes that pull."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.model.job import Task

@@ -4,8 +4,6 @@ Theory: each ciphertext is bound to its place: that of a variable to its namespa
 id. So nobody who can write to the log's files can put one value in the place of another.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 

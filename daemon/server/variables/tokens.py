@@ -1,7 +1,5 @@
 """Signs and verifies tokens for tasks (JWT, RS256), and lists their keys (JWKS). Pure, but for new keys."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterable, Mapping

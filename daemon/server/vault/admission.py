@@ -5,8 +5,6 @@ to the nodes that have reached it. That constraint also tells a node that the ta
 there is none, they refuse what variables cannot stand for, and warn about what will make a task wait.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Checks the grants that an operator writes, and the certificates that tasks ask for. Pure."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from ipaddress import ip_network

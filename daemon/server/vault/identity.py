@@ -1,7 +1,5 @@
 """The identity with which a task logs in to a real Vault, and its claims. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

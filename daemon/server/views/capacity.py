@@ -1,7 +1,5 @@
 """What is reserved on the nodes: in the whole region, and by each allocation. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

@@ -4,8 +4,6 @@ Theory: each table is counted again only after it has changed. The counting is a
 other work in between.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from functools import cache, partial

@@ -1,7 +1,5 @@
 """Recent events: nodes that come and go, new versions of jobs, ends of deployments, failures. Pure."""
 
-from __future__ import annotations
-
 from collections import deque
 from itertools import islice
 

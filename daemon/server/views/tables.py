@@ -6,8 +6,6 @@ allocations and evaluations, only the newest LOOKED_AT are searched and sorted, 
 a node in the spec narrows them down first, and a search also covers the older ones of the jobs that it names.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import Counter
 from collections.abc import Callable, Generator, Sequence

@@ -6,8 +6,6 @@ still see four frames a second. Watchers of the same thing with the same rights 
 has found since its own last frame, and searches only if there is nothing new.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ Theory: the metrics of the job's latest evaluations contain what the scheduler c
 something that was placed does not run. This module puts both into plain words, the most important line first.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Iterator, Sequence
 

@@ -5,8 +5,6 @@ waiting. A blocked evaluation records the index since which its group waits, and
 placement. The search is bounded, so on a large and busy cluster it may miss a job. It never names a wrong one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 from itertools import islice

@@ -1,7 +1,5 @@
 """The reasons that `job why` gives: deployments, failing checks, lost or quarantined nodes, max_running. Pure."""
 
-from __future__ import annotations
-
 import heapq
 import shlex
 from collections.abc import Iterable, Sequence

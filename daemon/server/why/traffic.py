@@ -1,7 +1,5 @@
 """Adds to `job why` what keeps traffic from running allocations: the problems of routes and of the mesh's proxies."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Explains the instances that are not available although their allocations look well, or are missing quietly. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.api.jobs import GroupWhy

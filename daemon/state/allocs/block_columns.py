@@ -1,7 +1,5 @@
 """Reading and filtering the columns of an AllocBlock. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

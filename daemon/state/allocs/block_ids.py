@@ -5,8 +5,6 @@ returns is checked against its block. A search costs far less for many ids toget
 that a command will need are found in advance.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

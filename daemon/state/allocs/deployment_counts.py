@@ -8,8 +8,6 @@ must become healthy itself, and gets time for that. In a system job, nothing rep
 its node, so it continues to count. Deployments that have ended do not change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 

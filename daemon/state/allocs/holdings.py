@@ -5,8 +5,6 @@ reports. As long as such a row has not ended, it uses what its block says. So on
 rows are read, and each block is returned as columns without them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import chain
 from typing import TYPE_CHECKING

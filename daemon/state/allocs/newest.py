@@ -5,8 +5,6 @@ are in the order of names and ids, which are known from a block's columns withou
 much as it shows, plus one check of each block, however many allocations there are.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import NamedTuple

@@ -5,8 +5,6 @@ nodes changed since the plan was made" is then one comparison of two tuples. A c
 allocation keeps the name that its node had at that time. Codes are never reused, and snapshots contain them.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from daemon.model.alloc import picked

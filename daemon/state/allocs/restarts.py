@@ -5,8 +5,6 @@ from work, and a list of jobs cannot afford to read every allocation. This index
 part of a snapshot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from daemon.model.alloc import Allocation

@@ -6,8 +6,6 @@ creates a separate row. If only the node's reports have changed the allocation, 
 readers.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from msgspec.structs import replace

@@ -7,8 +7,6 @@ takes about 12-16 bytes, and no Python object.
 Not here: deletion of single entries. The caller checks what a slot refers to; `prune` drops the dead ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -5,8 +5,6 @@ are enough of them or at the next lookup, because a few operations on columns co
 hundred. A slot that is found may be dead: the caller checks what it refers to.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import numpy as np

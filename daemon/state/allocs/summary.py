@@ -4,8 +4,6 @@ Theory: the changes are written once, at the end of the entry: one addition per 
 work stay when its allocations are collected. `queued` is what the latest evaluation could not place.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from operator import add
 

@@ -8,8 +8,6 @@ rebuilt from blocks and rows, and are never part of a snapshot.
 Not here: rules about who may change what; they are in daemon/state/apply.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections import Counter
 from collections.abc import Iterable, Iterator

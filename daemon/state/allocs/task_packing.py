@@ -6,8 +6,6 @@ of the usual words: 171 bytes become 42 for a running task, in 5 us. The packed 
 so a new field (always added at the end, with a default) needs no change here.
 """
 
-from __future__ import annotations
-
 import re
 import zlib
 from typing import Any

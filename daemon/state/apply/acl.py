@@ -1,7 +1,5 @@
 """Apply: policies, roles, tokens, auth methods and binding rules. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.acl import Bootstrapped, Sealed, already_bootstrapped

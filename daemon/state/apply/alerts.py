@@ -1,7 +1,5 @@
 """Apply: notifiers, their queues, silences, and the facts that only alerts need. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.alert import (

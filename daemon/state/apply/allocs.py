@@ -7,8 +7,6 @@ Reports of a node that is down or disconnected are dropped: a report that was on
 up must not bring back what has been replaced.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocHealth, DesiredTransition

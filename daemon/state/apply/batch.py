@@ -1,7 +1,5 @@
 """Apply: retries of batch jobs, and the results of their allocations. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.completion import counted_version, did_its_work

@@ -1,7 +1,5 @@
 """Apply: the start of a cluster, its servers, their settings, and changes of the time of day. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.errors import Conflict, InvalidInput

@@ -4,8 +4,6 @@ Theory: the collector lists what may be deleted; apply checks it again, because 
 An id that no longer exists is not an error.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.enums import ClientStatus, JobStatus, NodeStatus

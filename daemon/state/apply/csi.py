@@ -5,8 +5,6 @@ wins. Only allocations that shall go on running count against a placement: it ma
 holds the volume, and its claim then waits (daemon/server/controllers/csi/rules.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from msgspec.structs import replace

@@ -7,8 +7,6 @@ unless it fails on probation, and a promotion is never undone.
 Not here: counters and deadlines that follow from allocations (`deployment_counts`); when to do what (the watcher).
 """
 
-from __future__ import annotations
-
 from math import inf
 
 from msgspec.structs import replace

@@ -5,8 +5,6 @@ So each entry names the index of that state, and is refused if the job has had a
 of the budget itself is not applied here, because it could then never change without a new feature level.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from daemon.model.disruption import Grant, JobDisruptions

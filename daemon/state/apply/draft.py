@@ -4,8 +4,6 @@ Theory: the apply rules decide, and a Draft writes. Some changes follow from eve
 the end of the entry: job summaries, derived job statuses, and the removal of versions that nothing refers to any more.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from typing import Any, TypeVar
 

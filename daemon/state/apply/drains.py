@@ -6,8 +6,6 @@ forced deadline counts from the entry's time, and starts again with every change
 Not here: which allocations move, and when (daemon/server/controllers/drain/rules.py).
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.disruption import awaits_restart

@@ -1,7 +1,5 @@
 """Apply: the overrides that wait for their job. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.encrypted_env import value_key
 from daemon.model.env_overrides import WAITING_JOBS_MAX, WaitingEnv
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound

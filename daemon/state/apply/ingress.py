@@ -1,7 +1,5 @@
 """Apply: ingress nodes, the ACME account, and the certificates of routes. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

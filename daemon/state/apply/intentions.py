@@ -1,7 +1,5 @@
 """Apply: the intentions of the service mesh. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.errors import Conflict, NotFound
 from daemon.model.scopes import DEFAULT
 from daemon.state.apply.draft import Draft, applies

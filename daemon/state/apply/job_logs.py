@@ -1,7 +1,5 @@
 """Remembers which nodes have the logs of allocations that the servers forget. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 

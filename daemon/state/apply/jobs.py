@@ -1,7 +1,5 @@
 """Apply: register, stop and purge jobs. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation

@@ -1,8 +1,6 @@
 """Apply: join tokens. A use is counted in the entry that enrols the key, so simultaneous joins cannot exceed it.
 Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S

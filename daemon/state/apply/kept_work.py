@@ -1,7 +1,5 @@
 """Apply: moves the completed allocations of a batch job to its newest version. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec.structs import replace

@@ -4,8 +4,6 @@ Theory: a revoked key is never forgotten; otherwise it could be enrolled again. 
 an operator must revoke it before the node can get another.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.errors import Conflict, NotFound, PermissionDenied

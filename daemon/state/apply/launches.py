@@ -5,8 +5,6 @@ a launch is allowed is decided here, from the stored state: the parent exists an
 for this time, and no child is active when overlap is prohibited. So two leaders in a row launch only once.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.enums import JobStatus

@@ -4,8 +4,6 @@ Theory: a node's epoch is the log index of the last change of its readiness or s
 a node is removed and comes back. Plans contain epochs, and a placement that was planned for an older epoch is dropped.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.disruption import awaits_restart

@@ -1,7 +1,5 @@
 """Apply: a client's write takes effect once, and never after a later write of the same client. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

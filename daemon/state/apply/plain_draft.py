@@ -3,8 +3,6 @@
 Consumers that need such a row read it again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Any, TypeVar
 

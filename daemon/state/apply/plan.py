@@ -7,8 +7,6 @@ evaluation's own outcome is not stored, so that the evaluation runs again. A dep
 its counters grow with what was really stored. What exceeds the namespace's quota is dropped, too (`QuotaGate`).
 """
 
-from __future__ import annotations
-
 import numpy as np
 from msgspec.structs import replace
 

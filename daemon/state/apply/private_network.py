@@ -3,8 +3,6 @@
 Not here: a node stops being a member when it is removed or its key is revoked (draft.py).
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.errors import Conflict, EncampError, PermissionDenied

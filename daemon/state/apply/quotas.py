@@ -1,7 +1,5 @@
 """Apply: quotas, and the quota of a namespace. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.acl import as_kind
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.quota import QuotaSpec, QuotaUsed, StoredQuota, enforced_in

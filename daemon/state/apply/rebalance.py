@@ -1,7 +1,5 @@
 """Apply: the progress of a rebalance. An allocation has a `to_node` only while its move is in `begun`. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Apply: the credentials for image registries. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.errors import InvalidInput, NotFound

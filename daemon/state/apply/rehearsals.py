@@ -1,7 +1,5 @@
 """Apply: begins rehearsals, and records how they go. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.errors import Conflict, EncampError

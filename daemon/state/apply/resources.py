@@ -1,7 +1,5 @@
 """Apply: the objects of plain resources, which nothing else in the state depends on. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.state.apply.draft import Draft, applies

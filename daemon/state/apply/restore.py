@@ -1,7 +1,5 @@
 """Apply: a backup replaces the state. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands.cluster import RestoreEnd, RestorePart

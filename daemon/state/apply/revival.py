@@ -6,8 +6,6 @@ because the node has not heard of it (`Node.GetClientAllocs` does not answer unt
 made for the loss is refused afterwards (`is_stale`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Apply: this region's part in the rollout of a multiregion job. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.deployment import DeploymentChange

@@ -1,7 +1,5 @@
 """Apply: stops a run without an evaluation, so that it ends in the entry in which its parent ends or leaves. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.enums import EvalStatus, JobStatus

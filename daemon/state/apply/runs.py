@@ -1,7 +1,5 @@
 """Apply: starts and removes runs. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.encrypted_env import EncryptedValue, value_keys

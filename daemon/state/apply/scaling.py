@@ -11,8 +11,6 @@ Autoscaling makes no version: a few decisions would push every release out of th
 would block the next.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.deployment import Deployment

@@ -1,7 +1,5 @@
 """Apply: settings of the scheduler, namespaces, node pools. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S

@@ -1,7 +1,5 @@
 """Apply: records why an allocation stops and until when its instance may be absent, and passes that on. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model import absence

@@ -5,8 +5,6 @@ for routes. The node cannot withdraw them. So the entry that stops or replaces a
 another node, does that.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from daemon.model.alloc import Allocation

@@ -1,7 +1,5 @@
 """Apply: marks on versions of a job: one is stable, or has a tag. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

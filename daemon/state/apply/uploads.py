@@ -4,8 +4,6 @@ Theory: whether an upload is in use is decided here, and so is whether a new job
 and a removal that race, the later one has no effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Apply: variables, their locks, and the root keys that encrypt them. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.errors import Conflict, EncampError, NotFound, Unavailable

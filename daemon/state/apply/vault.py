@@ -1,7 +1,5 @@
 """Apply: the grants that stand for Vault's policies. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.errors import NotFound
 from daemon.model.vault import authority_name
 from daemon.state.apply.draft import Draft, applies

@@ -8,8 +8,6 @@ follow it to another node end. A failure before that entry removes only the copi
 restored in place keeps its record, and its copy is superseded instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace

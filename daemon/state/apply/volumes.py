@@ -6,8 +6,6 @@ replaces, or else an unmet claim on its volume, instead of adding one. So a grou
 allocations at the same time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 

@@ -5,8 +5,6 @@ has a schema version; an entry of a later version is refused, never skipped.
 Pure.
 """
 
-from __future__ import annotations
-
 import functools
 import operator
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Commands about policies, roles, tokens, auth methods and binding rules. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.acl import AclRole, ParsedPolicy, Sealed, SealedToken

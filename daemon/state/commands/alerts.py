@@ -1,7 +1,5 @@
 """Commands about notifiers, their queues, and silences. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.acl import Sealed

@@ -1,7 +1,5 @@
 """Commands about allocations and their services. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.alloc import AllocHealth, DesiredTransition, NetworkStatus

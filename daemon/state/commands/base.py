@@ -6,8 +6,6 @@ are safe: a new command, with its level as `since`; a new field of any struct, w
 and a default that is empty and means "as before" (daemon/model/levels.py).
 """
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.base import Strict

@@ -1,7 +1,5 @@
 """Commands about batch work: retries, and results. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.batch import BATCH_SINCE

@@ -1,7 +1,5 @@
 """Commands about the cluster itself: its id, its servers, what they can read, and its clock. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.autopilot import AutopilotConfig

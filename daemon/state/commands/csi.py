@@ -1,7 +1,5 @@
 """Commands about CSI volumes. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.csi import ControllerCall, CSIAttachment, CSIVolume

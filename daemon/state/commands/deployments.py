@@ -1,7 +1,5 @@
 """Commands about deployments, and about this region's part in the rollout of a multiregion job. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.deployment import DeploymentChange, KeptData

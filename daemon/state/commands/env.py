@@ -1,7 +1,5 @@
 """The command about the overrides of a job that does not exist yet. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.enclosure import ENCRYPTED_ENV_SINCE

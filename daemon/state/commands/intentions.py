@@ -1,7 +1,5 @@
 """Commands about the intentions of the service mesh. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.intention import Intention

@@ -1,7 +1,5 @@
 """Commands about jobs, their versions and their launches. Pure."""
 
-from __future__ import annotations
-
 from typing import Any, ClassVar
 
 from daemon.model.enclosure import ENCRYPTED_ENV_SINCE

@@ -1,7 +1,5 @@
 """Commands about keys of nodes and operators, join tokens and certificate authorities. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.authority import Authority

@@ -1,7 +1,5 @@
 """Commands about nodes. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.enums import Eligibility, NodeStatus

@@ -1,7 +1,5 @@
 """Commands about evaluations and their plans. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.alloc import Allocation, AllocBlock

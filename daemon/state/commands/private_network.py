@@ -1,7 +1,5 @@
 """Commands about the private network. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.private_network import PRIVATE_NETWORK_SINCE, Attachment, NetworkSettings, Peer, Sighting

@@ -1,7 +1,5 @@
 """Commands about quotas. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.quota import QuotaSpec

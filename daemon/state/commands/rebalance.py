@@ -1,7 +1,5 @@
 """Commands about rebalancing. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.evaluation import Evaluation

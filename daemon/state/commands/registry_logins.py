@@ -1,7 +1,5 @@
 """Commands about the credentials for image registries. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.registry_login import LOGINS_SINCE, SealedRegistryLogin

@@ -1,7 +1,5 @@
 """Commands about rehearsals. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.encrypted_env import EncryptedValue

@@ -1,7 +1,5 @@
 """The commands that write and delete the objects of a `Resource`. Pure."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 import msgspec

@@ -1,7 +1,5 @@
 """Commands about namespaces and node pools. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.scheduler_config import SchedulerConfig

@@ -1,7 +1,5 @@
 """Commands about the manifests of uploads. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.upload import UPLOADS_SINCE, Upload

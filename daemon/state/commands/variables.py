@@ -1,7 +1,5 @@
 """Commands about variables. Their items are encrypted before they are proposed. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.variable import RootKey, SealedVariable, VariableLock

@@ -1,7 +1,5 @@
 """Commands about the grants that stand for Vault's policies. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.vault import VaultGrant

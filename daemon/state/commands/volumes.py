@@ -1,7 +1,5 @@
 """Commands about dynamic host volumes. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.backup import BackupRepository

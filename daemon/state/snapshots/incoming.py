@@ -6,8 +6,6 @@ jump ahead (`Tables.shift`), and every table counts as changed. What belongs to 
 servers, its keys and its join tokens (a revoked one never becomes valid again).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec.structs import replace

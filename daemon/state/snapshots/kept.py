@@ -1,7 +1,5 @@
 """What a restore of the state must not take back: the data on nodes, its passwords, and deleted tokens. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 

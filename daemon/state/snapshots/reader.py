@@ -4,8 +4,6 @@ Theory: each piece is checked and read when it arrives, so that a large snapshot
 the indexes of allocations wait for the end. The tables are not used before `finish` has returned.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from types import GenericAlias
 from typing import Any

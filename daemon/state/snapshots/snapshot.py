@@ -8,8 +8,6 @@ bytes, because rows are sorted by key. Indexes are not stored; they are rebuilt.
 Not here: reading (reader.py); where the pieces are stored (daemon/consensus).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import islice
 from struct import Struct

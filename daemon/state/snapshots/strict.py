@@ -7,8 +7,6 @@ one that was written with its default value. An unknown field is refused, unless
 version, and not in use yet (daemon/state/commands/base.py).
 """
 
-from __future__ import annotations
-
 from typing import Any, TypeVar
 
 from daemon.model.base import decode, encode, to_plain

@@ -1,7 +1,5 @@
 """Reads what a snapshot contains, without creating a state: for operators, and to find damage early. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 import msgspec

@@ -3,8 +3,6 @@
 They are the argument of `sockaddr` in a job's templates, and values in the agent's configuration.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Callable, Sequence
 from typing import Any

@@ -3,8 +3,6 @@
 Source: RFC 5280; RFC 6979.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from datetime import datetime, timedelta
 from typing import Any

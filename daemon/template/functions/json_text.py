@@ -1,7 +1,5 @@
 """JSON: read as Go reads it, where every number is a float, and written as Go writes it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from typing import Any

@@ -5,8 +5,6 @@ one render. Its text, or an error that may come from the gap, does not count the
 at once, so that `file (env "X")` works without the variable.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from types import MethodType

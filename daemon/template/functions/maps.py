@@ -1,7 +1,5 @@
 """Functions about maps, and the notes that a template may take while it is rendered."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """Functions about numbers. Whole numbers have 64 bits; with a float, the result is a float."""
 
-from __future__ import annotations
-
 import math
 import re
 from typing import Any

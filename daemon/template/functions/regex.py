@@ -1,7 +1,5 @@
 """Regular expressions as Go has them: the same library, and its way to replace."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import Any

@@ -1,7 +1,5 @@
 """The debugging functions of the library spew, which print values with their Go types."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.template.calls import Functions

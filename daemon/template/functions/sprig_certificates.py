@@ -4,8 +4,6 @@ Theory: the sources generate the keys and remember them. Serial numbers come fro
 deterministic, so a render with the same time gives the same certificate.
 """
 
-from __future__ import annotations
-
 import base64
 from collections import Counter
 from typing import Any

@@ -1,7 +1,5 @@
 """Functions about lists and maps from the library sprig."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The other functions of the library sprig: numbers, defaults, types, JSON, versions and URLs."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable

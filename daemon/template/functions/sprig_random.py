@@ -6,8 +6,6 @@ equal calls before it. Other calls that come and go with the data therefore chan
 Source: FIPS 202; the Master Password algorithm, version 3, for derivePassword.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

@@ -1,7 +1,5 @@
 """Functions about texts from the library sprig. In templates their names begin with `sprig_`."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import hashlib

@@ -1,7 +1,5 @@
 """Functions about dates and durations from the library sprig. The zone "Local" is UTC on every node."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta
 from typing import Any

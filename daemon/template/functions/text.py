@@ -1,7 +1,5 @@
 """Functions about texts and lists of texts."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

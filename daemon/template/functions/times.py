@@ -1,7 +1,5 @@
 """Times in Go's layouts, which show how one certain moment is written: Mon Jan 2 15:04:05 MST 2006."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta, timezone
 from typing import Any

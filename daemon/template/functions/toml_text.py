@@ -1,7 +1,5 @@
 """Writes TOML: plain keys first, then tables, each level indented by two spaces."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

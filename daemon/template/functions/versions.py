@@ -1,7 +1,5 @@
 """Semantic versions, and constraints such as `^1.2.0`, `~1.2`, `>=1.2, <2` and `1.x || 3.x`."""
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """YAML 1.1, in which `yes`, `on` and `y` are true, and 010 is 8."""
 
-from __future__ import annotations
-
 import re
 from itertools import chain
 from typing import Any

@@ -1,7 +1,5 @@
 """`python -m tests.meta.bench [--name c1m] [--scale 0.1] [--out FILE]`."""
 
-from __future__ import annotations
-
 import argparse
 import importlib
 

@@ -1,7 +1,5 @@
 """acl: what tokens, policies and a quota cost."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import statistics

@@ -1,7 +1,5 @@
 """apply: the plan of a folder with 500 unchanged jobs, and a pipeline of 20 steps."""
 
-from __future__ import annotations
-
 import statistics
 import tempfile
 import time

@@ -1,7 +1,5 @@
 """autoscaling: what 1,000 groups with targets cost the leader."""
 
-from __future__ import annotations
-
 import asyncio
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """backlog: what a dispatched job costs in queues of several lengths, and what its node keeps afterwards."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import tempfile

@@ -3,8 +3,6 @@
 Each agent has a network namespace of its own, so nothing can be downloaded. Needs root, runc and uv.
 """
 
-from __future__ import annotations
-
 import compileall
 import os
 import tempfile

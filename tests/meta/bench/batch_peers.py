@@ -1,7 +1,5 @@
 """The inputs of `batch` with xargs and with HyperQueue. Both run one input for each core, without a sandbox."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

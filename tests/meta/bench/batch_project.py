@@ -1,7 +1,5 @@
 """The folder that `batch` runs: a script, its inputs, and a dependency from a local index."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import threading

@@ -4,8 +4,6 @@ Theory: each agent has a network namespace of its own, so several run at once: a
 commands alternate. A part that fails is reported, and the other parts still run.
 """
 
-from __future__ import annotations
-
 import asyncio
 import compileall
 import os

@@ -1,7 +1,5 @@
 """The agents that `beside` compares. They differ only in their program and in a few lines of configuration."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

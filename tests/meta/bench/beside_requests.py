@@ -1,7 +1,5 @@
 """The HTTP requests of `beside`, which are the same for both products."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import statistics

@@ -1,7 +1,5 @@
 """What it adds to a start that the allocation has a network of its own."""
 
-from __future__ import annotations
-
 import statistics
 import tempfile
 import time

@@ -1,7 +1,5 @@
 """c1m: a million placements on 5,000 nodes, from the first Job.Register to the last commit, then reopened from disk."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import Counter

@@ -3,8 +3,6 @@
 `python -m tests.meta.bench.cluster SEAT` (a `Seat` as JSON) serves until it is told to stop (SIGTERM).
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

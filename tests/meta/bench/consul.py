@@ -1,7 +1,5 @@
 """The part of the workload `services` about Consul's API and names."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import sys

@@ -4,8 +4,6 @@ The nodes live in loader processes (fleet_nodes.py). 1% of them share a process,
 their connections at the same moment. What the servers know, and when, comes from their event stream.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import time

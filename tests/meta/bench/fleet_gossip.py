@@ -1,7 +1,5 @@
 """What gossip costs a server of a region with five servers, for the workload `fleet`: real members, real packets."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import time

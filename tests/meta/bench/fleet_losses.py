@@ -1,7 +1,5 @@
 """Follows what the servers know about killed nodes and their work, for the workload `fleet`."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Collection

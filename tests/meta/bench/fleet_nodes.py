@@ -11,8 +11,6 @@ missing: a node says at once that its work runs. All nodes share one ZeroMQ cont
 its own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

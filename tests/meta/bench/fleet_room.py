@@ -1,7 +1,5 @@
 """Whether this machine has room for the workload `fleet`: open files, ports, memory, loopback addresses."""
 
-from __future__ import annotations
-
 import math
 import socket
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Three real servers and the processes with the nodes, for the workload `fleet`. Whatever happens, all of it ends."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

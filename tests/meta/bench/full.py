@@ -6,8 +6,6 @@ the room of all nodes in one piece, the most are placed when the smallest asks c
 cpu, memory and disk is printed.
 """
 
-from __future__ import annotations
-
 import random
 import time
 from dataclasses import dataclass

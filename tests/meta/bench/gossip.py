@@ -3,8 +3,6 @@
 Source: the published table of a discrete-event model of memberlist's rules; both have no push/pull here.
 """
 
-from __future__ import annotations
-
 import resource
 import time
 

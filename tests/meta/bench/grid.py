@@ -7,8 +7,6 @@ evaluation to the next, and so do these: the first evaluation of a fleet is show
 Non-goals: the server around it (broker, plan check, log, network); `c1m` and `small` measure those.
 """
 
-from __future__ import annotations
-
 import time
 
 from daemon.fleet.fleet import Fleet

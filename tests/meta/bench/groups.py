@@ -1,7 +1,5 @@
 """groups: a job file of 10,000 groups, checked, planned and submitted by the commands that people type."""
 
-from __future__ import annotations
-
 import tempfile
 import time
 from pathlib import Path

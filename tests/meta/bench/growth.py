@@ -3,8 +3,6 @@
 The nodes are those of the workload `fleet`, and the allocations those of `list`. Each size gets a new cluster.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import time

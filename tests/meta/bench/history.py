@@ -1,7 +1,5 @@
 """history: what the histories of usage and failures cost, and how long a chart and a list of jobs take."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 import statistics

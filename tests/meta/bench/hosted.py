@@ -1,7 +1,5 @@
 """What it costs a start that the driver runs in a process of its own, as all drivers of third parties do."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import statistics

@@ -1,7 +1,5 @@
 """http: the same requests to encamp and, as root, to the Nomad that `make test-interop` has installed."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

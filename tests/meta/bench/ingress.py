@@ -1,7 +1,5 @@
 """ingress: HTTPS requests a second beside the same Caddy with a static configuration, and the time to a new route."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """leader: the CPU time of a server for the reports of nodes, and for taking over many active deployments."""
 
-from __future__ import annotations
-
 import asyncio
 
 from tests.meta.bench.list import COUNT, make_job, make_nodes, report_running, restart_s

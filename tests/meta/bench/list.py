@@ -3,8 +3,6 @@
 Twice: as they were placed, and after every node has reported its tasks running, which is what a cluster looks like.
 """
 
-from __future__ import annotations
-
 import asyncio
 import statistics
 import time

@@ -1,7 +1,5 @@
 """mesh: the processor time of two proxies with mutual TLS, beside that of two HAProxy processes, in turn."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """node: tasks started a second on one node, against a bare loop; memory of agent and supervisor; log throughput."""
 
-from __future__ import annotations
-
 import subprocess
 import tempfile
 import time

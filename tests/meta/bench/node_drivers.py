@@ -6,8 +6,6 @@ engine, or one that can be started. Also: what a process of its own costs a driv
 its own an allocation.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -4,8 +4,6 @@ Theory: a virtual machine shares its cores with others, and is half as fast whil
 read (it is no stolen time), but this piece of work takes as much longer as everything else.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import subprocess

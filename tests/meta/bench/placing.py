@@ -1,7 +1,5 @@
 """What c1m and small share: start the server, register nodes, submit jobs, wait for the last placement."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -3,8 +3,6 @@
 All in one run, so that the figures can be compared.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 

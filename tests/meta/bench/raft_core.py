@@ -1,7 +1,5 @@
 """How fast the core is: `python -m tests.meta.bench.raft_core`. Prints; asserts nothing about time."""
 
-from __future__ import annotations
-
 import time
 
 from daemon.consensus.port import HardState

@@ -1,7 +1,5 @@
 """rebalance: plans for 10,000 nodes and 300,000 allocations, and small plans against exact solutions."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import time

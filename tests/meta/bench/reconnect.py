@@ -3,8 +3,6 @@
 The nodes are those of the workload `fleet`, with the production code for connections, heartbeats and queries.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from daemon.rpc.timeouts import EXPIRY_S, beat_interval_s

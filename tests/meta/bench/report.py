@@ -1,7 +1,5 @@
 """One shape for every figure, printed for people and written as JSON."""
 
-from __future__ import annotations
-
 import json
 import os
 import platform

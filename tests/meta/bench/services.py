@@ -1,7 +1,5 @@
 """services: 10,000 services on 100 nodes: the leader at rest, all nodes coming back, and 1,000 programs that follow."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator, Iterable

@@ -1,7 +1,5 @@
 """small: many little jobs on 10,000 nodes; evaluations per second and worker."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

@@ -1,7 +1,5 @@
 """soak: an hour of deployments, dispatches and failures on a real server and node, which must stop growing."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import itertools

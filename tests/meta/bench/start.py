@@ -1,7 +1,5 @@
 """start: how long until a development agent is ready, and how long `encamp job status` takes as a process."""
 
-from __future__ import annotations
-
 import statistics
 import tempfile
 import time

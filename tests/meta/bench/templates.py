@@ -1,7 +1,5 @@
 """templates: files of 1,000 tasks after one variable has changed, one render, and what variables cost a server."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 import time

@@ -1,7 +1,5 @@
 """The workload `fleet` says what a machine lacks before it starts anything."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Each of these benchmarks runs at a tiny size and says what it counts. No figure is judged."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """tui: the terminal UI with 10,000 nodes, and what 20 people who watch 100,000 allocations cost the leader."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

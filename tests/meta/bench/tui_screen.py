@@ -1,7 +1,5 @@
 """`python -m tests.meta.bench.tui_screen NODES`: the terminal UI with many nodes, measured from inside."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

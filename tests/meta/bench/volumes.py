@@ -1,7 +1,5 @@
 """Moves of large and small files over 400 Mbit/s, and a first offline backup over 100 Mbit/s. Needs root."""
 
-from __future__ import annotations
-
 import filecmp
 import os
 import shutil

@@ -1,7 +1,5 @@
 """web: how soon each view of the web page shows its content, with 10,000 nodes and 10,000 jobs."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import statistics

@@ -1,7 +1,5 @@
 """Guarantee 3: a node starts a task again after a crash or a power loss, whether or not there is a quorum."""
 
-from __future__ import annotations
-
 from tests.sim.guarantees.observer import MACHINES
 
 #: for the restart delay, a prestart task, and an agent's attempts to reach the servers after a boot.

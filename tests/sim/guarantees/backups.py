@@ -1,7 +1,5 @@
 """Guarantee 4: a successful backup has the application's data, and what ran before it runs after it."""
 
-from __future__ import annotations
-
 from tests.sim.guarantees.observer import MACHINES, NOTICE_S
 from tests.sim.guarantees.timeline import CLUSTER
 

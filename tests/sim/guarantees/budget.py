@@ -1,7 +1,5 @@
 """Guarantee 1: no voluntary stop of an available instance leaves fewer than `count - max_parallel` available."""
 
-from __future__ import annotations
-
 from daemon.model.policies import SECOND
 from tests.sim.guarantees.observer import NOTICE_S
 

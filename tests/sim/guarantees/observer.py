@@ -5,8 +5,6 @@ NOTICE_S, and hold encamp to its deadlines only while the cluster is *calm*: wit
 stays without power disturbs that only when it fails and when it returns.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from tests.sim.guarantees.records import Records

@@ -3,8 +3,6 @@
 An instance that a planned operation stops or adds has until its `healthy_deadline`. Only then does an outage begin.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from math import inf
 

@@ -4,8 +4,6 @@ A process does not know whether it is a canary, and a revert or the autoscaler c
 only tell known failures apart, and never decide whether something is a violation.
 """
 
-from __future__ import annotations
-
 
 class Records:
     """Reads the most advanced state that any server has had."""

@@ -1,7 +1,5 @@
 """Guarantee 2: missing instances are reported, and so is their return; nothing is reported without a cause."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 
 from daemon.model.policies import SECOND

@@ -1,7 +1,5 @@
 """Which operations and faults were in progress, and when."""
 
-from __future__ import annotations
-
 import contextlib
 from collections import Counter
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 Together with the disruption budget, this means that planned work fails no request to a replicated service.
 """
 
-from __future__ import annotations
-
 from tests.sim.guarantees.observer import MACHINES, NOTICE_S
 from tests.sim.guarantees.timeline import CLUSTER
 

@@ -1,7 +1,5 @@
 """Guarantees 4 and 5: a volume has one writer, which finds every acknowledged row, or else the restored ones."""
 
-from __future__ import annotations
-
 import itertools
 from collections import defaultdict
 

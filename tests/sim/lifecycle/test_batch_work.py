@@ -1,7 +1,5 @@
 """Batch work that was cut short is done again, and only what has really been done counts."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

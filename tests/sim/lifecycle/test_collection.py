@@ -1,7 +1,5 @@
 """How long the servers remember what is over."""
 
-from __future__ import annotations
-
 from daemon.model.enums import ClientStatus
 from daemon.model.policies import ReschedulePolicy
 from tests.support.fleetkit import SECOND

@@ -1,7 +1,5 @@
 """Work on nodes that vanish, for a while or for good."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.model.enums import ClientStatus, JobStatus

@@ -1,7 +1,5 @@
 """Rollouts through losses, reboots and reverts."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.model.enums import ClientStatus, DeploymentStatus

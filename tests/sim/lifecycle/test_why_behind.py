@@ -1,7 +1,5 @@
 """`job why` while the newest version has not reached all that runs."""
 
-from __future__ import annotations
-
 from daemon.cli.text import render
 from daemon.cli.views.why import why as lines
 from daemon.config.settings import ServerSettings

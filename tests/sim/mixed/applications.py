@@ -1,7 +1,5 @@
 """The jobs of the mixed plan. They are awkward in ordinary ways, and their deadlines are short."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """The failures of the mixed plan. Each ends by itself, and has the arguments of an operation."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

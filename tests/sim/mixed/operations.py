@@ -1,7 +1,5 @@
 """The planned operations of the mixed plan. Each gets the operator, and the `Draw` with its random parameters."""
 
-from __future__ import annotations
-
 import asyncio
 
 from daemon.api import catalog as api

@@ -1,7 +1,5 @@
 """The user of the mixed plan: the commands that operations consist of."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import uuid

@@ -1,7 +1,5 @@
 """A run of the mixed plan: the applications are installed, the schedule is carried out, and everything must recover."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -5,8 +5,6 @@ ids leaves it as it is. Each action has its own random stream, so adding one lea
 actions of a run concern one application, because faults hide where two features meet.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Runs a scripted story on a simulated cluster of the mixed plan, under the checkers of the first guarantee."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import inspect

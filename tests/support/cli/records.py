@@ -1,7 +1,5 @@
 """Objects for the tests of the command line, with defaults and overrides."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.api.job_list import JobStub

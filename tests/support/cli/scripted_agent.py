@@ -1,7 +1,5 @@
 """A scripted agent: the real listener on loopback, answering from a table that the test fills."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Real servers of the regions east and west, in virtual time, for commands that run in this process."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

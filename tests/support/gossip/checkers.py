@@ -7,8 +7,6 @@ the automaton says. I8 no packet above 1,400 bytes. I9 nothing but DecodeError c
 tests). I10 a member that was killed, and that all buried, is not seen alive again before it is started again.
 """
 
-from __future__ import annotations
-
 from gossip import limits
 from gossip.memory.world import Host, World
 from gossip.model import Address, Event, EventKind, State, Status

@@ -1,7 +1,5 @@
 """Clusters in virtual time for the tests: made warm (everybody knows everybody) or by joining."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Callable, Iterable
 from typing import Any

@@ -1,7 +1,5 @@
 """Detection and dissemination times in virtual time, as the reference's table has them."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Callable

@@ -7,8 +7,6 @@ restart HOST | join A B | force-leave HOST NAME | show HOST. Messages: alive NAM
 dead NAME INC by ACCUSER, leave NAME TIME, join NAME TIME. The trace shows events, notices and outcomes.
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 Run one by hand: `python -m tests.support.gossip.schedule SEED SIZE [FAULTS]`.
 """
 
-from __future__ import annotations
-
 import random
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Members on an asyncio loop in virtual time, connected in memory: hours pass in a moment, and each run is the same."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import selectors

@@ -4,8 +4,6 @@ Log matching is checked by induction: an (index, term) always has the same data 
 "Committed" is what a leader says first; from then on it is a fact about the whole world.
 """
 
-from __future__ import annotations
-
 from zlib import crc32
 
 from daemon.consensus.port import EntryKind, Role

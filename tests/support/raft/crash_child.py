@@ -3,8 +3,6 @@
 `ENCAMP_TEST_KILL=point:n` kills it at the n-th passage of a point of the store or of apply.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

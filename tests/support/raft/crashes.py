@@ -1,7 +1,5 @@
 """Kills a process that writes a log, again and again, and compares the disk with what it acknowledged."""
 
-from __future__ import annotations
-
 import os
 import random
 import signal

@@ -1,7 +1,5 @@
 """Scripts for what chance does not find: each raises Violation (or another error) when its rule is broken."""
 
-from __future__ import annotations
-
 from daemon.consensus.port import Entry, EntryKind, SnapshotMark
 from daemon.consensus.raft.log import RaftLog
 from daemon.consensus.raft.members import ChangeKind, MemberChange

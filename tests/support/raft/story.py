@@ -1,7 +1,5 @@
 """Stories: what happens to a simulated cluster, drawn from its seed; then the faults stop, and it must recover."""
 
-from __future__ import annotations
-
 from daemon.consensus.port import Role
 from daemon.consensus.raft.members import ChangeKind, MemberChange
 from daemon.model.errors import EncampError

@@ -3,8 +3,6 @@
 The checkers of the simulation watch here too. Nothing is delivered, ticked or lost unless the script says so.
 """
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from daemon.consensus.port import HardState, Role, SnapshotMark

@@ -4,8 +4,6 @@ A host does what the shell does: it takes Readys, writes them in order, sends, a
 what was written whole; what was on the way is lost, or not, by chance. No asyncio, no clock, no threads.
 """
 
-from __future__ import annotations
-
 import hashlib
 import heapq
 from collections import deque

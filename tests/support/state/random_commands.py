@@ -1,7 +1,5 @@
 """Random commands that are likely to mean something: drawn from a seed, looking at the state they go to."""
 
-from __future__ import annotations
-
 import random
 import uuid
 

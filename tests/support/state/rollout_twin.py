@@ -1,7 +1,5 @@
 """The part of the slow twin that knows of deployments, stable versions and tags: whole-table scans again."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.alloc import AllocHealth

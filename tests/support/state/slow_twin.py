@@ -4,8 +4,6 @@ It knows nothing of blocks, columns, codes, shards, indexes or counters; each qu
 every row. Rules are written anew from the reference, not shared with daemon/state.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.alloc import AllocHealth, DesiredTransition

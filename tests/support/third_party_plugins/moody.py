@@ -1,7 +1,5 @@
 """A driver of processes whose methods fail while a file with their name is in its directory."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 

@@ -1,7 +1,5 @@
 """A driver that starts processes, as raw_exec does."""
 
-from __future__ import annotations
-
 from plugins.driver import Fingerprint
 from plugins.raw_exec.driver import RawExecDriver
 from plugins.spec import hookimpl

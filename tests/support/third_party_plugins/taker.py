@@ -1,7 +1,5 @@
 """A plugin that brings a driver with the name of a built-in one."""
 
-from __future__ import annotations
-
 from plugins.spec import hookimpl
 from tests.support.third_party_plugins.plain import Plain
 

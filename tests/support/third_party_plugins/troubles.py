@@ -1,7 +1,5 @@
 """Makes a folder of installed plugins, each of which is bad in its own way, as files that pip would have written."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 #: a driver that starts processes; `TROUBLE` is what it does in `start`.

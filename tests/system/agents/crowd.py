@@ -6,8 +6,6 @@ register and beat, as real nodes do (daemon/node/heartbeat.py), in a node pool w
 keep their connection. A line with the seconds that it took is printed each time that all are there.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

@@ -1,8 +1,6 @@
 """A device plugin as a third party would write it. Its devices are the lines of a file: `ID`, or `ID REASON` for a
 device that is unhealthy for this reason."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

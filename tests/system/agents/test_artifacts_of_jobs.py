@@ -1,7 +1,5 @@
 """Artifacts on a real agent: a program from an archive, settings from a repository, and a wrong checksum."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterator

@@ -1,8 +1,6 @@
 """Three servers and twelve nodes on machines of their own: a switch restarts, a machine dies, reboots, is paused,
 or has a wrong clock."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Iterator

@@ -1,8 +1,6 @@
 """Plugins of third parties that are bad in every way that we know of, on one node of a cluster: each harms only its own
 tasks, and people are told which one it was."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import time

@@ -1,7 +1,5 @@
 """On machines of their own, only the servers suffer: no node is given up, and every task keeps its process."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import statistics

@@ -1,7 +1,5 @@
 """Canaries and a rollout that takes itself back, on a real agent, with the job files that a person can run."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Services and checks on a real agent: a bad rollout is taken back, and clients follow a good one without an error."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import re

@@ -1,7 +1,5 @@
 """Real servers and nodes as processes, killed and paused while jobs are submitted, updated and stopped."""
 
-from __future__ import annotations
-
 import os
 import random
 import signal

@@ -1,8 +1,6 @@
 """Job files in the shapes that were written for Consul do their work, with its names and ports, on a machine of the
 test's own."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

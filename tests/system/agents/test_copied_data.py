@@ -1,7 +1,5 @@
 """A machine is cloned with its node's data_dir: the first goes on as the node, the other ends and says what to do."""
 
-from __future__ import annotations
-
 import shutil
 
 from tests.support.agent_fixtures import AgentFactory

@@ -1,7 +1,5 @@
 """Thousands of nodes that lose their server at the same moment, and all come to the leader."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

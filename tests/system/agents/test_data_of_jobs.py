@@ -1,7 +1,5 @@
 """Data that outlives allocations, on a real cluster with keys: disks that migrate, and volumes by their commands."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Devices from a plugin to a task: jobs share what a node has, one after the other."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A node that is out of sight for a while: its work is unknown, runs on, and is taken back."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

@@ -1,7 +1,5 @@
 """A task resolves names without a gap while its agent stops, crashes, hangs and starts."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

@@ -1,7 +1,5 @@
 """A drain over several nodes, on real agents with raw_exec tasks."""
 
-from __future__ import annotations
-
 import re
 
 from tests.support.agent_fixtures import AgentFactory

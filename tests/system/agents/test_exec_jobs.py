@@ -1,7 +1,5 @@
 """exec jobs on a real runtime: isolated, answered, survive agent and supervisor, leave nothing."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

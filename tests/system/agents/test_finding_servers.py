@@ -1,7 +1,5 @@
 """A node that was configured with one server finds the others when that one is gone, also after a restart."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 from contextlib import closing

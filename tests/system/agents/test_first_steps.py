@@ -1,7 +1,5 @@
 """What a new user does first, against real agents."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """Full disks under a real agent: a server refuses writes and serves reads, and a node keeps its tasks running."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

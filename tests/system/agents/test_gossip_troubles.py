@@ -1,7 +1,5 @@
 """What goes wrong between servers that gossip: it is reported by name, and the cluster goes on."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Purges and shutdown delays with real tasks."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.harness import Agent, wait_for

@@ -1,7 +1,5 @@
 """Three servers and three nodes on machines of their own: links cut and lossy, leaders killed, disks full or broken."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

@@ -1,7 +1,5 @@
 """Three real servers and a node get another cluster key, one restart after the other, and always take work."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterator

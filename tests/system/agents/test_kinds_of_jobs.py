@@ -1,7 +1,5 @@
 """Batch, sysbatch and failing jobs, changes of a job, and exit codes that scripts can trust."""
 
-from __future__ import annotations
-
 import re
 
 from tests.support.harness import Agent, wait_for

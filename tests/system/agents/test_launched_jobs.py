@@ -1,7 +1,5 @@
 """Cron across a missed launch, and dispatches under max_running, on a real agent with raw_exec tasks."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from typing import Any

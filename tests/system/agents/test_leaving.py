@@ -1,7 +1,5 @@
 """A node that leaves before its machine shuts down, by the word of its own agent, which has a node's key only."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """`make cluster` when an agent does not start."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 import tempfile

@@ -1,7 +1,5 @@
 """The service mesh with real agents, bridge networks and proxies."""
 
-from __future__ import annotations
-
 import re
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Servers whose machines get other addresses find their cluster again, with the configuration that they have."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """start-first and `operator rebalance` on real agents."""
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections import Counter

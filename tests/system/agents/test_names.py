@@ -1,7 +1,5 @@
 """One name, one process: what takes the place of something that is still ending waits for it, wherever that is."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.agent_fixtures import AgentFactory

@@ -1,7 +1,5 @@
 """A kind of stored object that is added in four files works everywhere."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """`depends_on` on one machine with real tasks: the order in a stop and after a reboot."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A system job that finds its node full ends less important work there, and says so."""
 
-from __future__ import annotations
-
 from tests.support.harness import Agent, wait_for
 from tests.support.jobs import service
 

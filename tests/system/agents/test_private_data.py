@@ -1,7 +1,5 @@
 """Nothing that an agent keeps can be read by other users of its machine."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A machine that ruins its work, on real agents with raw_exec tasks: named, quarantined, avoided, released."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

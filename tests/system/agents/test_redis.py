@@ -1,7 +1,5 @@
 """The redis job of the classic shape on a real engine: answers, restarts, survives the agent, goes."""
 
-from __future__ import annotations
-
 import socket
 from typing import Any
 

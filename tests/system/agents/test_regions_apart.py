@@ -1,7 +1,5 @@
 """Two regions of three servers, each machine on a network of its own: joined, parted, and joined again."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import subprocess

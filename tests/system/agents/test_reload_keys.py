@@ -1,7 +1,5 @@
 """Keys are accepted and refused while a server runs: SIGHUP reads its key file again."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A backup on a bare machine: its variables open there with the old key file, and without it nothing is replaced."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

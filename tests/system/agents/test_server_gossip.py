@@ -1,7 +1,5 @@
 """Servers on real sockets that know one other server only, move, and are declared gone: gossip does the rest."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from pathlib import Path

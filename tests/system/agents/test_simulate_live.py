@@ -1,7 +1,5 @@
 """A lost rack, simulated on real agents: three nodes in three racks, running tasks, and nothing that changes."""
 
-from __future__ import annotations
-
 import json
 import re
 

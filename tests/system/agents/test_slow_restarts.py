@@ -1,7 +1,5 @@
 """Agents that take their time: no task is killed for it."""
 
-from __future__ import annotations
-
 import socket
 import time
 

@@ -1,7 +1,5 @@
 """SIGKILL of agent, supervisor, worker and tasks: the right set of tasks remains, none doubled, none orphaned."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Metrics and the debug bundle of a real agent: readable for Prometheus, and without secrets."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Templates on a real agent: a password from a variable, and a proxy whose configuration follows its services."""
 
-from __future__ import annotations
-
 import json
 import re
 import tarfile

@@ -1,7 +1,5 @@
 """The terminal UI in a real terminal, with keys alone: a failing job is found and mended, and a node is drained."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ A key of the job file that the first release does not know, `quote` of the `logs
 `template` with a variable and `artifact`, show what becomes of jobs that use them.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

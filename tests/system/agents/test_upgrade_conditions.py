@@ -1,7 +1,5 @@
 """A cluster of version 0.5 is upgraded to one whose nodes state conditions, and whose servers record why they stop."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

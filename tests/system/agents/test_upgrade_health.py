@@ -1,7 +1,5 @@
 """Deployments, drains, health and alerts while servers or nodes of version 0.5 remain, which record no conditions."""
 
-from __future__ import annotations
-
 import json
 import sys
 from functools import partial

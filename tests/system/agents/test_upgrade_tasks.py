@@ -1,7 +1,5 @@
 """Tasks of the first release go on under the next agent, and after a restart still write what they wrote before."""
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Real tasks, real agents: what was used can still be read after the work, and the leader, are gone."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

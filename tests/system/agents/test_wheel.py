@@ -1,7 +1,5 @@
 """The wheel, built and installed into a clean environment, runs jobs from there, also with the example plugins."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The log on a disk that is really full."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

@@ -1,7 +1,5 @@
 """The SQLite store on a disk that is really full."""
 
-from __future__ import annotations
-
 import subprocess
 from contextlib import suppress
 

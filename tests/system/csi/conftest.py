@@ -1,7 +1,5 @@
 """Real agents with the strict CSI plugin. Each test ends with the plugin's verdict on the order of the calls."""
 
-from __future__ import annotations
-
 import pytest
 
 from contrib.cluster.local import LocalCluster

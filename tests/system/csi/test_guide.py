@@ -1,7 +1,5 @@
 """docs/manual/csi.md from top to bottom, in docker. The strict plugin stands in for the image of the NFS plugin."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import uuid

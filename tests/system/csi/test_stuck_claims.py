@@ -1,7 +1,5 @@
 """Nine ways in which a claim could get stuck, each against the strict plugin."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.csikit import user_job, volume_file

@@ -1,7 +1,5 @@
 """CSI volumes from their file to their end, with real agents, real mounts and the strict plugin."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.csikit import PASSWORD, Site, user_job, volume_file

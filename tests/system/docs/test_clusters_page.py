@@ -1,7 +1,5 @@
 """The manual's page about clusters, done as it says: its commands against real servers, machines lost in between."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The page about plugins keeps its word: those on it work, installed as a third party would."""
 
-from __future__ import annotations
-
 import pydoc
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """The page about keys keeps its word: its commands and configurations run, on machines with the addresses it names."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

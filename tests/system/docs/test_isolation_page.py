@@ -1,7 +1,5 @@
 """The manual's pages on isolation and containers: an agent understands their configurations."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The pages about kinds of jobs and blocks keep their word: each is shown, and each example runs on a real agent."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

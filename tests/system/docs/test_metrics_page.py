@@ -1,7 +1,5 @@
 """The manual's page about metrics, the alerts and the dashboard speak of metrics that exist."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

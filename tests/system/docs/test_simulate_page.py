@@ -1,7 +1,5 @@
 """The page about simulating keeps its word: its files are read, its commands run, its output is what they print."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path

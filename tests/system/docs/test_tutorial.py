@@ -1,7 +1,5 @@
 """The tutorial is followed from top to bottom on a real agent: its files are saved and edited, and its commands run."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The page about changing a running job keeps its word: its job files and commands run on a real agent."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Members as processes: killed, paused, and behind a firewall that blocks one of their two protocols."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

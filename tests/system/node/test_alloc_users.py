@@ -1,7 +1,5 @@
 """Each allocation of isolated tasks has a user of its own, for as long as its directory is there."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import threading

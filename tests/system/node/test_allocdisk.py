@@ -1,7 +1,5 @@
 """Mounts and owners in the directory of an allocation."""
 
-from __future__ import annotations
-
 import errno
 import pwd
 

@@ -1,7 +1,5 @@
 """The owner of downloaded artifacts."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.model.artifact import Artifact

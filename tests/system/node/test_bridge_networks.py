@@ -1,7 +1,5 @@
 """Networks of allocations: tasks of a real agent, on a machine whose network is the test's own."""
 
-from __future__ import annotations
-
 import re
 import select
 import shlex

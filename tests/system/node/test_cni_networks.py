@@ -1,7 +1,5 @@
 """Networks that CNI plugins make: what they are asked, and real plugins in a network of the test's own."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Tasks on the bridge resolve names through the node's DNS responder."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """A node whose state is on a full disk."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.model.enums import ClientStatus

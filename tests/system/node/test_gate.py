@@ -1,7 +1,5 @@
 """Who may enter the directory of an allocation: its own tasks' users, and nobody else of the machine."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

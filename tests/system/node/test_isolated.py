@@ -1,7 +1,5 @@
 """The node agent with tasks that have a file system of their own: exec through an OCI runtime, docker on an engine."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The mount_options of a volume, as tasks of each driver get them."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

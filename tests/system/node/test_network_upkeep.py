@@ -1,7 +1,5 @@
 """Networks of allocations after crashes, reboots and changes by others, in a network of the test's own."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A task plants links, pipes and devices wherever it can write; the agent neither follows, opens nor waits for them."""
 
-from __future__ import annotations
-
 import os
 import stat
 import threading

@@ -1,7 +1,5 @@
 """Tasks with a file system of their own can read their secrets and tokens, whichever user they run as."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """The node agent with real processes beneath a real supervisor, and killed with SIGKILL."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

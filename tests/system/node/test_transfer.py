@@ -1,7 +1,5 @@
 """Owners of files that move to another node."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

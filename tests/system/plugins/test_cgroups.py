@@ -1,7 +1,5 @@
 """Control groups on this machine's kernel."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

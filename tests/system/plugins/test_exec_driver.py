@@ -1,7 +1,5 @@
 """The exec driver keeps the contract, with a real OCI runtime."""
 
-from __future__ import annotations
-
 import pytest
 
 from plugins.exec_driver.driver import ExecDriver

@@ -1,7 +1,5 @@
 """What the exec driver promises about isolation, with a real runtime: each test can see the other side."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -1,7 +1,5 @@
 """Folders of an agent that is not root."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """The java driver keeps the contract, with a real JVM and a real OCI runtime."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import zipfile

@@ -1,7 +1,5 @@
 """Private directories that belong to another user."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

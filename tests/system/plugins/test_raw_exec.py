@@ -1,7 +1,5 @@
 """Users, OOM scores and cgroups of raw_exec tasks."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

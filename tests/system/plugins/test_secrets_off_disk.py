@@ -1,7 +1,5 @@
 """What may contain secrets of a task, its environment and its arguments, never lies on a disk."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

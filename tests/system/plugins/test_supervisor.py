@@ -1,7 +1,5 @@
 """The supervisor with other users and a full disk."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -5,8 +5,6 @@ forgotten at the end. What a reboot must keep lies in a directory of the test. O
 enables are started.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The files of the service: what `operator install-service` writes, and what systemd says of them."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The manual's page about the service, followed word for word on machines that boot."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """The agent as a service under a real systemd: restarts, crashes, hangs, reloads, and a reboot."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An agent loads the code of a role only when it has that role."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

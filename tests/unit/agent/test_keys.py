@@ -1,7 +1,5 @@
 """What an agent makes of its key file, and the address that it tells others."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """How late the event loop is, and for how long the garbage collector stops it."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import time

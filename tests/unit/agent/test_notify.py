@@ -1,7 +1,5 @@
 """What systemd hears of the agent, on a real datagram socket."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

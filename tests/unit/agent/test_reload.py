@@ -1,7 +1,5 @@
 """What of a new configuration takes effect while the agent runs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

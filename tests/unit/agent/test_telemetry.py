@@ -1,7 +1,5 @@
 """The status line that the agent sends to systemd."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from daemon.agent.metrics.telemetry import Telemetry

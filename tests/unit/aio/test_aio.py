@@ -1,7 +1,5 @@
 """Scopes end what they have started, in order; retries stop; signals are level-triggered."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

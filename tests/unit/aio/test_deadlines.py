@@ -1,7 +1,5 @@
 """Deadlines: as `asyncio.timeout`, by one timer."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """Bursts of work do not stall the loop. The clock moves only when somebody works."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

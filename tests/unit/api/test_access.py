@@ -1,7 +1,5 @@
 """Who may call which operation. The table is written by hand, so that a wrong declaration is noticed."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Fixtures of the command line's tests: a scripted agent, and a way to call `encamp` in this process."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 

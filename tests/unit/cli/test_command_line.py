@@ -1,7 +1,5 @@
 """Parsing, help, errors and exit codes, without an agent."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

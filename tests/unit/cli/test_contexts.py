@@ -1,7 +1,5 @@
 """`encamp context`, and which settings win."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.cli.settings import Settings

@@ -1,7 +1,5 @@
 """Small things that people see every day."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """The manual's commands exist, with their options; its job files are valid; its table of exit codes is complete."""
 
-from __future__ import annotations
-
 import re
 import shlex
 

@@ -1,7 +1,5 @@
 """The reference is complete, true and current, and `encamp explain` finds its entries."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Last lines, prefixed lines, and the way out of a session."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

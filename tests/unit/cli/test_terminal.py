@@ -1,7 +1,5 @@
 """The command line as a process: a real terminal for exec, Ctrl-C, closed pipes, and how long a query takes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

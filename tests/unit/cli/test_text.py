@@ -1,7 +1,5 @@
 """Tables, times and sizes, as tables of cases."""
 
-from __future__ import annotations
-
 from datetime import UTC
 
 import pytest

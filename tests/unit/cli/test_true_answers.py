@@ -1,7 +1,5 @@
 """What commands say about jobs that do not work."""
 
-from __future__ import annotations
-
 import itertools
 import json
 

@@ -1,7 +1,5 @@
 """Files of variables: nothing in them is dropped or changed, and what is printed reads back."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st

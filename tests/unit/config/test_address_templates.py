@@ -1,7 +1,5 @@
 """Address templates in the agent's configuration, on a machine with a public and a private network."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Agent configuration: layers, both dialects and JSON, every reason not to start."""
 
-from __future__ import annotations
-
 import re
 import socket
 from pathlib import Path

@@ -1,7 +1,5 @@
 """How far a follower is behind the log."""
 
-from __future__ import annotations
-
 from daemon.consensus import lag
 from daemon.consensus.lag import Lag
 

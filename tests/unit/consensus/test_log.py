@@ -1,7 +1,5 @@
 """The log as its users see it: proposing, consumers, snapshots, restarts, bad disks."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 

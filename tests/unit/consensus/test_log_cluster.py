@@ -1,7 +1,5 @@
 """Several logs in one process, joined by a transport in memory: what a cluster promises to its users."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 

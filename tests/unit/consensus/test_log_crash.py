@@ -1,7 +1,5 @@
 """Invariant 1 on one server: kill -9 anywhere loses nothing that was acknowledged."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.banks import bank, sample

@@ -1,7 +1,5 @@
 """The contract kit of log stores, run on every implementation."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The consensus's own sockets: only servers of this cluster are heard, also while their keys are rotated."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """What the SQLite store does about damage: cut files, flipped bits, older files, full disks, failing disks."""
 
-from __future__ import annotations
-
 import errno
 import os
 import random

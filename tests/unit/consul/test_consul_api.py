@@ -1,7 +1,5 @@
 """Consul's HTTP API, answered from a copy of the catalog."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from types import SimpleNamespace

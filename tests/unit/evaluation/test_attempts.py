@@ -1,7 +1,5 @@
 """Attempts of one evaluation: a service with a scripted pool in place of processes, and a log that applies at once."""
 
-from __future__ import annotations
-
 import asyncio
 
 import msgspec

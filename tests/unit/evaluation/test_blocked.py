@@ -1,7 +1,5 @@
 """Blocked evaluations: what wakes what."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from hypothesis import given, settings

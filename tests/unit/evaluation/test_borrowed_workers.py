@@ -1,7 +1,5 @@
 """Workers of other servers come and go with their streams."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The broker: scripts of the reference's cases, and a property against a plain list."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

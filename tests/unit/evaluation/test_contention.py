@@ -1,7 +1,5 @@
 """When workers want the same room, they keep apart; and come back when they do not."""
 
-from __future__ import annotations
-
 from daemon.evaluation.contention import LEAST, PLANS, Contention
 from daemon.fleet.fleet import Fleet
 from daemon.model.plan import EvalInput

@@ -1,7 +1,5 @@
 """Questions to the scheduler, of which nothing is written."""
 
-from __future__ import annotations
-
 import asyncio
 
 from daemon.evaluation.messages import Result

@@ -1,7 +1,5 @@
 """The process of an idle worker ends, and the next evaluation gets a new one."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

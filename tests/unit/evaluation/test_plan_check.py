@@ -1,7 +1,5 @@
 """The plan check: what fits is let through, the rest is named."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

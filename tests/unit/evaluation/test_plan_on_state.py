@@ -1,7 +1,5 @@
 """Scheduler, plan check, state and tracker together: random histories, applied as the leader applies them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """Several plans in one message: checked at once they come to what they come to one by one."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

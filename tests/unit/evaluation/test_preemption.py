@@ -1,7 +1,5 @@
 """Preemption as the leader runs it: rounds to see the neighbours, the check, apply, and the losers' evaluations."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any

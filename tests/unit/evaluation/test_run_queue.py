@@ -1,7 +1,5 @@
 """Launched jobs wait for their turn: fair over namespaces and parents, never more than max_running."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

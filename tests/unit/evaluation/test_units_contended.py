@@ -1,7 +1,5 @@
 """Devices and cores that several want: the check of plans, the fleet that follows, and preemption."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from hypothesis import given, settings

@@ -1,7 +1,5 @@
 """What killed servers leave in the directory for temporary files is removed, and nothing else."""
 
-from __future__ import annotations
-
 import os
 import socket
 import tempfile

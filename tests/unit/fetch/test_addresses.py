@@ -1,7 +1,5 @@
 """Which addresses a download may reach. Nothing here opens a connection: names are looked up in a table of the test."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

@@ -1,7 +1,5 @@
 """Archives as real programs write them, and that no damaged one is unpacked as if it were whole."""
 
-from __future__ import annotations
-
 import bz2
 import gzip
 import io

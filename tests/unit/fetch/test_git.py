@@ -1,7 +1,5 @@
 """git over ssh, with a program `ssh` of the test that connects to nothing; and what of a URL stays in a repository."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

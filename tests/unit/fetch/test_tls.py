@@ -1,7 +1,5 @@
 """https: certificates are verified unless the job says otherwise, and the request names the host as in the URL."""
 
-from __future__ import annotations
-
 import datetime
 import io
 import ipaddress

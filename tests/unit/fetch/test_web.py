@@ -1,7 +1,5 @@
 """Content codings, redirects, status codes and lists of checksums."""
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import io

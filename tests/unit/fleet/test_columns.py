@@ -1,7 +1,5 @@
 """Fleet, deltas and tracker: a follower has what the server has; the server what a recount gives."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

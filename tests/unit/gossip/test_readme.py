@@ -1,7 +1,5 @@
 """The README's blocks are run, its picture is the table's, and what it prints is what it says."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """The scenario scripts give the traces that were reviewed (see scenarios.py for how to write them anew)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Whole clusters in virtual time: the invariants under faults, from seeds; the figures; repeatability."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

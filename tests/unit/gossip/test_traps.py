@@ -1,7 +1,5 @@
 """Known mistakes of gossip implementations: this one makes none of them."""
 
-from __future__ import annotations
-
 import ast
 from pathlib import Path
 

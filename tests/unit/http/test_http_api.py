@@ -1,7 +1,5 @@
 """The HTTP API as other programs use it: over a real connection, from a process of its own."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import http.client

@@ -1,7 +1,5 @@
 """What is known to be wrong with an artifact when its job is submitted. All messages are in cases/bad/artifacts.*"""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.jobspec.artifact_source import SourceError, read_source

@@ -1,7 +1,5 @@
 """Every job file of `cases/`: the good ones give their Job, the bad ones their messages."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Cron specs: the next moment, time zones, and Debian's rules at clock changes."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

@@ -1,7 +1,5 @@
 """CSI in job files and in the files of volumes."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

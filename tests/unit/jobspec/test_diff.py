@@ -1,7 +1,5 @@
 """What changed between two jobs, and how it is printed."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

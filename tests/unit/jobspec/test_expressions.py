@@ -1,7 +1,5 @@
 """Expressions and what they give, or say."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

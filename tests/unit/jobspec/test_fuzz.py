@@ -1,7 +1,5 @@
 """Job files cut, glued and salted at random: always a job, or errors with places."""
 
-from __future__ import annotations
-
 import random
 import string
 

@@ -1,7 +1,5 @@
 """A key that another key makes irrelevant causes a warning, and a default never does."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

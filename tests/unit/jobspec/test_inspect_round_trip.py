@@ -1,7 +1,5 @@
 """What `job inspect` prints is read back unchanged, and what Nomad prints can be placed."""
 
-from __future__ import annotations
-
 import itertools
 import json
 

@@ -1,7 +1,5 @@
 """What the limits of a namespace allow a job."""
 
-from __future__ import annotations
-
 from importlib import import_module
 
 import msgspec

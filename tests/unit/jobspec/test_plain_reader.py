@@ -1,7 +1,5 @@
 """The quick reader of plain HCL2 makes the nodes that the grammar makes, or leaves the text to it."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Random jobs printed and read back; random text never crashes a reader."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

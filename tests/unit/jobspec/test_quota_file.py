@@ -1,7 +1,5 @@
 """Quota specifications in their three forms, and their mistakes."""
 
-from __future__ import annotations
-
 import json
 import random
 from contextlib import suppress

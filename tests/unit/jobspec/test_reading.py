@@ -1,7 +1,5 @@
 """How files are read: dialects, variables from outside, limits, the grammar's cache, cheap imports."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

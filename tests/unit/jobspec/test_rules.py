@@ -1,7 +1,5 @@
 """Rules on job structs, as servers apply them; the support table; defaults."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """The same text, saved by editors, shells and spreadsheets of all kinds, means the same."""
 
-from __future__ import annotations
-
 import codecs
 from pathlib import Path
 

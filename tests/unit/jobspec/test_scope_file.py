@@ -1,7 +1,5 @@
 """The files of namespaces and node pools."""
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import suppress

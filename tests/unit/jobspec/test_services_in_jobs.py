@@ -1,7 +1,5 @@
 """Services and checks in job files: what is accepted, what is refused, and what one reads then."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.jobspec.parse import parse_job

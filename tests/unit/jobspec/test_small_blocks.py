@@ -1,7 +1,5 @@
 """The small blocks of real job files: what is kept of them, and what is refused when a job is submitted."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.api.jobs import JobResponse

@@ -1,7 +1,5 @@
 """Errors in a task that stands directly in its job have the same positions as in a group."""
 
-from __future__ import annotations
-
 from daemon.jobspec.parse import parse_job
 
 TASK = """task "t" {

@@ -1,7 +1,5 @@
 """What the reader of a job file says about its templates."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.casekit import said

@@ -1,7 +1,5 @@
 """The `vault` block in job files, and in the agent's configuration."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The node agent against a scripted server, with mock tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 

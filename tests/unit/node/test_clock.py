@@ -1,7 +1,5 @@
 """The clock of a node: wall clocks that are set, also while no agent runs, touch nothing that counts elapsed time."""
 
-from __future__ import annotations
-
 from daemon.model.tasks import TaskEvent, TaskState
 from daemon.node.clock import NodeClock
 from daemon.node.runner.records import AllocRecord, TaskRecord

@@ -1,7 +1,5 @@
 """Who may say what about a node."""
 
-from __future__ import annotations
-
 from daemon.cli.views.nodes import plugin_problems
 from daemon.node import fingerprint
 from daemon.node.fingerprint import joined

@@ -1,7 +1,5 @@
 """The servers end up knowing a node as it is, whatever became of an earlier word of it."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

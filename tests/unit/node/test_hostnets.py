@@ -1,7 +1,5 @@
 """Which addresses of a machine bear the names that its operator gave."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.config.settings import HostNetworkSettings

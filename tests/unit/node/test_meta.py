@@ -1,7 +1,5 @@
 """Dynamic metadata of a node."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.api.node_meta import NodeMetaRequest

@@ -1,7 +1,5 @@
 """How long a change of an allocation waits for its report."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Local state, collection, full disks, reboots, and starts that are broken off."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sqlite3

@@ -1,7 +1,5 @@
 """Blocks to structs: both shapes of a block, weak scalars, all problems at once, interpolation left alone."""
 
-from __future__ import annotations
-
 from typing import Any, ClassVar
 
 import msgspec

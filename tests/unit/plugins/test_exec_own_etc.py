@@ -1,7 +1,5 @@
 """The /etc of an exec task whose job writes files there."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

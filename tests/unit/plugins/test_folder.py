@@ -1,7 +1,5 @@
 """Folders by descriptors: any tree goes, no descriptor stays."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

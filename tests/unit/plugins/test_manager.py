@@ -1,7 +1,5 @@
 """Plugins: found, loaded one by one and all at once; broken ones harm only themselves."""
 
-from __future__ import annotations
-
 import logging
 import pkgutil
 import subprocess

@@ -1,7 +1,5 @@
 """The mock driver keeps the contract, and its script is obeyed."""
 
-from __future__ import annotations
-
 import asyncio
 
 import msgspec

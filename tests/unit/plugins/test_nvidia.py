@@ -4,8 +4,6 @@ The real bindings are used. Only their functions that call the library are repla
 that the bindings do not have cannot be replaced.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import sys

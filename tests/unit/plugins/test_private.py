@@ -1,7 +1,5 @@
 """What the agent makes for itself is for its owner's eyes, also where it was open before."""
 
-from __future__ import annotations
-
 import sqlite3
 from pathlib import Path
 

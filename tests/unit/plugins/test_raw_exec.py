@@ -1,7 +1,5 @@
 """The raw_exec driver keeps the contract, on real processes."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

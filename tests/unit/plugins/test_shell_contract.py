@@ -1,7 +1,5 @@
 """Drivers as third parties write them, with what `encamp` offers, pass the conformance kit."""
 
-from __future__ import annotations
-
 import msgspec
 
 from encamp import Command, ProcessDriver

@@ -1,7 +1,5 @@
 """Two proxies on the loopback interface, with real sockets and real TLS."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Which of two tables counts."""
 
-from __future__ import annotations
-
 from daemon.model.intention import Intention
 from daemon.proxy.members import Members
 from daemon.proxy.table import Table

@@ -1,7 +1,5 @@
 """Whatever bytes a peer sends: they are read or refused, and what is kept for that peer stays bounded."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

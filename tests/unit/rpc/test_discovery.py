@@ -1,7 +1,5 @@
 """Where a node looks for servers, in which order, and when it looks again."""
 
-from __future__ import annotations
-
 import random
 from contextlib import suppress
 

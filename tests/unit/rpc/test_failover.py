@@ -1,7 +1,5 @@
 """How long a client spends on a server that does not serve it."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

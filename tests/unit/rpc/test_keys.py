@@ -1,7 +1,5 @@
 """Key files as text, and what is derived from the cluster key."""
 
-from __future__ import annotations
-
 import random
 import secrets
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Several agents of one user on one machine: who has the well-known name, and what commands say of the others."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack

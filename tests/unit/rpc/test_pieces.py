@@ -1,7 +1,5 @@
 """What a server reads of an upload, with any input: pieces, and the config of an image."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Requests that cannot arrive fail at once, and errors that nobody waits for are not logged."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 

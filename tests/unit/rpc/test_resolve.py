@@ -1,7 +1,5 @@
 """What a configured address stands for."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

@@ -1,7 +1,5 @@
 """Time limits are nested: whoever passes a call on hears of its failure before its own caller gives up."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.rpc import timeouts

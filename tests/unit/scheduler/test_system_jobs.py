@@ -1,7 +1,5 @@
 """System jobs: one allocation on every node that can hold it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

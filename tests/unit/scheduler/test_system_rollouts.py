@@ -1,7 +1,5 @@
 """Rollouts of system jobs: deployments, canaries as a percentage of nodes, promotion, failing."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """Server tests run in virtual time, but for those with the marker `real_time`."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

@@ -1,7 +1,5 @@
 """max_running and admission on a whole server: turns, reasons in words, and "busy" instead of drowning."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.api import catalog as api

@@ -1,7 +1,5 @@
 """Backups of a cluster: saved by any server, restored by all of them at one index, refused whole when they are bad."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from collections.abc import AsyncIterator, Sequence

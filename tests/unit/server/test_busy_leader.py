@@ -1,7 +1,5 @@
 """A follower can apply an entry before a busy leader does. What its nodes then report is not lost."""
 
-from __future__ import annotations
-
 import asyncio
 
 from msgspec.structs import replace

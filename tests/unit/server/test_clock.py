@@ -1,7 +1,5 @@
 """The clock of a server: the cluster's time goes on a second a second; the calendar knows the time of day."""
 
-from __future__ import annotations
-
 from daemon.api.allocs import AllocResponse
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S

@@ -1,7 +1,5 @@
 """The health of a job is the same in the list, in `job status`, in `job why` and in the terminal UI."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

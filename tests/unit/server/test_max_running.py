@@ -1,7 +1,5 @@
 """max_running of launched jobs and of groups, and what a busy leader answers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

@@ -1,7 +1,5 @@
 """The server role as a whole: nodes come and go, work is placed, replaced, blocked, collected."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

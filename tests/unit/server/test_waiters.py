@@ -1,7 +1,5 @@
 """Blocking queries wake for what concerns them, and for nothing else."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any

@@ -3,8 +3,6 @@
 The fleet is `plans/fleet.hcl`. `ENCAMP_REWRITE=1` writes the files anew; the change is then reviewed as a diff.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Fleet files: kinds of machines in, nodes out; every mistake has its place."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.model.errors import InvalidInput

@@ -1,7 +1,5 @@
 """What simulations say: placements, reasons, machines to add, losses; always the same answer."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """Properties: no node is ever over-committed, everything is placed or explained, the same seed answers the same."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

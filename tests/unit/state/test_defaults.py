@@ -4,8 +4,6 @@
 removed; a line that changes means that what is stored somewhere would mean something else: make a new field instead.
 """
 
-from __future__ import annotations
-
 import importlib
 import pkgutil
 from collections.abc import Iterator

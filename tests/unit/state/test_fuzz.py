@@ -1,7 +1,5 @@
 """Damaged entries and snapshots: refused by InvalidInput, and by nothing else."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Tables that are copied on write, sorted runs, strict entries, the view for the scheduler."""
 
-from __future__ import annotations
-
 import msgspec
 import numpy as np
 import pytest

@@ -1,7 +1,5 @@
 """Random histories: against a slow twin, replayed, restored from snapshots, and in other processes."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """What a client wrote takes effect once, and never after what the same client wrote later."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.model.errors import Conflict

@@ -1,7 +1,5 @@
 """What the original engine makes of 545 templates, and what this one makes of them."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Errors of templates say where they are, nothing runs for ever, and no text crashes the engine."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

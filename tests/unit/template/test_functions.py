@@ -1,7 +1,5 @@
 """Functions of templates that no case of the list uses, each with what sprig and Go make of it."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.template.render import Options, read, render

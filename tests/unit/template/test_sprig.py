@@ -1,7 +1,5 @@
 """Arithmetic, dates, random values, certificates and debugging output; look-ups of empty names; env files."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import uuid

@@ -1,7 +1,5 @@
 """Keys that arrive together, as over a slow connection, act as if they were typed one by one."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Live usage, actions with input, variables, namespaces, contexts, the cards of the topology, and logs."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import nullcontext
 

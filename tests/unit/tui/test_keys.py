@@ -1,7 +1,5 @@
 """What keys do in the terminal UI: moving, searching, sorting, asking, changing."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from contextlib import nullcontext

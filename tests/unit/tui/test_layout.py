@@ -1,7 +1,5 @@
 """The reports of commands, laid out for a width."""
 
-from __future__ import annotations
-
 import pytest
 from rich.text import Text
 

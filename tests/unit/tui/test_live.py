@@ -1,7 +1,5 @@
 """The terminal UI against a real server: what it shows is what the server has, and what it does takes effect."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Timers, workers and the view stream may reach a page at any moment, also while its widgets are replaced."""
 
-from __future__ import annotations
-
 import asyncio
 import queue
 import sys

@@ -1,7 +1,5 @@
 """Bursts of random keys and pastes on every page: no crash, no change of order, no danger without a yes."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

@@ -1,7 +1,5 @@
 """Every page of the terminal UI as it looks at two sizes. `ENCAMP_REWRITE=1` writes the screens again."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -7,8 +7,6 @@ never the case on a server.
 Source: meanings from HCL's and Nomad's public manuals.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.jobspec.diagnostics import nearest

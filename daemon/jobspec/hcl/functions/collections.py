@@ -1,7 +1,5 @@
 """Functions for lists, sets and objects. A set is a sorted list without duplicates. Pure."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 

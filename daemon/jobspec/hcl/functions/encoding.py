@@ -1,7 +1,5 @@
 """Encodings, hashes and identifiers. Only `bcrypt` and `uuidv4` return another result with each call."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import csv

@@ -1,8 +1,6 @@
 """Functions for paths and files. Relative paths are searched in the job file's folder, then in the working
 directory."""
 
-from __future__ import annotations
-
 import base64
 import os
 import re

@@ -3,8 +3,6 @@
 Source: HCL's manual of the format function.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """Functions for network addresses. Pure."""
 
-from __future__ import annotations
-
 import ipaddress
 
 from daemon.jobspec.hcl.functions.registry import function

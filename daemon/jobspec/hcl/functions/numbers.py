@@ -1,7 +1,5 @@
 """Functions for numbers. Pure."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The table of functions. The decorator `function` fills it. Pure."""
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Callable
 from typing import Any, TypeVar

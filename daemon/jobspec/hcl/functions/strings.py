@@ -1,7 +1,5 @@
 """Functions for strings. Pure."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Functions for timestamps. They do not read the clock. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """Resolves aliases in the private network, by the same rules as on one machine. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple

@@ -5,8 +5,6 @@ while the servers have forgotten the node, or have been replaced by others. A le
 counts for packets and names only while the map confirms it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from ipaddress import IPv4Address
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """A node's conversation with the servers about the private network: it follows its map, and sends its reports."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

@@ -1,7 +1,5 @@
 """The files of the private network in the node's state directory, and what needs only them and the configuration."""
 
-from __future__ import annotations
-
 import logging
 import shutil
 

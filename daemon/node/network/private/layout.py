@@ -5,8 +5,6 @@ Every line can be repeated, except those that make an interface.
 Source: ip-address(8), ip-route(8), ip-rule(8).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """What the private network needs to know about the node's allocations and addresses. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Protocol
 

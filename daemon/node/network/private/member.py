@@ -3,8 +3,6 @@
 The node creates this object when the network is turned on, or when it finds the files of an earlier agent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import shutil

@@ -6,8 +6,6 @@ addresses in turn. It may then respond at a worse one than before, so one that h
 there again a few times.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from daemon.model.base import Wire

@@ -5,8 +5,6 @@ Only the difference is applied, so the sessions and endpoints of the other peers
 Source: wg(8).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

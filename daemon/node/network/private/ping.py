@@ -5,8 +5,6 @@ The socket lasts only for the round, because it would keep a deleted namespace a
 Source: RFC 792; ip(7).
 """
 
-from __future__ import annotations
-
 import os
 import select
 import socket

@@ -1,7 +1,5 @@
 """The loop that probes the peers, and tries other addresses for those that are silent."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

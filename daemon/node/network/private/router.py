@@ -4,8 +4,6 @@ Theory: every step can be repeated, so the same code builds, changes and repairs
 uplink fail separately: without the tunnel, the allocations of one node still reach each other.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 from collections.abc import Callable, Mapping

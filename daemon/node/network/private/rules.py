@@ -6,8 +6,6 @@ has checked the source of what comes from the tunnel, and the rules check that o
 Source: nft(8).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 

@@ -1,7 +1,5 @@
 """What a member tells others: its part of the node's record, the status of its pairs, and the detours. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 

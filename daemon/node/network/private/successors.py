@@ -6,8 +6,6 @@ refuses connections, so that a client tries its next one at once. Connections to
 machine are reset.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from itertools import islice
 from typing import NamedTuple

@@ -4,8 +4,6 @@ Theory: the interface is made in the node's namespace and then moved. Its UDP so
 packets take the node's routes. wireguard-go outlives the agent, and exits when its interface is deleted.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import socket

@@ -4,8 +4,6 @@
 whole allocation, `alloc_setup.py` and `services.py`, are called by the allocation's runner.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Sets up and tears down what the tasks of an allocation share: directories, migrated data, network, service mesh."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The task hook for the Task API: a socket in the task's secrets directory, on which the agent serves HTTP."""
 
-from __future__ import annotations
-
 import logging
 import os
 import socket

@@ -5,8 +5,6 @@ restart nor a retry after another artifact has failed downloads them again. Down
 installed in the order of the job file, so a later artifact overwrites the files of an earlier one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """The interface of a task hook, and the context through which a hook reaches its task and the node."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Calls the hooks of one task, in the order of `TASK_HOOKS`."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

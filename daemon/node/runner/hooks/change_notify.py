@@ -1,7 +1,5 @@
 """Notifies a running task of changed files, by a signal or a script. Failures become task events."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Task hooks for CSI: one makes a task a plugin, and one waits for the volumes of its group."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import posixpath

@@ -4,8 +4,6 @@ Theory: the values of an allocation never change, so a restart takes them from t
 are gone, and any server may send them again, even one without a leader.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from daemon.aio.retry import backoff_s

@@ -4,8 +4,6 @@ Theory: a token is renewed after half of its TTL, so that the task still has a v
 while. The environment of a running process cannot change; the token's file does.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """The task hook that keeps the copy of a rehearsal from the node's sockets. They work on a read-only mount, too."""
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Iterator

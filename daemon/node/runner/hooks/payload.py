@@ -1,7 +1,5 @@
 """The task hook for `dispatch_payload`."""
 
-from __future__ import annotations
-
 import asyncio
 
 from daemon.model.payload import unpack_payload

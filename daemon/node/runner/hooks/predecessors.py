@@ -4,8 +4,6 @@ Theory: a predecessor on this node that may still run cannot end while its drive
 that wait. So an allocation that is free to run elsewhere fails, and is rescheduled. Any other says why it waits.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

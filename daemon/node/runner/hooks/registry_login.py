@@ -1,7 +1,5 @@
 """The task hook that gets the credentials of `encamp registry login` for a container's image."""
 
-from __future__ import annotations
-
 import asyncio
 
 from daemon.model.errors import EncampError

@@ -1,7 +1,5 @@
 """Task hooks that obtain the devices and dynamic host volumes which the scheduler has allocated."""
 
-from __future__ import annotations
-
 from daemon.node.runner.hooks.base import TaskHook
 from daemon.node.runner.taskconfig import Start
 

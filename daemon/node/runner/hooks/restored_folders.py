@@ -3,8 +3,6 @@
 The driver would create it, and an application starts well on an empty folder.
 """
 
-from __future__ import annotations
-
 import os
 
 from daemon.aio.threads import in_thread

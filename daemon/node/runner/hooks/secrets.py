@@ -1,7 +1,5 @@
 """The task hook for `secret` blocks."""
 
-from __future__ import annotations
-
 from daemon.node.runner.hooks.base import TaskHook
 from daemon.node.runner.taskconfig import Start
 from daemon.node.templates.render import RESTART_PATIENCE_S, NoData, Renderer

@@ -3,8 +3,6 @@
 A project that an earlier version has deployed writes to copies in its allocations. Those are kept, and merged first.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The task hook that refuses to start a task whose services are not valid after expansion."""
 
-from __future__ import annotations
-
 from daemon.node.runner.hooks.base import HookError, TaskHook
 from daemon.node.runner.taskconfig import Start
 from daemon.node.services.expanded import fault_of

@@ -4,8 +4,6 @@ Theory: after each iteration of the runner, `sync` derives the registered servic
 state. A check's result reaches the core only if it changes something.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from functools import partial

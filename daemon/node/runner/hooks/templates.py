@@ -9,8 +9,6 @@ restarts for another reason, it does so with the files that it has.
 Not here: how long a change is delayed (`daemon/node/templates/pacing.py`).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The task hook that gets an uploaded image."""
 
-from __future__ import annotations
-
 from daemon.model.tasks import EventType
 from daemon.node.pins.fetching import load_upload
 from daemon.node.runner.hooks.base import HookError, TaskHook

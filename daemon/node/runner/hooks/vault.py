@@ -3,8 +3,6 @@
 Not here: when the token and the secrets are renewed (`daemon/node/vault/core.py`).
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from daemon.model.errors import EncampError

@@ -1,7 +1,5 @@
 """The task hook for a `workspace`: mounts its folder, environment and output, and stores that output."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from contextlib import suppress

@@ -4,8 +4,6 @@ Theory: both ends report a broken pair, and neither knows whose fault it is. A n
 peers than each of those does, so a node follows the peer that lacks the most. Names break ties, so there is no cycle.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from daemon.model.node import PRIVATE_NETWORK_BLOCKED, Node

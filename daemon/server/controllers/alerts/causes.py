@@ -5,8 +5,6 @@ machine's alert only if that explains every instance that it lacks, so that an i
 has one direct cause at most. These form chains such as route -> job -> node, of which each reader sees a part.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Container, Iterator, Mapping
 from dataclasses import dataclass, field

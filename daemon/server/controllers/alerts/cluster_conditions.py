@@ -1,7 +1,5 @@
 """Derives the alerts about nodes, servers, volumes and tokens, most of them by the rules of `cluster status`. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from datetime import UTC
 from typing import Any

@@ -1,7 +1,5 @@
 """Derives the alerts about jobs, their deployments and their launches. Pure."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator, Mapping

@@ -4,8 +4,6 @@ Theory: it polls, because conditions also begin and end with time alone, and so 
 Without a notifier it is idle, and the alerts are derived when somebody lists them.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress

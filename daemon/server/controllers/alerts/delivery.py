@@ -4,8 +4,6 @@ Theory: each notifier has its own tasks, so a receiver that hangs does not delay
 only after its delivery or rejection. A leader writes a failure to the log when it begins, and not for each retry.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

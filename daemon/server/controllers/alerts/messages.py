@@ -1,7 +1,5 @@
 """The content of a notification. Pure."""
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter
 from collections.abc import Sequence

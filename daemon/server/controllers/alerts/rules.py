@@ -5,8 +5,6 @@ the next message, so a new leader continues where the old one stopped. The timer
 run are stored now and then, so that frequent elections cannot put a message off for ever.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import islice

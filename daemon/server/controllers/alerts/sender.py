@@ -1,7 +1,5 @@
 """Runs the helper process that sends one notification."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

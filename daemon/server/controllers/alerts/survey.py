@@ -1,7 +1,5 @@
 """Asks the agents how they are, once a minute, and keeps the alerts that are too costly to derive in each pass."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import logging

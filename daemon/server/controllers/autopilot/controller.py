@@ -1,7 +1,5 @@
 """The controller of the autopilot: carries out what `rules.py` decides."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Sequence
 

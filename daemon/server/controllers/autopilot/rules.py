@@ -10,8 +10,6 @@ The gossip pool gives advice. A silent server that others still reach is not dea
 One that has left on purpose is removed at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Keeps the loads that nodes report, and proposes the counts that the rules decide. Only those reach the log."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import defaultdict

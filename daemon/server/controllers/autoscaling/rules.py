@@ -8,8 +8,6 @@ and so does a new leader.
 Source: the algorithm of Kubernetes' HorizontalPodAutoscaler.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Sequence

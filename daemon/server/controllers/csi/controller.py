@@ -5,8 +5,6 @@ the assignment, makes the call and reports its result. So a call survives a chan
 holds up only its own volumes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Sequence

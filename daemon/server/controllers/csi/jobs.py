@@ -1,7 +1,5 @@
 """What submitting a job has to do with CSI: the rights that it needs, and what serves its volumes."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.api.rights import Rights

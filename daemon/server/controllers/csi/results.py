@@ -3,8 +3,6 @@
 Each function returns the new records, or None when the volume is removed. A report that is out of date changes nothing.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.api.csi import UnmountReport

@@ -8,8 +8,6 @@ stops its tasks, so a writer's claim stays until they must have stopped themselv
 Not here: what the reports of nodes change (results.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace

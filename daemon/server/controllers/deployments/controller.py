@@ -9,8 +9,6 @@ allocations waits for a moment, because there may be more of them, and comes at 
 that ends the deployment does not wait.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import logging

@@ -5,8 +5,6 @@ to, that is enough. If there is none, nothing would run after the end of the dep
 several have failed in the same way, because what the tasks wait for may still become available.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 

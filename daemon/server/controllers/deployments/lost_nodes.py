@@ -1,7 +1,5 @@
 """A release waits for a lost node that an instance cannot leave: a revert could not start that either. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.deployment import Deployment

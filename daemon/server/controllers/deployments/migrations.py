@@ -1,7 +1,5 @@
 """What its migrations mean for a deployment: it has no deadline while they work, and fails if one is stopped. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec.structs import replace

@@ -7,8 +7,6 @@ and the unchanged groups on which it depends have been ready all along.
 Not here: what follows from a failure (rollback.py).
 """
 
-from __future__ import annotations
-
 import signal
 from collections import Counter
 from functools import cached_property

@@ -4,8 +4,6 @@ Theory: it polls, because few releases are on probation at a time, and their ver
 evaluations. The end of a probation needs no log entry: the deployment has its time.
 """
 
-from __future__ import annotations
-
 import logging
 
 from daemon.model.deployment import Deployment

@@ -4,8 +4,6 @@ Theory: without a probation, `auto_revert` alone decides. A release with one is 
 it reverted if a new image has started on protected data, which the old image may no longer be able to read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from daemon.health.migrations import running_migrations

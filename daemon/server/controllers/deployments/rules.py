@@ -11,8 +11,6 @@ replacement: the deployment continues, unless its replacements fail in the same 
 fails when the rest is done.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field

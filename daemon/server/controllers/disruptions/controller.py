@@ -4,8 +4,6 @@ Theory: such a job's last evaluation has `budget_waits`, so a new leader finds i
 only these jobs, because availability also changes with time alone.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from dataclasses import dataclass

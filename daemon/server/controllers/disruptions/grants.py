@@ -4,8 +4,6 @@ Theory: a grant is committed before the node is told, so that all other operatio
 instance as stopping. While a server cannot read such entries yet, grants stay in this leader's memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from daemon.health.availability import Purpose, governing_version, group_availability, is_outstanding

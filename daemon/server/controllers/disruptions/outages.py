@@ -1,7 +1,5 @@
 """Says beforehand where planned work cannot avoid an outage. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 

@@ -4,8 +4,6 @@ Theory: failed allocations that lack a replacement get one now, whatever their r
 they come first, and all at once.
 """
 
-from __future__ import annotations
-
 import base64
 import shlex
 from collections import defaultdict

@@ -4,8 +4,6 @@ Theory: a waiting operation asks again and again, and is noted each time. So a w
 proceeds or is given up, and a new leader knows all waits after a moment.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ has passed, and at least every INTERVAL_S while any node drains. The marks of a 
 ends drains. So if a leader dies in between, the drain continues, and the next leader finishes it.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable
 

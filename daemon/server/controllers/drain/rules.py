@@ -18,8 +18,6 @@ marked allocation, with the stop and the placement in one plan.
 Not here: when to check (drain/controller.py); what follows for a group (daemon.scheduler.reconcile.reconciler).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """The controller of garbage collection: deletes what `rules.py` finds."""
 
-from __future__ import annotations
-
 import asyncio
 
 from daemon.server.context import ServerContext

@@ -6,8 +6,6 @@ deployment is deleted when it and its allocations have ended; a node, when it is
 writes are split, so that no log entry becomes too large.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Generator, Iterator, Set
 

@@ -1,7 +1,5 @@
 """The controller of heartbeats: marks silent nodes as down or disconnected, and detects duplicate agents."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

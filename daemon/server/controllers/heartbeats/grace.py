@@ -5,8 +5,6 @@ majority returns, the node may be waiting at one of the others. A new leader tha
 replace the work of a healthy node. Every server keeps this record, because leadership may change again meanwhile.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 

@@ -8,8 +8,6 @@ In a very large cluster, nodes send heartbeats less often. The table adds the ex
 counts is the interval that the node was told. A node whose connection has ended loses the extra time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from itertools import takewhile
 

@@ -8,8 +8,6 @@ all its unknown allocations. Only then can it get new work.
 A node whose agent has announced a restart stays ready while it is silent, until the time for the restart is over.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from daemon.model.alloc import Allocation

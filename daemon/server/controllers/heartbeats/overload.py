@@ -5,8 +5,6 @@ too. So no node is marked while the queue is occupied. If that lasts, nodes and 
 need time to make new ones. Their silence still counts meanwhile: planned work must not rely on a node that may be dead.
 """
 
-from __future__ import annotations
-
 import math
 
 from daemon.rpc.timeouts import FAILOVER_MAX_S

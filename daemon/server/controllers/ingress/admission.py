@@ -1,7 +1,5 @@
 """The steps of admission for jobs with routes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from daemon.api.jobs import JobRequest

@@ -7,8 +7,6 @@ Traffic follows the instances. An edited route is retained while allocations of 
 has an instance, the old ones serve it. `daemon/model/route_changes.py` says which routes belong together.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import defaultdict
 from collections.abc import Iterable, Iterator

@@ -5,8 +5,6 @@ limits of the authority. A certificate that no route uses stays until it expires
 of a variable's certificate is also removed when the variable is purged.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -1,7 +1,5 @@
 """The controller that stores which routes are failing, for the health of their jobs."""
 
-from __future__ import annotations
-
 import logging
 from collections import defaultdict
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ response. The nodes report only fresh evidence, so a failure ends when none of t
 are written to the log, so that every server knows of it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from daemon.model.addresses import host_port

@@ -4,8 +4,6 @@ Theory: an open port does not show that a program serves, and a check on its own
 can reach it. The list is independent of the routes in use, because a new instance may not be part of one yet.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

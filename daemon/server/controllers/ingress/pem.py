@@ -3,8 +3,6 @@
 This module loads `cryptography.x509`, so import it where it is used.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import NamedTuple
 

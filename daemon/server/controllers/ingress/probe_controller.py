@@ -1,7 +1,5 @@
 """The controller that records which new instances have had their first probe, so that their nodes learn of it."""
 
-from __future__ import annotations
-
 import logging
 
 from daemon.server.context import ServerContext

@@ -3,8 +3,6 @@
 Theory: nothing is stored, so a new leader asks again. The authority can only bring a renewal forward.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ Theory: nothing here is stored. Versions are hashes of the content, so a new lea
 allocations costs only the work for its job.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 from base64 import b64encode

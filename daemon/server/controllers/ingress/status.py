@@ -1,7 +1,5 @@
 """Says whether routes and ingress nodes work, and why not. Pure."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple

@@ -5,8 +5,6 @@ of day, and reads the clock at least every INTERVAL_S, so that it follows a cloc
 forward, jobs are simply due earlier. If it was set back, jobs that were planned by the old time are planned again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import logging

@@ -4,8 +4,6 @@ Theory: a node ends a run whose client has vanished. What remains for the server
 has ended, and a run that no node has got, because its client was gone before it could withdraw it.
 """
 
-from __future__ import annotations
-
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobStatus
 from daemon.model.job import Job

@@ -1,7 +1,5 @@
 """One-off runs: checks a request against its job, and creates the run. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.api.runs import RunOnceRequest

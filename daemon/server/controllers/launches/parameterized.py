@@ -1,7 +1,5 @@
 """Dispatch: checks a request against its parameterized job, and creates the child job. Pure."""
 
-from __future__ import annotations
-
 import re
 
 import msgspec

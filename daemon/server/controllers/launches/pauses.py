@@ -4,8 +4,6 @@ Theory: for a colocated job, its node does that. These jobs have their runs on a
 operation that is ready to pause holds back new runs, and waits for those that are at work.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from daemon.health.conditions import condition_of, is_paused

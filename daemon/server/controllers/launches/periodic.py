@@ -7,8 +7,6 @@ each of them. When the clock is set back, `replanned` gives the new time. A laun
 time, because its child exists already.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import msgspec

@@ -4,8 +4,6 @@ Theory: a run keeps what its program needs: image, environment, secrets, network
 make it an instance of the service: registrations, names, fixed ports and addresses, and every kind of repetition.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import Any
 

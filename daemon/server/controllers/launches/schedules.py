@@ -1,7 +1,5 @@
 """The controller of schedules: starts the runs of groups, by the rules that `periodic.py` has for jobs."""
 
-from __future__ import annotations
-
 import logging
 
 from msgspec.structs import replace

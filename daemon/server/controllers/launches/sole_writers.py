@@ -3,8 +3,6 @@
 A second copy of such a program on the same files could destroy them, so a one-off run gets them only on request.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections import Counter
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The controller that evaluates a run without a node again when its colocated job has moved."""
 
-from __future__ import annotations
-
 from daemon.model.enums import EvalStatus, JobStatus, Trigger
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job

@@ -5,8 +5,6 @@ releases them when they are due, and writes the evaluations of their jobs into t
 not held any more. Without held nodes there is nothing to do.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from dataclasses import replace

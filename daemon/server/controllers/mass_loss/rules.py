@@ -13,8 +13,6 @@ Not here: marking nodes as lost (heartbeats/controller.py); the releases, and wh
 (mass_loss/controller.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The steps of admission for multiregion jobs."""
 
-from __future__ import annotations
-
 from daemon.api.jobs import JobRequest
 from daemon.model.job import Job
 from daemon.model.rollout import for_all_regions, for_region

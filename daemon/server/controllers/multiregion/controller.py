@@ -1,7 +1,5 @@
 """The controller of multiregion jobs: polls the other regions while a rollout is open, and advances this one's part."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import suppress

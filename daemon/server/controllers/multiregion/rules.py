@@ -1,7 +1,5 @@
 """Decides the next phase of this region's part in a rollout. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

@@ -6,8 +6,6 @@ failures that the state still contains. The controller checks the nodes after a 
 and every INTERVAL_S.
 """
 
-from __future__ import annotations
-
 import logging
 
 from daemon.model.alloc import Allocation

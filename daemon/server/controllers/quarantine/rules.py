@@ -9,8 +9,6 @@ has no effect says why.
 Not here: scores (scores.py); when to check, and the log (controller.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from itertools import chain

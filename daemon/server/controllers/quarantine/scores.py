@@ -12,8 +12,6 @@ Not here: what follows for a node (quarantine/rules.py); storing scores: a new l
 failures.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """The controller of rebalancing: plans in a thread, and applies what `rules.py` decides."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Collection, Sequence

@@ -6,8 +6,6 @@ that no longer suits the cluster is skipped. An unhealthy replacement fails the 
 break the next one, too.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import Enum
 

@@ -4,8 +4,6 @@ Theory: one log entry stores a rehearsal together with its copy, and the rehears
 gone. So neither a dead command nor a new leader can leave anything behind.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable

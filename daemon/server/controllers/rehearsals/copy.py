@@ -5,8 +5,6 @@ loses whatever would make it known outside, and whatever would repeat it. Its no
 `Job.rehearsal`; the internal segments are a second wall.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import PurePosixPath
 from typing import Any

@@ -7,8 +7,6 @@ Not here: the volumes that cannot be copied (plan.py), and sockets in read-only 
 (daemon/node/runner/hooks/no_sockets.py).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Plans a rehearsal: which volumes are copied, from which backups, and on which node. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from fnmatch import fnmatchcase
 from pathlib import PurePosixPath

@@ -1,7 +1,5 @@
 """Judges how far a rehearsal has got. Pure: each function returns the rehearsal as it should be stored now."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from msgspec.structs import replace

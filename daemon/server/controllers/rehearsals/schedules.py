@@ -1,7 +1,5 @@
 """Decides when a job is rehearsed by the `rehearse` of its volumes. Pure."""
 
-from __future__ import annotations
-
 from daemon.jobspec.cron import next_launch_ns
 from daemon.model.policies import PeriodicConfig
 from daemon.model.rehearsal import JobRehearsals

@@ -1,7 +1,5 @@
 """The steps of admission for jobs with volumes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from daemon.api.rights import needed

@@ -1,7 +1,5 @@
 """The controller of volume operations: begins scheduled backups and the moves of drains, and ends what is stuck."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Sequence
 

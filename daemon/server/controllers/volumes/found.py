@@ -4,8 +4,6 @@ Theory: a node's word never gives it another node's volume, or a password. What 
 id. A volume follows its data only when the node that had it says where the data went.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.jobspec.rules.volumes import VOLUME_ID, check_volume

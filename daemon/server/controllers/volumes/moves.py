@@ -1,7 +1,5 @@
 """Plans moves and restores: which volumes go together, and which node can take them with their jobs. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager

@@ -1,7 +1,5 @@
 """Decides what a node does with restic: its tags, its retention, and which snapshots it restores. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from datetime import UTC

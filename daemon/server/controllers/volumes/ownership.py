@@ -4,8 +4,6 @@ Theory: only a record proves that a job has created a volume: the volume's `moun
 makes from the job's id. Both outlast the job, so an interrupted purge can be repeated.
 """
 
-from __future__ import annotations
-
 from daemon.api.volumes import JobVolume
 from daemon.model.job import Job
 from daemon.model.seeds import SEEDED_SUFFIX

@@ -1,7 +1,5 @@
 """Decides about dynamic host volumes: which node gets a new one, and what may change in an old one. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import PurePosixPath

@@ -1,7 +1,5 @@
 """What the allocations that follow a volume to another node need there, besides room. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from daemon.api.volume_data import ArrivingTask

@@ -1,7 +1,5 @@
 """The repositories of backups: creates their passwords, and hands out what restic needs to open them."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 

@@ -1,7 +1,5 @@
 """When backups are due, which steps they have, and which operations must wait or cannot continue. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple

@@ -6,8 +6,6 @@ when a password or a root key is new, after the first backup of a volume, and af
 job, because a recovery needs those, and the version that can read the data.
 """
 
-from __future__ import annotations
-
 import logging
 import tempfile
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ state follows one of the blobs, so a kept state finds what its manifests list. A
 the restored state lists blobs that no server has, and it has the password with which the leader fetches them.
 """
 
-from __future__ import annotations
-
 import logging
 import shutil
 from collections.abc import Sequence

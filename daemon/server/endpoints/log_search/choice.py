@@ -1,7 +1,5 @@
 """Chooses the logs that a search reads."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ Theory: the newest lines are searched backwards, so a search that meets a limit 
 until the period's end, and says from when. A search for all lines goes forwards, as fast as its caller reads.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections.abc import Iterable

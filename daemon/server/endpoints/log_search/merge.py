@@ -5,8 +5,6 @@ whose next time comes first gives its line, or is asked for a page. So every log
 given, and few of the logs that ended before the newest lines are asked at all.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections import deque

@@ -1,7 +1,5 @@
 """A page of a log whose node cannot search yet: the node sends a part of the log, and this server searches that."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from contextlib import suppress

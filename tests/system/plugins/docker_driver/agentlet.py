@@ -4,8 +4,6 @@
 handle as JSON, and stays.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from pathlib import Path

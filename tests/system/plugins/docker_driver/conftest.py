@@ -1,7 +1,5 @@
 """Fixtures of the docker driver's tests: a driver on a real engine, and tasks to start."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Binds of places that tasks may change: the container gets what was looked at, whatever stands there by then."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 from pathlib import Path

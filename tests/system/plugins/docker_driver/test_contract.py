@@ -1,7 +1,5 @@
 """The driver conformance kit against the docker driver on a real engine."""
 
-from __future__ import annotations
-
 from typing import Any, ClassVar
 
 import pytest

@@ -1,7 +1,5 @@
 """The engine goes away and comes back: nothing is given up, and the container's state decides."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import uuid

@@ -1,7 +1,5 @@
 """The docker driver's settings on a real engine: network and ports, mounts, limits, commands, clean-up."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

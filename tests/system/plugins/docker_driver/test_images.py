@@ -1,7 +1,5 @@
 """Images from a real registry with a password: pull, local tags, credentials, coalescing, clean-up."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

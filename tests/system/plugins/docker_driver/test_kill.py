@@ -1,7 +1,5 @@
 """SIGKILL of the process that runs the driver: one container, taken over, and no output lost."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The docker driver against a real engine: start, end, stop, signals, take-over, what is left behind."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import itertools

@@ -1,7 +1,5 @@
 """The driver conformance kit against the podman driver on a real podman."""
 
-from __future__ import annotations
-
 from typing import Any, ClassVar
 
 import pytest

@@ -1,7 +1,5 @@
 """What the podman driver adds to the docker driver, on a real podman."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

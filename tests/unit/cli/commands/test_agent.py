@@ -1,7 +1,5 @@
 """Flags and files of `encamp agent` become the configuration that the agent is started with."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from pathlib import Path

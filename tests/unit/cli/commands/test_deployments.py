@@ -1,7 +1,5 @@
 """Commands about rollouts and versions against a scripted agent on the real wire."""
 
-from __future__ import annotations
-
 import itertools
 import json
 from typing import Any

@@ -1,7 +1,5 @@
 """`encamp help`: pages of the manual wherever encamp is installed, and the help of commands."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """`job logs -f` with more logs than streams, and with a node that cannot be reached."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections import Counter

@@ -1,7 +1,5 @@
 """Commands about jobs against a scripted agent on the real wire."""
 
-from __future__ import annotations
-
 import itertools
 import json
 from pathlib import Path

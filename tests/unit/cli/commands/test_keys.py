@@ -1,7 +1,5 @@
 """`operator keygen` and `operator keys`."""
 
-from __future__ import annotations
-
 import json
 import time
 from pathlib import Path

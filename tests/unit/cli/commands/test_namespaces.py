@@ -1,7 +1,5 @@
 """The commands for namespaces, node pools, their keys, and the metadata of nodes."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

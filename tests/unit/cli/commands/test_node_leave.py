@@ -1,7 +1,5 @@
 """`encamp node leave`, against a scripted agent."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Commands about allocations, nodes, evaluations and the system against a scripted agent."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

@@ -1,7 +1,5 @@
 """Commands about quotas: what they send and what they print."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

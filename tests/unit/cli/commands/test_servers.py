@@ -1,7 +1,5 @@
 """Commands about the servers themselves, against a scripted agent."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

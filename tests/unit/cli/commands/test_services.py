@@ -1,7 +1,5 @@
 """Commands about services and checks against a scripted agent."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

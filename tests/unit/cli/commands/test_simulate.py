@@ -1,7 +1,5 @@
 """`encamp simulate`: output for people and programs, exit codes, errors with their places."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

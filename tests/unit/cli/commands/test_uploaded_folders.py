@@ -1,7 +1,5 @@
 """Folders as artifacts, and `encamp image list|delete`, with real servers."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

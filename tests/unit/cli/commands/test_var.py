@@ -1,7 +1,5 @@
 """Commands about variables: what they send, what they print, and how they end."""
 
-from __future__ import annotations
-
 import io
 import json
 import sys

@@ -1,7 +1,5 @@
 """`encamp var import -consul`. tests/interop has the import from a real Vault."""
 
-from __future__ import annotations
-
 import base64
 import json
 from contextlib import suppress

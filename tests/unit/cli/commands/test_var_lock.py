@@ -1,7 +1,5 @@
 """`var lock` as a real process: whatever ends it, no process of its command outlives the lock."""
 
-from __future__ import annotations
-
 import os
 import pty
 import signal

@@ -1,7 +1,5 @@
 """What a deployment means for who follows its job."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What `node drain` says while it follows."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

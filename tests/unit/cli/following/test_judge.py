@@ -1,7 +1,5 @@
 """When a job is healthy, complete or stopped: scripts of what is seen, and the verdict."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

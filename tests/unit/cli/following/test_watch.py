@@ -1,7 +1,5 @@
 """Lines about allocations and evaluations."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import msgspec

@@ -1,7 +1,5 @@
 """What is shown: golden lines, and that they fit eighty columns."""
 
-from __future__ import annotations
-
 from datetime import UTC
 
 import pytest

@@ -1,7 +1,5 @@
 """The core by scripts: what each of its rules does, one at a time."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.consensus.port import Entry, EntryKind, HardState, Role, SnapshotMark

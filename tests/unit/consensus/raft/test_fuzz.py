@@ -1,7 +1,5 @@
 """Whatever comes in: the decoder raises PeerFault or reads a message; the core takes it or raises PeerFault."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from hypothesis import HealthCheck, given, settings

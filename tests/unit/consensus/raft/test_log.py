@@ -1,7 +1,5 @@
 """The log in memory against a disk that lags behind: what counts as durable is on it, whichever write comes last."""
 
-from __future__ import annotations
-
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 

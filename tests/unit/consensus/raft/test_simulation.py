@@ -1,7 +1,5 @@
 """Clusters of cores in virtual time: the paper's properties under faults, and that a seed replays exactly."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What the core gives to the disk is what log stores take: Readys written to a store give the same log back."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

@@ -1,7 +1,5 @@
 """Known mistakes of consensus implementations: the core makes none of them."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """Two members of one name, in groups that start apart and then merge: both are reported, and one of them stays."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from typing import Any

@@ -1,7 +1,5 @@
 """Properties: the order of facts does not matter; queues, rings and timeouts keep their bounds for any input."""
 
-from __future__ import annotations
-
 import random
 
 from hypothesis import given, settings

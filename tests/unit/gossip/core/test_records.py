@@ -1,7 +1,5 @@
 """What a member knows about the others: their ids, what an event changed, times, look-ups, and who is admitted."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

@@ -1,7 +1,5 @@
 """What a program may ask of its member: what is refused, with what reason, and that nothing has changed then."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

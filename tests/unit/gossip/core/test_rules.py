@@ -1,7 +1,5 @@
 """Tables with worked figures: merge rules, suspicion, awareness, the broadcast queue, intervals, clocks."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

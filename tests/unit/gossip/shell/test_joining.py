@@ -1,7 +1,5 @@
 """Members find each other through configured addresses, however apart they started, and know who is missing and why."""
 
-from __future__ import annotations
-
 import logging
 import socket
 from typing import Any

@@ -1,7 +1,5 @@
 """The life of one member in a program: calls that are cut short end with an error, and nothing stays behind."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import socket

@@ -1,7 +1,5 @@
 """The log tells a lasting condition once, and every change."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

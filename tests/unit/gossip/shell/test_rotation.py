@@ -1,7 +1,5 @@
 """Keys rotate at the first try although packets are lost, and steps at the same time do not disturb each other."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

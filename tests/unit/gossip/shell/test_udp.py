@@ -1,7 +1,5 @@
 """Real sockets: twenty members on loopback addresses, rotation, hostile bytes."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import random

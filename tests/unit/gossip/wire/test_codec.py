@@ -1,7 +1,5 @@
 """Bytes: round trips, envelopes, keys, frames, and hostile input of every kind."""
 
-from __future__ import annotations
-
 import os
 import random
 import struct

@@ -1,7 +1,5 @@
 """What has a checksum or is a commit is downloaded once for a node."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

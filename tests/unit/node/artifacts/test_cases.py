@@ -1,7 +1,5 @@
 """What an artifact block does, case by case: where files appear, with which mode and owner, and what fails."""
 
-from __future__ import annotations
-
 import bz2
 import gzip
 import hashlib

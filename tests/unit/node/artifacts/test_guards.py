@@ -1,7 +1,5 @@
 """Downloads that must fail and leave nothing: bombs, ways out of the folder, servers that stall, refused addresses."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import io

@@ -1,7 +1,5 @@
 """What the node says about a proxy whose table is not current."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """What a node does with a CSI volume, and what it tells the servers."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Devices on a node: found, given to tasks, measured; a broken plugin harms only itself."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import logging

@@ -1,7 +1,5 @@
 """Directories: layout, secrets, volumes, containment, removal, sticky data."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

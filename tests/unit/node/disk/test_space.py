@@ -1,7 +1,5 @@
 """When a node calls its disk full, and which capacity it reports."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """The data of an allocation as pages: what arrives, what stays behind, and what a bad page cannot do."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import stat

@@ -1,7 +1,5 @@
 """The names below `consul.`, asked of a real node."""
 
-from __future__ import annotations
-
 import socket
 
 import dns.asyncquery

@@ -1,7 +1,5 @@
 """The node's name server: its records, and real queries from the machine and from tasks on the bridge."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import socket

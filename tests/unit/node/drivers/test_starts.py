@@ -1,7 +1,5 @@
 """A driver that ends the agent in `start`: not again and again, and no other task suffers for it."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The environment of a task and the interpolation of its texts."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.model.alloc import Allocation

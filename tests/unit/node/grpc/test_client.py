@@ -1,7 +1,5 @@
 """Calls to a server that misbehaves."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Protocol Buffers: known bytes, round trips, and arbitrary input."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """The pure part of the networks of allocations: addresses, conflicts, rules, and the files that tasks see."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.model.resources import AllocatedPort, DNSConfig

@@ -1,7 +1,5 @@
 """The cores of task and allocation: scripts of inputs, exact effects."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

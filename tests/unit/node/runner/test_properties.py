@@ -1,8 +1,6 @@
 """The runner's cores under random lives: tasks that end, launches that fail, kills, restarts by hand, and crashes of
 the agent between any two steps. A small model of driver and shell stands below."""
 
-from __future__ import annotations
-
 from collections import deque
 from random import Random
 

@@ -1,7 +1,5 @@
 """The restart policy, as tables."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.model.policies import MINUTE, SECOND, RestartPolicy

@@ -1,7 +1,5 @@
 """The times of log lines: from the writer through the index to a reader, and merged with other logs."""
 
-from __future__ import annotations
-
 import os
 import random
 import time

@@ -1,7 +1,5 @@
 """Logs over rotated files, and files by parts."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What follows from the results of checks, as time passes: the status, what a rollout waits for, and restarts."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """gRPC checks and `tls_server_name`, against servers that answer well and badly."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from contextlib import asynccontextmanager, closing

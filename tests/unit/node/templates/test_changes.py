@@ -1,7 +1,5 @@
 """Templates of a task that runs, when data is wrong or gone, servers are away, or the agent restarts."""
 
-from __future__ import annotations
-
 import base64
 import errno
 import random

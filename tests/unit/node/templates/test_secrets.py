@@ -1,7 +1,5 @@
 """`secret` without a real Vault: which variable it reads, and in which shape."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

@@ -1,7 +1,5 @@
 """The node's one query for all templates: what its readers share, and what counts for one allocation only."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Requests to Vault: redirects, TLS, limits, and answers that are not what they should be."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl

@@ -1,7 +1,5 @@
 """The timing of tokens and leases, against a model of Vault: in stories, and in a simulation from a seed."""
 
-from __future__ import annotations
-
 import random
 from math import inf
 

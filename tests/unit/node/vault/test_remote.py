@@ -1,7 +1,5 @@
 """What a task asks of a real Vault, and what its templates make of the answers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Control groups: what is found, what is planned; version 2 on recorded trees, version 1 on the machine."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """The create request of a container, key by key: config in, the engine's JSON out; what is refused and why."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The docker driver's pure parts: notations, log frames and positions, credentials, progress, what answers mean."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -1,7 +1,5 @@
 """Cores and MHz on recorded machines: what a job's `cpu` is measured against."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

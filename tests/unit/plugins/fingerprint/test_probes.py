@@ -1,7 +1,5 @@
 """Memory, disk, network, host, signals and cgroups: recorded trees, and this machine itself."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """A driver in a process of its own keeps the same contract as one in the agent."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

@@ -1,7 +1,5 @@
 """A plugin with a fault in one method: its tasks are neither lost nor doubled, and can be stopped."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

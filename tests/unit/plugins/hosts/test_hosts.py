@@ -1,7 +1,5 @@
 """What the agent keeps of plugins in processes of their own: schemas, records, names, and their output."""
 
-from __future__ import annotations
-
 import asyncio
 import enum
 import logging

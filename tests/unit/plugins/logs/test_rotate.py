@@ -1,7 +1,5 @@
 """Rotated logs: sizes, numbers, pruning, what a hostile task may plant, and the rate limit."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

@@ -1,7 +1,5 @@
 """The podman driver's blocks become those of the docker driver; errors name the keys that were written."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any

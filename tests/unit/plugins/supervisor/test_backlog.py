@@ -1,7 +1,5 @@
 """Output that could not be written before its task was deleted."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

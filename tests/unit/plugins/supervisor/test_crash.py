@@ -1,7 +1,5 @@
 """Invariant 6: whoever of agent and supervisor is killed, no task is lost or doubled and no byte falls."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

@@ -1,7 +1,5 @@
 """A command is killed with all that it has started, also while it is starting more."""
 
-from __future__ import annotations
-
 import subprocess
 from types import SimpleNamespace
 

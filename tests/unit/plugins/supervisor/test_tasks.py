@@ -1,7 +1,5 @@
 """What the supervisor does with ordinary tasks: start, streams, limits, users, commands, lists."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import resource

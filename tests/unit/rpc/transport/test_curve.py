@@ -1,7 +1,5 @@
 """CURVE on real sockets: who gets in, who does not, and what each of them learns of it."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

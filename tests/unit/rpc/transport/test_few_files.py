@@ -1,7 +1,5 @@
 """A process that may open few files: connections beyond its means are refused, and it lives."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import textwrap

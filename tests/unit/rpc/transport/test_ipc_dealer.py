@@ -1,7 +1,5 @@
 """The commands' own DEALER socket, against a ROUTER socket of the ZeroMQ library."""
 
-from __future__ import annotations
-
 import os
 import random
 import socket

@@ -1,7 +1,5 @@
 """One connection to a server, at the moment when the server closes it."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """A peer that reads slowly, or is gone, costs no other peer anything, and its own messages keep their order."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Real ZeroMQ sockets: calls, errors, streams with credit, lost peers, and the blocking client."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

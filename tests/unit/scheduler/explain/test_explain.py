@@ -1,7 +1,5 @@
 """Each situation in which a job is not placed, with the sentence that a person gets."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

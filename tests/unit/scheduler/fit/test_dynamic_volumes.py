@@ -1,7 +1,5 @@
 """Host volumes beyond plain static ones: numbered, dynamic, of a mode, sticky. Nodes come from records here."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Constraints of every operator, drivers, volumes, distinct rules, ports."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from hypothesis import given, settings

@@ -1,7 +1,5 @@
 """Ports on host networks: which nodes offer one, the address, and numbers that a network keeps back."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

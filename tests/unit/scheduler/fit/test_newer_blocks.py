@@ -1,7 +1,5 @@
 """While nodes of two versions work together, work goes only to those that act on all that it asks for."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.model.enums import EvalStatus

@@ -1,7 +1,5 @@
 """Devices and reserved cores: which nodes serve, what is given, what it is worth, and why not."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The choice of victims on one node."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Every choice of the scheduler against a brute-force twin: packing, limits, affinities, spread blocks."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Scores: the worked numbers, the rules, and every choice against brute force."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """The columns kept between evaluations are what a fresh computation gives, whatever moved meanwhile."""
 
-from __future__ import annotations
-
 import numpy as np
 from hypothesis import given
 from hypothesis import strategies as st

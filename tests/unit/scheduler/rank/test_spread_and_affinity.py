@@ -1,7 +1,5 @@
 """Affinities and spread blocks: the worked numbers and what comes of them on a fleet."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Plans of rebalances, carried out by the real scheduler."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

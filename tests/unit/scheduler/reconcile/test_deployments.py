@@ -1,7 +1,5 @@
 """Rollouts of service jobs: deployments, canaries, promotion, pausing and failing."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

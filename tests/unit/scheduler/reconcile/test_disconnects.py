@@ -1,7 +1,5 @@
 """Nodes out of sight and back: what waits, what is replaced, and who stays."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

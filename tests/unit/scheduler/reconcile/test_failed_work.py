@@ -1,7 +1,5 @@
 """Work that failed: when it is replaced, where, and how often."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

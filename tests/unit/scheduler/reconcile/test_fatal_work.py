@@ -1,7 +1,5 @@
 """Work that ends the machines it is placed on does not run through the cluster."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """Rules that come to work which runs already, and work that comes back to where it was."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

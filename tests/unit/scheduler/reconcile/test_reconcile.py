@@ -1,7 +1,5 @@
 """Service and batch: scaling, updates, failures, lost nodes, batch; and properties over random histories."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

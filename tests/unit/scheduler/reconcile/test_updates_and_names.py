@@ -1,7 +1,5 @@
 """What forces a replacement and what does not; numbers of names."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

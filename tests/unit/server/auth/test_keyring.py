@@ -1,7 +1,5 @@
 """Who a key is for the servers: enrolment, identity, revocation, over real encrypted connections."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import AsyncIterator

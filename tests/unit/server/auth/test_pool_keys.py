@@ -1,7 +1,5 @@
 """Join keys that are bound to a node pool, and pools that require them."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Certificate authorities: their certificates verify, and their keys survive all that variables survive."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime
 from ipaddress import ip_address

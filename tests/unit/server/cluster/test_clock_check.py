@@ -1,7 +1,5 @@
 """What a server says about its own clock."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.server.cluster.clock_check import ClockCheck

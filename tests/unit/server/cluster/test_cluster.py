@@ -1,7 +1,5 @@
 """Three server roles as one cluster: forming it, any server answers, leadership moves, servers come and go."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

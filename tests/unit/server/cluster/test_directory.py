@@ -1,7 +1,5 @@
 """One server is found where the list of all servers has it."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

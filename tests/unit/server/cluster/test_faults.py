@@ -1,7 +1,5 @@
 """Bad luck of a cluster, on real disks, and what an operator does then."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import AsyncIterator

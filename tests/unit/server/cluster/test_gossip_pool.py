@@ -1,7 +1,5 @@
 """What a server tells the pool about itself is kept up to date."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """What servers tell each other by gossip, and which of them may share a pool."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

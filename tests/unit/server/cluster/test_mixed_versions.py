@@ -1,7 +1,5 @@
 """Servers of two versions in one cluster: nothing is written, or half understood, that one of them cannot read."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

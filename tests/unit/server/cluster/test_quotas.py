@@ -1,7 +1,5 @@
 """Quotas with several servers: races across a change of leader, and copies in other regions."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """The loop that all controllers share: when it reconciles, pauses and retries."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

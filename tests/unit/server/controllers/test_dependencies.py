@@ -1,7 +1,5 @@
 """`depends_on` on a server, in virtual time, with nodes that the tests play."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

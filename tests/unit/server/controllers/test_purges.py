@@ -1,7 +1,5 @@
 """A purge stops the job gracefully first, and a shutdown delay can be cut short."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Subscriptions: routing by topic drops nothing that a handler would read."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

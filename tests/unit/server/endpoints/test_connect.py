@@ -1,7 +1,5 @@
 """Intentions, the certificates of nodes, and what `job why` says about upstreams."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """What the servers send to a node that answers Consul's API, and what they say about jobs that need it."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing
 

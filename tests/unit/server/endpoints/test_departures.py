@@ -1,7 +1,5 @@
 """A server that sees a node's connection end tells the leader, who then waits no longer than in a small cluster."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from itertools import count
 from typing import Any

@@ -1,7 +1,5 @@
 """Launches are counted and listed by their latest outcome."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

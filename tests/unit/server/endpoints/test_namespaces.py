@@ -1,7 +1,5 @@
 """Namespaces and node pools on a server: who sees them, what they refuse, and when they can be deleted."""
 
-from __future__ import annotations
-
 import asyncio
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """Settings of the scheduler, namespaces and node pools: rules on a state, effects on a server role in memory."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.api import catalog as api

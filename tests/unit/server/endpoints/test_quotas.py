@@ -1,7 +1,5 @@
 """Quotas on a whole server: what is placed, what waits and why, what wakes it, and who may read them."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """What a team in a restricted namespace cannot take from the others, and what a stored job keeps."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """`job scale`: rules, events, and its effect on a server role in memory."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Services in the servers' state: who finds which instances, and when they go."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

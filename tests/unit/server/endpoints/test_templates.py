@@ -1,7 +1,5 @@
 """What the servers tell a node for its templates: what it may know, and only when it is news."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """What nodes ask for their tasks is answered by any server that hears the leader, also when it cannot ask it."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

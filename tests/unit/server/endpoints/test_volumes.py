@@ -1,7 +1,5 @@
 """Dynamic host volumes, from their files to their directories: a server and real node agents in one process."""
 
-from __future__ import annotations
-
 import json
 import stat
 import uuid

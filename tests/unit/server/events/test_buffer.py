@@ -1,7 +1,5 @@
 """The ring of changes: bounded by entries and by rows; who has fallen out of it is told."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.model.alloc import AllocBlock

@@ -1,7 +1,5 @@
 """What Terraform needs of the routes that create CSI volumes."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

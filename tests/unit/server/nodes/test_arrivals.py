@@ -1,7 +1,5 @@
 """The time that silent nodes get while a crowd connects, and its limits."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.rpc.timeouts import BEAT_S, EXPIRY_S

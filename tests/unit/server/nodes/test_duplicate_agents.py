@@ -1,7 +1,5 @@
 """Who speaks for a node when its data_dir was copied. Restarts, late copies and older agents are not taken for that."""
 
-from __future__ import annotations
-
 from daemon.model.write import WriteId
 from daemon.rpc.timeouts import BEAT_S
 from daemon.server.nodes.duplicate_agents import DuplicateAgents, takeover_after_s

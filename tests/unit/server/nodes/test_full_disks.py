@@ -1,7 +1,5 @@
 """A node that reports a full disk gets no new work, and loses none."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

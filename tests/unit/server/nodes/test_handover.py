@@ -1,7 +1,5 @@
 """Who has to wait for the end of an allocation of the same name on another node."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What a node tells again, after a restart of its agent, changes nothing."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.model.enums import ClientStatus

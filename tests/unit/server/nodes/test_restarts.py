@@ -1,7 +1,5 @@
 """Agents that restart slowly, and nodes that return after they were given up."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

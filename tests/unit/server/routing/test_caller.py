@@ -1,7 +1,5 @@
 """The agent that handles a request knows who has made it, on whichever way the request has come."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any
 

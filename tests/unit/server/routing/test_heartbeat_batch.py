@@ -1,7 +1,5 @@
 """Heartbeats that a follower passes on travel together, and each node gets its own answer."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Links between servers are cut, in one direction or both: no write is done twice, nobody is left without a server."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from collections.abc import AsyncIterator

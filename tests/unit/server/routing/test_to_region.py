@@ -1,7 +1,5 @@
 """Several regions: requests reach the one that they are for, with the rights that their caller has there."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import AsyncIterator
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The identity of a write belongs to the entry of that write, and to no other."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

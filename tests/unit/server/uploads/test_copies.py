@@ -1,7 +1,5 @@
 """Blobs on several servers, and the nodes that read them."""
 
-from __future__ import annotations
-
 import io
 
 import pytest

@@ -1,7 +1,5 @@
 """How long uploads and their blobs stay."""
 
-from __future__ import annotations
-
 import io
 
 import pytest

@@ -1,7 +1,5 @@
 """What a client sees when it uploads."""
 
-from __future__ import annotations
-
 import errno
 import io
 import json

@@ -1,7 +1,5 @@
 """Tokens of tasks: what they say, who gets them, and how long they are worth something."""
 
-from __future__ import annotations
-
 import base64
 import json
 

@@ -1,7 +1,5 @@
 """Variables on a server: who may write what, what is stored, locks, and the keys that encrypt them."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

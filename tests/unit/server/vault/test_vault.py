@@ -1,7 +1,5 @@
 """Tasks with a `vault` block on the servers: what they may read, what is issued to them, and what `job run` says."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -1,7 +1,5 @@
 """The view stream: people see the part of a table that they look at, and what changes in it."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
 

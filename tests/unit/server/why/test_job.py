@@ -1,7 +1,5 @@
 """`job why`: the right reason, in plain words, in each situation."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

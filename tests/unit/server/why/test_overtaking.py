@@ -1,7 +1,5 @@
 """`job why` names the work that gets the room for which a job waits."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Task states as a row keeps them: small, whole, and readable for ever."""
 
-from __future__ import annotations
-
 import zlib
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Deployments in the state: how they begin, are counted, promoted, ended, reverted, and forgotten."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

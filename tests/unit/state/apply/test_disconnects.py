@@ -1,7 +1,5 @@
 """State: unknown work, its return, the evaluations that wait for it, and what a node's status then is."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.model.alloc import Allocation

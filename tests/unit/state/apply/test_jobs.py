@@ -1,7 +1,5 @@
 """Register, stop, purge; versions; the derived status."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

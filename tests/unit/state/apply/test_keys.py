@@ -1,7 +1,5 @@
 """Keys: enrolled once, revoked for ever, one good one a node."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.model.enums import NodeStatus

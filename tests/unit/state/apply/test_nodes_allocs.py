@@ -1,7 +1,5 @@
 """Nodes, reports of nodes, transitions, evaluations, collection, the cluster's name."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

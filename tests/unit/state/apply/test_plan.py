@@ -1,7 +1,5 @@
 """What of a plan is stored, and what is dropped."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

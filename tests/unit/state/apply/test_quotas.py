@@ -1,7 +1,5 @@
 """The usage of quotas in the state, and what of a plan they let through."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """A backup becomes the state: what it brings, what stays, and what people see of the indexes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

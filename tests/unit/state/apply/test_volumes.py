@@ -1,7 +1,5 @@
 """Records of dynamic host volumes, and what placements do to them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

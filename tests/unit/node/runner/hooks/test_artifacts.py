@@ -1,7 +1,5 @@
 """Artifacts in the life of a task: events, retries by the restart policy, templates that read them, stops."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.config.settings import ArtifactSettings

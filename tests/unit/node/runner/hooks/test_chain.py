@@ -1,7 +1,5 @@
 """A hook that is added to `TASK_HOOKS`, and nowhere else, is called in order through the whole life of a task."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

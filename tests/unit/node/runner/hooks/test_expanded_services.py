@@ -1,7 +1,5 @@
 """What a node checks after it has expanded a service, and where the checks of a restricted job may connect."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The order in which a task gets its files, where they land, and random values that stay as they are."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

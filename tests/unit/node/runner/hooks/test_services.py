@@ -1,7 +1,5 @@
 """Services of a node's allocations: when they stand, under which address, and what their checks lead to."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager, closing, suppress
 

@@ -1,7 +1,5 @@
 """Templates on a node: what a task waits for, when its files change, and what never ends a task that runs."""
 
-from __future__ import annotations
-
 import os
 from contextlib import asynccontextmanager
 

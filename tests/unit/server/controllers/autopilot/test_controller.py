@@ -1,7 +1,5 @@
 """Operating a cluster: votes for new servers, replacing dead ones, mixed versions, handing over."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The autopilot's rules: who gets a vote, who is given up, and when newer entries may be written."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import pytest

@@ -1,7 +1,5 @@
 """Claims on CSI volumes: where allocations are placed, when a claim is granted, and who may ask for what."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Rollouts through a whole server: scheduler, watcher and state together, with nodes that the test speaks for."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What the watcher does about a deployment, rule by rule."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Who may restart for new files: as many instances at a time as the update policy allows, and none after a bad one."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

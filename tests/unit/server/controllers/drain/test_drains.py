@@ -1,7 +1,5 @@
 """Drains: the pure rules on a state, and the whole way on a server role in memory."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """Garbage collection: the reference's cases on a state, with ages by the leader's clock."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

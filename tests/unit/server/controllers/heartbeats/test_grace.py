@@ -1,7 +1,5 @@
 """How long a new leader waits for nodes after a time without any leader."""
 
-from __future__ import annotations
-
 import pytest
 
 from daemon.rpc.timeouts import EXPIRY_S

@@ -1,7 +1,5 @@
 """The heartbeat table, without a server: who is called down, when, and who is not. Also over a change of leader."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Periodic jobs and dispatches on a whole server role in memory, with a wall clock that the test sets."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from datetime import UTC, datetime
 from pathlib import Path

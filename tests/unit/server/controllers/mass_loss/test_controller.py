@@ -1,7 +1,5 @@
 """A mass loss of nodes on a whole server: what waits, what is replaced, and what people are told."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator
 from pathlib import Path

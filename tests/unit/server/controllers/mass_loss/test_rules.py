@@ -1,7 +1,5 @@
 """When the work of lost nodes is replaced: single failures at once, a mass loss at a steady pace."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S

@@ -1,7 +1,5 @@
 """Quarantine on a whole server: failures on one node, and what follows for nodes, jobs and people."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Scores of failures, and which nodes are marked for them: tables and properties."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

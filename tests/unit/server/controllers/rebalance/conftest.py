@@ -1,7 +1,5 @@
 """A server for tests of moves."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.movekit import Site

@@ -1,7 +1,5 @@
 """Rebalances on a server with made-up nodes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """`order = "start-first"` in updates and drains, and what may happen while both allocations run."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Wall clocks that jump by hours and days, on a server that runs and before it is started again."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 
