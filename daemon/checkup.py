@@ -3,7 +3,7 @@
 import random
 import time
 from contextlib import suppress
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from daemon.api.alerts import ALERT_LIST, NOTIFIER_LIST
 from daemon.api.autopilot import SERVER_MEMBERS
@@ -21,8 +21,6 @@ from daemon.health.findings import Finding, findings
 from daemon.model.base import NS_PER_S, Wire
 from daemon.model.errors import DeadlineExceeded, NotFound, NotLeader, Unavailable
 
-A = TypeVar("A")
-
 #: unless all are wanted, nodes are examined in random order for this long.
 _NODES_S = 5.0
 _PAGE = 1000
@@ -32,7 +30,7 @@ _FAILURES = (Unavailable, NotLeader, DeadlineExceeded, NotFound)
 class Ask(Protocol):
     """Calls an operation with these fields of its request, and perhaps `timeout_s`."""
 
-    async def __call__(self, operation: Operation[Any, A], /, **fields: Any) -> A: ...
+    async def __call__[A](self, operation: Operation[Any, A], /, **fields: Any) -> A: ...
 
 
 class Checkup(Wire, frozen=True, kw_only=True):
@@ -47,7 +45,7 @@ async def check_up(ask: Ask, *, everything: bool) -> Checkup:
     return Checkup(level=max((finding.level for finding in results), key=LEVELS.index), findings=results)
 
 
-async def _pages(ask: Ask, operation: Operation[Any, A], **fields: Any) -> list[A]:
+async def _pages[A](ask: Ask, operation: Operation[Any, A], **fields: Any) -> list[A]:
     pages, token = [], ""
     while True:
         pages.append(await ask(operation, per_page=_PAGE, next_token=token, **fields))

@@ -20,7 +20,7 @@ import functools
 import operator
 import re
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec import inspect
@@ -28,7 +28,6 @@ from msgspec import inspect
 from plugins.common import ConfigError
 
 Problems = list[tuple[str, str]]
-StructT = TypeVar("StructT", bound=msgspec.Struct)
 
 MAX_DEPTH: Final = 32
 _BOOLS: Final = {"true": True, "1": True, "false": False, "0": False}
@@ -57,7 +56,7 @@ def is_interpolated(value: object) -> bool:
     return isinstance(value, str) and "${" in value
 
 
-def decode(kind: type[StructT], block: Any) -> StructT:
+def decode[StructT: msgspec.Struct](kind: type[StructT], block: Any) -> StructT:
     """Convert a block into its struct. Raises ConfigError with all problems."""
     reader = _Reader(lenient=False)
     value = reader.read(_type_info(kind), block, "", 0)

@@ -4,9 +4,7 @@ import asyncio
 import logging
 from collections import Counter
 from collections.abc import Awaitable, Callable
-from typing import NamedTuple, TypeVar
-
-T = TypeVar("T")
+from typing import NamedTuple
 
 log = logging.getLogger("encamp.loops")
 
@@ -51,7 +49,7 @@ def _forget_recovered() -> None:
         del _streaks[name]
 
 
-async def keep_running(
+async def keep_running[T](
     kind: str,
     loop: Callable[[], Awaitable[T]],
     *,

@@ -7,14 +7,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from contextvars import ContextVar
 from pathlib import Path
-from typing import TypeVar
 from urllib.error import URLError
 
 from plugins.common import DriverError
 from plugins.supervisor.kernel import read_stat
 from plugins.supervisor.kill import kill_members
 
-T = TypeVar("T")
 #: the preparation that this thread works for.
 current: ContextVar[Preparation | None] = ContextVar("preparation", default=None)
 
@@ -70,7 +68,7 @@ class Preparation:
                 self._thread_id = 0
 
 
-def contained(work: Callable[[], T]) -> T:
+def contained[T](work: Callable[[], T]) -> T:
     """Replace the exceptions that would end the event loop, or that a future cannot carry."""
     try:
         return work()

@@ -14,7 +14,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, I
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from copy import copy
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
@@ -34,7 +34,6 @@ if TYPE_CHECKING:
     from daemon.cli.access.destination import Destination
     from daemon.cli.access.forward import Forward
 
-A = TypeVar("A")
 
 #: bytes that one line of a followed log may have.
 LINE_BYTES_MAX = 1 << 20
@@ -185,19 +184,19 @@ class Runner:
         """A command's report as plain text."""
         return "\n".join(render(await self.report(argv, namespace)))
 
-    async def ask(self, method: Operation[Any, A], namespace: str = "", **fields: Any) -> A:
+    async def ask[A](self, method: Operation[Any, A], namespace: str = "", **fields: Any) -> A:
         """The answer to one call. Raises: EncampError."""
         return await self._in_thread(
             lambda: self._session(Recorder(), self._settings(namespace)).call(method, **fields)
         )
 
-    async def pages(self, method: Operation[Any, A], namespace: str = "", **fields: Any) -> list[A]:
+    async def pages[A](self, method: Operation[Any, A], namespace: str = "", **fields: Any) -> list[A]:
         """All pages of a list. Raises: EncampError."""
         return await self._in_thread(
             lambda: list(self._session(Recorder(), self._settings(namespace)).pages(method, **fields))
         )
 
-    async def _in_thread(self, asking: Callable[[], A]) -> A:
+    async def _in_thread[A](self, asking: Callable[[], A]) -> A:
         """The connection is not used again after an error of the network."""
 
         def work() -> A:

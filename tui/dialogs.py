@@ -1,7 +1,7 @@
 """Dialogs: a question before a dangerous action, a line of input, and a menu."""
 
 from collections.abc import Mapping, Sequence
-from typing import ClassVar, TypeVar
+from typing import ClassVar
 
 from rich.text import Text
 from textual.app import ComposeResult
@@ -16,8 +16,6 @@ from daemon.cli.text import Report
 from tui.actions import Action
 from tui.host import Host
 from tui.layout import entries
-
-T = TypeVar("T")
 
 _BOX = """
 {name} {{ align: center middle; }}
@@ -36,12 +34,12 @@ def _answers(*pairs: tuple[str, str]) -> Text:
     return Text("    ").join(Text.assemble((key, "bold cyan"), f" {word}") for key, word in pairs)
 
 
-class Dialog(ModalScreen[T]):
+class Dialog[T](ModalScreen[T]):
     """A modal screen with one result."""
 
     app: Host  # type: ignore[assignment]
 
-    def answer(self, result: T) -> None:
+    def answer[T](self, result: T) -> None:
         """Close the dialog. Only the first answer counts: a second one would close the page below."""
         if self.is_active:
             self.dismiss(result)

@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from daemon.api.acl import TOKENS
 from daemon.api.allocs import ALLOC_GET
@@ -28,8 +28,6 @@ from tui.own_rows import OwnRowsPage
 from tui.page import Page
 from tui.tables import Row, row_of
 from tui.targets import named
-
-A = TypeVar("A")
 
 READ_S = 5.0
 HIDDEN = "••••••••"
@@ -205,7 +203,7 @@ async def _volumes(app: Host) -> list[Row]:
     ]  # fmt: skip
 
 
-async def _permitted(app: Host, method: Operation[Any, A], namespace: str) -> list[A]:
+async def _permitted[A](app: Host, method: Operation[Any, A], namespace: str) -> list[A]:
     """A token may have the right to list only one type of volume."""
     try:
         return await app.runner.pages(method, namespace)

@@ -13,7 +13,7 @@ import os
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -57,9 +57,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("encamp.agent")
 
-Q = TypeVar("Q")
-A = TypeVar("A")
-
 
 class LocalServer:
     """The node role's access to a server in the same process: through the dispatcher, without a socket."""
@@ -67,7 +64,7 @@ class LocalServer:
     def __init__(self, dispatcher: Dispatcher) -> None:
         self._dispatcher = dispatcher
 
-    async def call(self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
+    async def call[Q, A](self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
         """Call a method of the server role, with the same encoding and timeouts as over the network."""
         try:
             async with asyncio.timeout(timeout_s):

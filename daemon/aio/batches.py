@@ -8,15 +8,11 @@ import asyncio
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from itertools import islice
-from typing import Generic, TypeVar
 
 from daemon.aio.threads import in_thread
 
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
-
-class Batches(Generic[Item, Result]):
+class Batches[Item, Result]:
     """One kind of work. Kinds that share a `lock` never run at the same time.
 
     `work` returns one result for each item. When it raises, it is called again for each item alone, so that only the

@@ -4,9 +4,6 @@ import asyncio
 import logging
 import random
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 log = logging.getLogger("encamp.retry")
 
@@ -17,7 +14,7 @@ def backoff_s(attempt: int, *, first_s: float, max_s: float, random_: random.Ran
     return base * (0.5 + 0.5 * random_.random())
 
 
-async def retry(
+async def retry[T](
     what: str,
     work: Callable[[], Awaitable[T]],
     *,

@@ -11,11 +11,9 @@ Not here: retries after expected errors (see retry.py), threads, processes.
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from plugins.loops import keep_running
-
-T = TypeVar("T")
 
 log = logging.getLogger("encamp.scope")
 
@@ -41,7 +39,7 @@ class Scope:
     async def __aexit__(self, *exc_info: object) -> None:
         await self.close()
 
-    def spawn(self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
+    def spawn[T](self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
         """Start a task that this scope owns.
 
         Raises: RuntimeError when the scope is closed (the coroutine is closed, not leaked).
@@ -54,7 +52,7 @@ class Scope:
         task.add_done_callback(self._finished)
         return task
 
-    def keep(self, kind: str, loop: Callable[[], Awaitable[T]], of: str = "") -> asyncio.Task[T]:
+    def keep[T](self, kind: str, loop: Callable[[], Awaitable[T]], of: str = "") -> asyncio.Task[T]:
         """Start a long-lived loop, which is restarted and reported if it raises. Raises: as `spawn`."""
         return self.spawn(keep_running(kind, loop, of=of), of or kind)
 

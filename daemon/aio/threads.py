@@ -2,13 +2,9 @@
 
 import asyncio
 from collections.abc import Callable
-from typing import ParamSpec, TypeVar
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
-async def in_thread(work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+async def in_thread[**P, T](work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Run `work` in a thread, as asyncio.to_thread does. A cancelled caller continues only when the thread is done.
 
     The caller can then safely close what the thread used, such as a file. For short work only.

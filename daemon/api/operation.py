@@ -1,14 +1,11 @@
 """How an operation is declared: its name, its messages, its permission, its HTTP route, and who serves it. Pure."""
 
 from enum import Enum, auto
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Literal
 
 import msgspec
 
 from daemon.api.access import Permission
-
-Q = TypeVar("Q")
-A = TypeVar("A")
 
 
 class Kind(Enum):
@@ -28,7 +25,7 @@ class Kind(Enum):
     AT_MOST_ONCE = auto()
 
 
-class Operation(msgspec.Struct, Generic[Q, A], frozen=True):
+class Operation[Q, A](msgspec.Struct, frozen=True):
     """One operation: a call with one answer, or a stream (frames in both directions, then a final status)."""
 
     name: str

@@ -1,6 +1,6 @@
 """Leaves the quoted output of tasks out of what a caller without `read-logs` gets. Pure."""
 
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -8,10 +8,8 @@ from daemon.api.rights import Rights
 from daemon.model.alloc import Allocation
 from daemon.model.tasks import STDERR, TaskState
 
-T = TypeVar("T")
 
-
-def readable(value: T, rights: Rights) -> T:
+def readable[T](value: T, rights: Rights) -> T:
     """An allocation, or an answer with allocations, as this caller may see it. Other values stay as they are."""
     if "read-logs" in rights.everywhere:
         return value

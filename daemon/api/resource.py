@@ -11,7 +11,7 @@ Not here: the list of the kinds (resources.py); who may see an object (daemon/se
 
 import builtins
 from collections.abc import Callable, Iterable
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -19,10 +19,8 @@ from daemon.api.base import Answer, Query, Write
 from daemon.api.operation import Operation
 from daemon.model.acl import check_name
 
-R = TypeVar("R")
 
-
-class Resource(msgspec.Struct, Generic[R], frozen=True, kw_only=True, eq=False):
+class Resource[R](msgspec.Struct, frozen=True, kw_only=True, eq=False):
     """One kind of stored object."""
 
     #: for messages, such as "node pool".
@@ -52,7 +50,7 @@ class Resource(msgspec.Struct, Generic[R], frozen=True, kw_only=True, eq=False):
         return [row for page in pages for row in payload(page)]
 
 
-class PlainResource(Resource[R], frozen=True, kw_only=True, eq=False):
+class PlainResource[R](Resource[R], frozen=True, kw_only=True, eq=False):
     """A kind that also gets its table, log commands, `put` handler, routes, file format, commands and UI tables."""
 
     plural: str
@@ -68,7 +66,7 @@ class PlainResource(Resource[R], frozen=True, kw_only=True, eq=False):
         """The heading of its list."""
         return self.plural[0].upper() + self.plural[1:]
 
-    def validate(self, row: R) -> None:
+    def validate[R](self, row: R) -> None:
         """Raises: InvalidInput."""
         check_name(self.noun, self.key_of(row))
         self.check(row)

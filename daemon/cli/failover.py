@@ -8,7 +8,7 @@ import os
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 from daemon.api.agent import STATUS_LEADER
@@ -23,8 +23,6 @@ from daemon.model.errors import DeadlineExceeded, EncampError, NotLeader, Unavai
 from daemon.rpc.address import parse_address
 from daemon.rpc.write_ids import WriteIds
 
-Q = TypeVar("Q")
-A = TypeVar("A")
 #: for one server, in the first and the second round.
 _CONNECT_S = (3.0, 10.0)
 #: from the first failure of a request; an election is over by then.
@@ -93,7 +91,7 @@ class FailoverConnection:
             with contexts.editing(path) as stored:
                 stored.get(settings.context).servers = servers
 
-    def call(self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
+    def call[Q, A](self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
         if method.kind is Kind.WRITE and isinstance(request, Write):
             request = self._write_ids.sign(request)
         until = 0.0
@@ -112,7 +110,7 @@ class FailoverConnection:
         self._addresses.append(self._addresses.pop(0))
         self._connect()
 
-    def stream(self, method: Operation[Q, Any], request: Q) -> StreamPort:
+    def stream[Q](self, method: Operation[Q, Any], request: Q) -> StreamPort:
         if self._connection.was_closed():
             self._next()
         return self._connection.stream(method, request)

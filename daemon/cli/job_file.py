@@ -10,7 +10,7 @@ import sys
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 import msgspec
@@ -37,7 +37,6 @@ _SERVICES = re.compile(rb"^services:", re.MULTILINE)
 _COMPOSE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 #: the parameters of `file_options`, except for the file.
 OPTIONS = ("variables", "var_files", "json_input", "hcl1", "overrides", "name", "env_files", "profiles")
-R = TypeVar("R", bound="ParseResult")
 
 
 class BadJobFile(EncampError):
@@ -239,7 +238,7 @@ def parse_compose(
     return read_compose(data, label, Options(environment=environment, **options), look_up)
 
 
-def checked(console: Console, file: str, result: R) -> R:
+def checked[R: "ParseResult"](console: Console, file: str, result: R) -> R:
     """Print the warnings of a result. Raises: BadJobFile after it has printed the errors."""
     if result.diagnostics:
         show(console, result)

@@ -7,7 +7,7 @@ Each function imports only the messages that it needs, so that commands start fa
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from daemon.cli.session import Session
 from daemon.cli.text import render, table
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from daemon.model.alloc import Allocation
     from daemon.model.deployment import Deployment
 
-T = TypeVar("T")
 _SHOWN = 20
 _LOOKED_AT = 1000
 _UUID_CHARS = 36
@@ -28,7 +27,7 @@ _UUID_CHARS = 36
 _QUALIFIED = re.compile(r"(?P<name>.+)@(?P<namespace>[a-zA-Z0-9-]{1,128})(?P<group>/[^@]+)?")
 
 
-def pick(typed: str, found: Sequence[T], columns: Mapping[str, str], noun: str, lister: str) -> T:
+def pick[T](typed: str, found: Sequence[T], columns: Mapping[str, str], noun: str, lister: str) -> T:
     """The candidate that the user means. `columns`: heading -> field, with the id first. Pure."""
     cells = [[str(getattr(each, field)) for field in columns.values()] for each in found]
     exact = [each for each, row in zip(found, cells, strict=True) if row[0] == typed]

@@ -1,7 +1,7 @@
 """What the commands of all kinds of stored objects share."""
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -15,7 +15,6 @@ from daemon.model.errors import EncampError
 
 #: for the test of a backup target.
 TEST_S = 60.0
-R = TypeVar("R")
 #: longer than the server waits for the helper process that checks or tests a notifier.
 NOTIFIER_S = 315.0
 
@@ -25,13 +24,13 @@ def all_of(session: Session, resource: Resource[Any], **fields: Any) -> list[Any
     return resource.rows(session.pages(resource.list, **fields))
 
 
-def get(session: Session, resource: Resource[R], key: str, **fields: Any) -> R:
+def get[R](session: Session, resource: Resource[R], key: str, **fields: Any) -> R:
     """One object. Raises: NotFound."""
     found: R = payload(session.call(resource.get, **with_payload(resource.get.request, key), **fields))
     return found
 
 
-def put(session: Session, resource: Resource[R], row: R) -> None:
+def put[R](session: Session, resource: Resource[R], row: R) -> None:
     """Create or replace an object."""
     timeout_s = NOTIFIER_S if resource.table == "notifiers" else CALL_S
     session.call(resource.put, timeout_s=timeout_s, **with_payload(resource.put.request, row))

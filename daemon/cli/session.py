@@ -7,7 +7,7 @@ Lists are always read page by page, so that a large cluster neither needs one hu
 import copy
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from daemon.api.base import Write
 from daemon.api.operation import Operation
@@ -18,8 +18,6 @@ from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.rpc.address import Address, split_addresses
 
-Q = TypeVar("Q")
-A = TypeVar("A")
 PAGE = 1000
 CALL_S = 15.0
 #: seconds for which a request is repeated while the leader is busy, at the times that the leader names.
@@ -63,11 +61,11 @@ class ConnectionPort(Protocol):
     address: Address
     others: tuple[str, ...]
 
-    def call(self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
+    def call[Q, A](self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
         """Call a unary method."""
         ...
 
-    def stream(self, method: Operation[Q, Any], request: Q) -> StreamPort: ...
+    def stream[Q](self, method: Operation[Q, Any], request: Q) -> StreamPort: ...
 
     def was_closed(self) -> bool:
         """Whether the agent has closed the connection since this was first asked."""
@@ -113,7 +111,7 @@ class Session:
             )
         return self.call(AGENT_SELF).node_id
 
-    def call(self, method: Operation[Q, A], *, timeout_s: float = CALL_S, **fields: Any) -> A:
+    def call[Q, A](self, method: Operation[Q, A], *, timeout_s: float = CALL_S, **fields: Any) -> A:
         """Call a method; adds region and namespace. While the server is busy, it retries for BUSY_S at most.
 
         Raises: EncampError as the agent reported it; Unavailable, DeadlineExceeded.
@@ -193,7 +191,7 @@ class Session:
         """Whether the agent has closed the connection since this was first asked. Streams do not report it."""
         return self._connection.was_closed()
 
-    def pages(self, method: Operation[Any, A], **fields: Any) -> Iterator[A]:
+    def pages[A](self, method: Operation[Any, A], **fields: Any) -> Iterator[A]:
         fields.setdefault("namespace", self.settings.namespace)
         token = ""
         while True:
@@ -203,7 +201,7 @@ class Session:
             if not token or token == before:
                 return
 
-    def show(
+    def show[A](
         self, value: A, view: Callable[[A], Iterable[Block]] | Sequence[Block] | str, *, as_json: bool
     ) -> None:
         """Print a value as JSON, or else a sentence, a report, or the report that a view makes of the value."""
@@ -214,7 +212,7 @@ class Session:
         else:
             self.console.lines(view(value) if callable(view) else view)
 
-    def _aged(self, answer: A) -> A:
+    def _aged[A](self, answer: A) -> A:
         """Print how old a stale answer may be."""
         silence_s = getattr(answer, "last_contact_ns", 0) / 1e9
         if (

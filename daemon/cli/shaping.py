@@ -1,13 +1,10 @@
 """`-t` and `-filter`: the options with which scripts select a part of a command's result."""
 
 from collections.abc import Iterable
-from typing import TypeVar
 
 import click
 
 from daemon.model.errors import InvalidInput
-
-T = TypeVar("T")
 
 #: keys of `click.Context.meta`, under which the options keep their values.
 TEMPLATE, FILTER = "encamp.template", "encamp.filter"
@@ -54,7 +51,7 @@ def formatted(data: bytes) -> str:
         ) from fault
 
 
-def filtered(rows: Iterable[T]) -> list[T]:
+def filtered[T](rows: Iterable[T]) -> list[T]:
     """The rows whose JSON fits the expression of `-filter`. Raises: InvalidInput."""
     expression = _given(FILTER)
     if expression is None:

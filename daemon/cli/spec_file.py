@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import click
 
@@ -15,14 +15,13 @@ if TYPE_CHECKING:
     from daemon.jobspec.diagnostics import Diagnostic
     from daemon.model.alert import Notifier
 
-T = TypeVar("T")
 
 json_input_option = option("-json", "is_json", is_flag=True, help="Parse the file as JSON.")
 out_option = option("-out", type=click.Choice(["hcl", "json"]), default="hcl", help="The format of the file.")
 quiet_option = option("-quiet", is_flag=True, help="Print nothing.")
 
 
-def load(
+def load[T](
     console: Console,
     file: str,
     read: Callable[[bytes, str], tuple[T, tuple[Diagnostic, ...]]],
@@ -41,7 +40,7 @@ def load(
     return spec
 
 
-def read_plain(resource: PlainResource[T], data: bytes, name: str) -> tuple[T, tuple[Diagnostic, ...]]:
+def read_plain[T](resource: PlainResource[T], data: bytes, name: str) -> tuple[T, tuple[Diagnostic, ...]]:
     """The object in a file, and warnings. Raises: InvalidInput."""
     return _read_checked(resource.noun, resource.row, resource.validate, data, name)
 
@@ -53,7 +52,7 @@ def read_notifier(data: bytes, name: str) -> tuple[Notifier, tuple[Diagnostic, .
     return _read_checked("notifier", Notifier, check_notifier, data, name)
 
 
-def _read_checked(
+def _read_checked[T](
     noun: str, struct: type[T], check: Callable[[T], None], data: bytes, name: str
 ) -> tuple[T, tuple[Diagnostic, ...]]:
     from daemon.jobspec.resource_file import read_struct

@@ -3,7 +3,7 @@
 import functools
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate
 
 import click
 
@@ -12,11 +12,8 @@ from daemon.cli.framework import settings_of
 from daemon.cli.session import Session
 from daemon.model.errors import NotFound, PermissionDenied
 
-P = ParamSpec("P")
-R = TypeVar("R")
 
-
-def with_session(function: Callable[Concatenate[Session, P], R]) -> Callable[P, R]:
+def with_session[**P, R](function: Callable[Concatenate[Session, P], R]) -> Callable[P, R]:
     """Open a session for the time of the command, and pass it as the first argument."""
 
     @functools.wraps(function)

@@ -6,14 +6,14 @@ static port may be shared. It is free when its last holder is gone. Rows without
 
 from collections import Counter
 from collections.abc import Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 from daemon.model.alloc import Allocation
 
-K = TypeVar("K", int, str)
 
-
-def count_holders(table: dict[int, dict[K, int]], row: int, things: Iterable[K], sign: int) -> None:
+def count_holders[K: (int, str)](
+    table: dict[int, dict[K, int]], row: int, things: Iterable[K], sign: int
+) -> None:
     """Add one holder (or, with `sign` -1, remove one) of each of these."""
     held = table.setdefault(row, {})
     for thing in things:
@@ -26,7 +26,7 @@ def count_holders(table: dict[int, dict[K, int]], row: int, things: Iterable[K],
         del table[row]
 
 
-def listed(*tables: dict[K, int] | None) -> list[K]:
+def listed[K: (int, str)](*tables: dict[K, int] | None) -> list[K]:
     """Everything that is held in these tables, sorted; repeated once for each holder."""
     total: Counter[Any] = Counter()
     for held in tables:
@@ -34,7 +34,7 @@ def listed(*tables: dict[K, int] | None) -> list[K]:
     return sorted(total.elements())
 
 
-def counted(things: Iterable[K]) -> dict[K, int]:
+def counted[K: (int, str)](things: Iterable[K]) -> dict[K, int]:
     """The counts for a list as `listed` makes it."""
     return dict(Counter(things))
 

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, suppress
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from starlette.requests import HTTPConnection
@@ -29,10 +29,6 @@ from daemon.nomad_json.write import keys_of
 from daemon.rpc.client import Client
 from daemon.rpc.stream import Stream
 from daemon.rpc.write_ids import Writers
-
-Q = TypeVar("Q")
-A = TypeVar("A")
-T = TypeVar("T")
 
 #: time for an answer, besides the time for which the request waits for a change.
 CALL_S = 10.0
@@ -122,7 +118,7 @@ class Exchange:
         """A query parameter that is a whole number; 0 if it is missing. Raises: HttpError."""
         return parameters.number(self.query, name)
 
-    def member(self, key: str, kind: type[T]) -> T | None:
+    def member[T](self, key: str, kind: type[T]) -> T | None:
         """A member of the body; None if it is missing. Raises: InvalidInput."""
         value = member(self.body, key)
         return None if value is None else from_nomad(value, kind, self.warnings, key)
@@ -166,7 +162,7 @@ class Exchange:
         self._given = found
         return found | {name: value for name, value in self.path.items() if name in fields}
 
-    def request(self, operation: Operation[Q, Any], /, **fields: Any) -> Q:
+    def request[Q](self, operation: Operation[Q, Any], /, **fields: Any) -> Q:
         """A request with these fields, the common parameters, the token and the client's address."""
         kind: Any = operation.request
         if operation is self.route.operation:
@@ -197,7 +193,7 @@ class Exchange:
             ) from None
         return request
 
-    async def ask(self, operation: Operation[Any, A], /, **fields: Any) -> A:
+    async def ask[A](self, operation: Operation[Any, A], /, **fields: Any) -> A:
         """Call the agent; see `request`. The answer sets the index headers."""
         request, loop = self.request(operation, **fields), asyncio.get_running_loop()
         began_s = loop.time()
@@ -223,12 +219,12 @@ class Exchange:
             "NextToken": self.headers.get("X-Nomad-NextToken", ""),
         }
 
-    async def look_up(self, operation: Operation[Any, A], /, **fields: Any) -> A:
+    async def look_up[A](self, operation: Operation[Any, A], /, **fields: Any) -> A:
         """Read something else that the answer needs: at once, unpaged, and without changing the headers."""
         plain = {"min_query_index": 0, "per_page": 0, "next_token": "", "prefix": ""}
         return await self.call(operation, self.request(operation, **plain | fields))
 
-    async def call(self, operation: Operation[Q, A], request: Q) -> A:
+    async def call[Q, A](self, operation: Operation[Q, A], request: Q) -> A:
         """Send a request to the agent. Raises: EncampError, in which NotFound is about an object; HttpError."""
         try:
             return await self._call(operation, request)
@@ -244,7 +240,7 @@ class Exchange:
             servers = (await self._call(SERVER_MEMBERS, members)).servers
         raise not_upgraded(servers)
 
-    async def _call(self, operation: Operation[Q, A], request: Q) -> A:
+    async def _call[Q, A](self, operation: Operation[Q, A], request: Q) -> A:
         """A request that waits for a change is cancelled when the client goes."""
         if operation.kind is Kind.WRITE and isinstance(request, Write):
             with self._writers.signed(request) as signed:

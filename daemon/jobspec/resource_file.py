@@ -5,7 +5,7 @@ nesting are those of job files.
 """
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from daemon.jobspec.body import Block, Value
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, ordered, render
@@ -18,8 +18,6 @@ from daemon.jobspec.source import Source
 from daemon.jobspec.support import Support
 from daemon.model.errors import InvalidInput
 
-T = TypeVar("T")
-
 #: the names in HCL of Nomad's keys that encamp ignores with a warning.
 _IGNORED_KEYS = {
     "vaultconfiguration": "vault",
@@ -30,7 +28,7 @@ _IGNORED_KEYS = {
 _SET_BY_SERVERS = ("createindex", "modifyindex", "hash")
 
 
-def read_resource(
+def read_resource[T](
     data: str | bytes, name: str, definition: BlockDef, support: Support, build: Callable[[Reader, Fields], T]
 ) -> tuple[T, tuple[Diagnostic, ...]]:
     """The object in a file, and warnings. `build` creates the object, and reports its mistakes to the reader.

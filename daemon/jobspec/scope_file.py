@@ -1,7 +1,6 @@
 """Reads the file of a namespace or a node pool. Pure."""
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from daemon.jobspec.diagnostics import Diagnostic
 from daemon.jobspec.parse import place_problem
@@ -13,8 +12,6 @@ from daemon.jobspec.schema.build import Builder
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.support import Support
 from daemon.model.scopes import Capabilities, Namespace, NodePool, PoolLimits, PoolSchedulerConfig
-
-T = TypeVar("T")
 
 # fmt: off
 _CAPABILITIES = block("capabilities", "", *keys(*Capabilities.__struct_fields__), struct=Capabilities)
@@ -51,7 +48,7 @@ def read_pool(data: bytes, name: str) -> tuple[NodePool, tuple[Diagnostic, ...]]
     return _read(data, name, _POOL, check_pool_spec)
 
 
-def _read(
+def _read[T](
     data: bytes, name: str, definition: BlockDef, check: Callable[[T], list[Problem]]
 ) -> tuple[T, tuple[Diagnostic, ...]]:
     def build(reader: Reader, fields: Fields) -> T:

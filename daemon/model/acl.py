@@ -5,7 +5,7 @@ A token is stored with its secret encrypted like a variable, and is found by the
 """
 
 import re
-from typing import ClassVar, Literal, TypeVar
+from typing import ClassVar, Literal
 
 from daemon.model.base import Strict, Wire
 from daemon.model.errors import InvalidInput
@@ -156,10 +156,7 @@ class Bootstrapped(Strict, frozen=True, kw_only=True):
     modify_index: int = 0
 
 
-S = TypeVar("S", bound=Wire)
-
-
-def as_kind(kind: type[S], row: Wire, **more: object) -> S:
+def as_kind[S: Wire](kind: type[S], row: Wire, **more: object) -> S:
     """The fields of a row that another kind has too, such as its stub, with further ones."""
     shared = (name for name in kind.__struct_fields__ if name in row.__struct_fields__)
     return kind(**{name: getattr(row, name) for name in shared} | more)

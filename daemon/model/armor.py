@@ -3,13 +3,11 @@
 import base64
 import zlib
 from contextlib import suppress
-from typing import TypeVar
 
 import msgspec
 
 from daemon.model.errors import InvalidInput
 
-T = TypeVar("T")
 CHARS_MAX = 32 * 1024
 
 
@@ -18,7 +16,7 @@ def armor(prefix: str, value: object) -> str:
     return prefix + base64.urlsafe_b64encode(_checksum(data) + data, padded=False).decode()
 
 
-def unarmor(prefix: str, text: str, kind: type[T], noun: str) -> T:
+def unarmor[T](prefix: str, text: str, kind: type[T], noun: str) -> T:
     """Ignores the command before the prefix, and white space. Raises: InvalidInput, which never quotes the text."""
     _, found, word = "".join(text.split()).partition(prefix)
     if not found or len(word) > CHARS_MAX:

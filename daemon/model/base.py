@@ -11,7 +11,7 @@ Pure.
 """
 
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -78,8 +78,6 @@ class Strict(Wire, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A struct of the log and of snapshots. An unknown field comes from a newer version, and decoding refuses it."""
 
 
-T = TypeVar("T")
-
 _encoder = msgspec.msgpack.Encoder()
 _decoders: dict[Any, msgspec.msgpack.Decoder[Any]] = {}
 
@@ -89,7 +87,7 @@ def encode(value: Any) -> bytes:
     return _encoder.encode(value)
 
 
-def decode(data: bytes | memoryview, type_: type[T]) -> T:
+def decode[T](data: bytes | memoryview, type_: type[T]) -> T:
     """Read msgpack bytes as `type_`.
 
     Raises: InvalidInput, naming the type and what is wrong.

@@ -8,7 +8,7 @@ import socket
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 import encamp
 from daemon.model.base import Wire, decode, encode
@@ -34,12 +34,7 @@ class _Table(Protocol):
     def is_needed(self) -> bool: ...
 
 
-T = TypeVar("T", bound=_Table)
-R = TypeVar("R")
-A = TypeVar("A")
-
-
-class DetachedProcess(Generic[T, R]):
+class DetachedProcess[T: _Table, R]:
     """The process of one directory, whether this agent has started it or an earlier one."""
 
     def __init__(self, directory: Path, helper: Helper, table: type[T], report: type[R]) -> None:
@@ -174,7 +169,7 @@ class DetachedProcess(Generic[T, R]):
         async with asyncio.timeout(ANSWER_S):
             return await self._ask(STATUS)
 
-    async def query(self, question: Wire, answer_type: type[A]) -> A:
+    async def query[A](self, question: Wire, answer_type: type[A]) -> A:
         """Raises: OSError."""
         with open(memfd_create("query"), "wb") as file:
             file.write(encode(question))
@@ -185,7 +180,7 @@ class DetachedProcess(Generic[T, R]):
     async def _ask(self, request: bytes, *fds: int) -> R:
         return await self._exchange(self._report_type, request, *fds)
 
-    async def _exchange(self, answer_type: type[A], request: bytes, *fds: int) -> A:
+    async def _exchange[A](self, answer_type: type[A], request: bytes, *fds: int) -> A:
         loop = asyncio.get_running_loop()
         with socket.socket(socket.AF_UNIX) as sock:
             sock.setblocking(False)

@@ -1,17 +1,14 @@
 """Interfaces that the node agent needs from the process that creates it."""
 
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from daemon.api.operation import Operation
-
-Q = TypeVar("Q")
-A = TypeVar("A")
 
 
 class ServerPort(Protocol):
     """The connection to the servers."""
 
-    async def call(self, method: Operation[Q, A], request: Q, *, timeout_s: float) -> A:
+    async def call[Q, A](self, method: Operation[Q, A], request: Q, *, timeout_s: float) -> A:
         """Call and wait for the answer.
 
         Raises: the EncampError that the server answers with; Unavailable or DeadlineExceeded when no server answers.

@@ -16,7 +16,7 @@ import threading
 import zlib
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -47,7 +47,6 @@ _WRITES_MAX = 10_000
 _RETRY_S = 1.0
 
 Statement = tuple[str, tuple[Any, ...]]
-T = TypeVar("T")
 
 
 class Stored(Wire, frozen=True, kw_only=True):
@@ -271,10 +270,10 @@ class NodeStore:
         """Store a record; None: forget it. Raises sqlite3.Error; Unavailable when too many writes wait."""
         await self._set("csi_mounts", key, record)
 
-    def _known(self, key: str, type_: type[T]) -> T | None:
+    def _known[T](self, key: str, type_: type[T]) -> T | None:
         return self._dispensable("servers", type_, key).get(key)
 
-    def _dispensable(self, table: str, type_: type[T], only: str = "") -> dict[str, T]:
+    def _dispensable[T](self, table: str, type_: type[T], only: str = "") -> dict[str, T]:
         connection = self._file()
         try:
             return {

@@ -7,7 +7,7 @@ it is a warning. A key that Nomad honours and encamp does not is an error, unles
 import re
 from datetime import datetime, timedelta
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from msgspec import inspect
@@ -17,8 +17,6 @@ from daemon.model.errors import InvalidInput
 from daemon.nomad_json.shapes import shape_of
 from daemon.nomad_json.write import EPOCH, ZERO_TIME, keys_of
 from plugins.durations import parse_duration
-
-T = TypeVar("T")
 
 #: the deepest nesting of objects and lists in a request.
 DEPTH_MAX = 64
@@ -45,7 +43,7 @@ def read_json(text: bytes) -> Any:
     raise InvalidInput(f"the body is nested more than {DEPTH_MAX} deep")
 
 
-def from_nomad(value: Any, kind: type[T], warnings: list[str], at: str = "") -> T:
+def from_nomad[T](value: Any, kind: type[T], warnings: list[str], at: str = "") -> T:
     """A value of any type that msgspec knows. `at`: its place, for messages. Raises: InvalidInput."""
     key: Any = kind
     try:

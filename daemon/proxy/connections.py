@@ -12,7 +12,6 @@ import ssl
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from daemon.model.connect import LOOPBACK, Traffic
 from daemon.model.intention import parts
@@ -23,7 +22,6 @@ from daemon.proxy.routes import Routes
 from daemon.proxy.table import Endpoint, Exposed, Inbound, Listener, Outbound, Routed
 
 log = logging.getLogger("encamp.proxy")
-S = TypeVar("S", bound=socket.socket)
 
 ACCEPTED, DENIED, UNAVAILABLE = b"\0", b"\1", b"\2"
 #: deadlines: of one TCP connection, of one instance with its handshake and answer, and of an exposed path.
@@ -93,7 +91,7 @@ class Connections:
                 raise
         return await _connect(self._network, fallback)
 
-    async def _first(
+    async def _first[S: socket.socket](
         self, service: str, instances: list[Endpoint], connect: Callable[[Endpoint], Awaitable[S]]
     ) -> S:
         """A connection to the first instance that accepts one. Raises: OSError, Denied."""

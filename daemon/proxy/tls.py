@@ -4,14 +4,12 @@ import socket
 import ssl
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from daemon.model.intention import identity_in, parts
 from daemon.proxy import sockets
 from daemon.proxy.table import Table
 from plugins.tls import client_context, load_key_pair
-
-T = TypeVar("T")
 
 #: lets a plain `shutdown` end one direction (relay.py). OpenSSL before 3 lacks the option, so Python does it.
 _PLAIN_EOF: int = getattr(ssl, "OP_IGNORE_UNEXPECTED_EOF", 0)
@@ -103,7 +101,7 @@ def clear_error_queue() -> None:
         _UNUSED_CONTEXT.set_ciphers("none")
 
 
-async def complete(sock: ssl.SSLSocket, step: Callable[[], T]) -> T:
+async def complete[T](sock: ssl.SSLSocket, step: Callable[[], T]) -> T:
     """Repeat a call on a TLS socket until it need not wait. The caller sets the deadline. Raises: OSError."""
     while True:
         try:

@@ -11,7 +11,7 @@ import logging
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 import zmq
 
@@ -33,8 +33,6 @@ from daemon.rpc.transport.link import Link
 
 log = logging.getLogger("encamp.rpc")
 
-Q = TypeVar("Q")
-A = TypeVar("A")
 
 #: seconds in which a server must accept a connection before the client tries the next one, at first.
 CONNECT_S = 3.0
@@ -121,7 +119,7 @@ class Client:
         self._context = self._link_type.context()
         self._scope.spawn(self._keep_connected(self._context), "connection")
 
-    async def call(self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
+    async def call[Q, A](self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
         """Call a unary method. Raises what Peer.call raises; Unavailable, with the reason, when no server answers."""
         return decode(await self.call_raw(method.name, encode(request), timeout_s=timeout_s), method.response)
 
@@ -177,7 +175,7 @@ class Client:
             link.lost.set_result(Unavailable(f"{link.address} is no longer configured", retry_after_s=1))
 
     @asynccontextmanager
-    async def stream(self, method: Operation[Q, Any], request: Q) -> AsyncIterator[Stream]:
+    async def stream[Q](self, method: Operation[Q, Any], request: Q) -> AsyncIterator[Stream]:
         """Open a stream."""
         async with (await self._ready(self._ready_s)).stream(method, request) as stream:
             yield stream

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from msgspec.structs import replace
 
@@ -42,17 +42,14 @@ from daemon.rpc.large import LARGE_BYTES, question
 from daemon.rpc.stream import Stream, splice
 from daemon.rpc.timeouts import ANSWER_S
 
-Q = TypeVar("Q")
-A = TypeVar("A")
-
 
 class Connection(Protocol):
     """A connection to another agent."""
 
-    async def call(self, operation: Operation[Q, A], request: Q, /, *, timeout_s: float) -> A:
+    async def call[Q, A](self, operation: Operation[Q, A], request: Q, /, *, timeout_s: float) -> A:
         """Make a call with one answer."""
 
-    def stream(self, operation: Operation[Q, Any], request: Q, /) -> AbstractAsyncContextManager[Stream]:
+    def stream[Q](self, operation: Operation[Q, Any], request: Q, /) -> AbstractAsyncContextManager[Stream]:
         """Open a stream."""
 
 
@@ -97,7 +94,7 @@ class Call:
         needs = self.operation.needs
         return isinstance(needs, Capable) and self.rights.has(needs.capability, namespace)
 
-    def on_behalf(self, request: Q) -> Q:
+    def on_behalf[Q](self, request: Q) -> Q:
         """The request with its caller's identity, as the next agent must receive it."""
         if not isinstance(request, Request):
             return request
@@ -149,7 +146,7 @@ class Acl(Protocol):
     def confirm(self, request: Any, call: Call) -> None:
         """Judge the caller again, and set its present rights. Raises: PermissionDenied."""
 
-    def readable(self, answer: A, call: Call) -> A:
+    def readable[A](self, answer: A, call: Call) -> A:
         """The answer without the parts that need a right which the caller lacks."""
 
 
@@ -163,7 +160,7 @@ class Audit(Protocol):
         """This agent has answered or refused a request. `request`: None if it was refused before it was decoded."""
 
 
-def handles(
+def handles[Q, A](
     operation: Operation[Q, A],
 ) -> Callable[[Callable[[Any, Q, Call], Awaitable[A | None]]], Callable[[Any, Q, Call], Awaitable[Any]]]:
     """Mark a method as the handler of an operation. `Dispatcher.add` registers it."""

@@ -17,7 +17,7 @@ import time
 from collections import deque
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 from websockets.client import ClientProtocol
@@ -35,9 +35,6 @@ from daemon.rpc.frames import MESSAGE_BYTES_MAX, RPC_ROUTE, Header, Kind, join_f
 from daemon.rpc.sync_client import Calls, Stream
 from daemon.rpc.transport.ipc_dealer import readable
 from plugins.tls import client_context
-
-Q = TypeVar("Q")
-A = TypeVar("A")
 
 #: time for connecting, which includes the start of the agent's HTTP process, and for sending one frame.
 CONNECT_S = 20.0
@@ -183,7 +180,7 @@ class HttpConnection(Calls):
                 self._arrived.append(split_frame(b"".join(self._parts)))
                 self._parts.clear()
 
-    def call(self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
+    def call[Q, A](self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
         try:
             return super().call(method, request, timeout_s=timeout_s)
         except DeadlineExceeded:

@@ -10,7 +10,7 @@ import itertools
 import logging
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from daemon.aio.futures import fail
 from daemon.aio.scope import Scope
@@ -25,8 +25,6 @@ from daemon.rpc.timeouts import ANSWER_S
 
 log = logging.getLogger("encamp.rpc")
 
-Q = TypeVar("Q")
-A = TypeVar("A")
 
 #: the most calls of one peer that may run here at once. A node with many blocking queries needs a few dozen.
 CALLS_MAX = 1024
@@ -68,7 +66,7 @@ class Peer:
 
     # ---- outgoing calls ----
 
-    async def call(self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
+    async def call[Q, A](self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
         """Call a unary method of the other side.
 
         Raises: what the other side raised; DeadlineExceeded; Unavailable when the connection is lost.
@@ -91,7 +89,7 @@ class Peer:
                 self._cancel(call_id)
 
     @asynccontextmanager
-    async def stream(self, method: Operation[Q, Any], request: Q) -> AsyncIterator[Stream]:
+    async def stream[Q](self, method: Operation[Q, Any], request: Q) -> AsyncIterator[Stream]:
         """Open a stream to the other side. Leaving the block cancels the stream if it is still open."""
         call_id = next(self._ids)
         future: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()

@@ -8,7 +8,7 @@ import time
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Mapping, Sequence
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from daemon.api import operation
 from daemon.api.base import Write
@@ -28,9 +28,6 @@ from daemon.rpc.frames import (
 from daemon.rpc.local_agents import live_sockets, others
 from daemon.rpc.write_ids import WriteIds
 
-Q = TypeVar("Q")
-A = TypeVar("A")
-
 #: a stream is dead when nothing has come on it for this long, not even a ping.
 IDLE_TIMEOUT_S = 20.0
 _UNIT_FILE = "/etc/systemd/system/encamp.service"
@@ -49,7 +46,7 @@ class Calls(ABC):
         self._arrived: deque[tuple[Header, bytes]] = deque()
         self._streams: dict[int, Stream] = {}
 
-    def call(self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
+    def call[Q, A](self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
         """Call a unary method.
 
         Raises: what the agent raised; DeadlineExceeded.
@@ -73,7 +70,7 @@ class Calls(ABC):
             if header.kind == Kind.FAILURE:
                 raise decode_failure(body)
 
-    def stream(self, method: Operation[Q, Any], request: Q) -> Stream:
+    def stream[Q](self, method: Operation[Q, Any], request: Q) -> Stream:
         """Open a stream. Use it as a context manager."""
         call_id = self._request(method.name, encode(request), 0)
         stream = self._streams[call_id] = Stream(self, call_id, method.name)

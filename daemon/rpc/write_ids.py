@@ -3,14 +3,11 @@
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TypeVar
 
 from msgspec.structs import replace
 
 from daemon.api.base import Write
 from daemon.model.write import WriteId
-
-W = TypeVar("W", bound=Write)
 
 
 class WriteIds:
@@ -20,7 +17,7 @@ class WriteIds:
         self._id = id_
         self._number = 0
 
-    def sign(self, request: W) -> W:
+    def sign[W: Write](self, request: W) -> W:
         """The request, stamped with the id of the next write, unless it is being sent again."""
         if request.write_id is not None:
             return request
@@ -35,7 +32,7 @@ class Writers:
         self._idle: list[WriteIds] = []
 
     @contextmanager
-    def signed(self, request: W) -> Iterator[W]:
+    def signed[W: Write](self, request: W) -> Iterator[W]:
         """A writer is dropped after an error: its write may still be under way, and a later one would cancel it."""
         writer = self._idle.pop() if self._idle else WriteIds(os.urandom(8).hex())
         yield writer.sign(request)

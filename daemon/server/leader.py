@@ -6,7 +6,6 @@ leadership ends. So nothing from an old leadership can act in a new one, and a f
 
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
-from typing import TypeVar
 
 from daemon.aio.scope import Scope
 from daemon.consensus.log import Log
@@ -66,8 +65,6 @@ from daemon.server.routing.to_region import RegionRouter
 from daemon.server.uploads.on_demand import Blobs
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.changes import Changes
-
-C = TypeVar("C", bound=Controller)
 
 
 class Leader:
@@ -144,7 +141,7 @@ class Leader:
         self.admission = Admission(config.limits, self._load)
         self._scope = Scope("leader", on_failure=on_failure)
 
-    def _add(self, controller: C) -> C:
+    def _add[C: Controller](self, controller: C) -> C:
         self._controllers.append(controller)
         return controller
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from operator import gt, lt
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -31,12 +31,10 @@ _TABLES: dict[str, tuple[str, Callable[[State, str], Any]]] = {
     "node": ("nodes", State.node),
 }
 
-A = TypeVar("A", bound=Answer)
-T = TypeVar("T")
-Aged = TypeVar("Aged", Evaluation, Deployment)
 
-
-async def blocking(context: ServerContext, query: Query, read: Callable[[], A], *topics: Topic) -> A:
+async def blocking[A: Answer](
+    context: ServerContext, query: Query, read: Callable[[], A], *topics: Topic
+) -> A:
     """The answer of `read`: at once, or, with `min_query_index`, when its index is higher than that.
 
     After a timeout it is the same answer with the same index. `topics`: everything that can raise the answer's index.
@@ -48,7 +46,7 @@ async def blocking(context: ServerContext, query: Query, read: Callable[[], A], 
     return await blocking_in_turns(context, query, read_at_once, *topics)
 
 
-async def blocking_in_turns(
+async def blocking_in_turns[A: Answer](
     context: ServerContext, query: Query, read: Callable[[], Awaitable[A]], *topics: Topic
 ) -> A:
     """Like `blocking`, for a `read` that lets other tasks run. It must take its rows and its index first."""
@@ -67,7 +65,7 @@ async def blocking_in_turns(
     return answer
 
 
-def _lifted(answer: A, index: int) -> A:
+def _lifted[A: Answer](answer: A, index: int) -> A:
     """Restored data is new to every client, however old it is: indexes never go back."""
     return answer if answer.index >= index else replace(answer, index=index)
 
@@ -122,7 +120,7 @@ def written_stub(state: State, request: Any, index: int) -> VariableStub | None:
     return replace(stored.stub, modify_index=index) if stored is not None else None
 
 
-def page(
+def page[T](
     items: Iterable[T], key: Callable[[T], str], query: Query, *, backwards: bool = False
 ) -> tuple[Sequence[T], str]:
     """One page of items in the order of their keys, and the token of the next page ("" when done)."""
@@ -148,7 +146,9 @@ def in_list(state: State, allocs: Iterable[Allocation]) -> tuple[Allocation, ...
     return tuple(replace(alloc, metrics=None, job_type=job_type(alloc)) for alloc in allocs)
 
 
-def page_by_age(rows: Iterable[Aged], query: Query, *, oldest_first: bool) -> tuple[Sequence[Aged], str]:
+def page_by_age[Aged: (Evaluation, Deployment)](
+    rows: Iterable[Aged], query: Query, *, oldest_first: bool
+) -> tuple[Sequence[Aged], str]:
     """One page of evaluations or deployments in any order; the newest come first, unless the oldest do."""
     ordered = sorted(rows, key=lambda row: (-row.create_index, row.id), reverse=oldest_first)
     return page(
@@ -170,7 +170,7 @@ def listed(query: Query, call: Call) -> Callable[[str], bool]:
     return call.may_see if asked == "*" else asked.__eq__
 
 
-async def list_in_namespaces(
+async def list_in_namespaces[A: Answer](
     context: ServerContext, query: Query, call: Call, name: str, answer: type[A]
 ) -> A:
     """One page of the table with this name, whose rows have a `namespace` and a `key` of several words."""

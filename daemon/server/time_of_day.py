@@ -6,7 +6,7 @@ already, because cron uses it.
 """
 
 from functools import cache
-from typing import Any, TypeVar, get_args, get_type_hints
+from typing import Any, get_args, get_type_hints
 
 import msgspec
 from msgspec.structs import replace
@@ -60,10 +60,8 @@ MOMENTS: dict[type[msgspec.Struct], tuple[str, ...]] = {
     VolumeOperation: ("modify_time_ns",),
 }
 
-T = TypeVar("T")
 
-
-def shown(value: T, calendar: Calendar) -> T:
+def shown[T](value: T, calendar: Calendar) -> T:
     """The value with times of day; the same object if nothing changes."""
     return _shown(value, calendar) if calendar.steps else value
 

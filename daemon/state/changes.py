@@ -9,7 +9,7 @@ Not here: history; a bounded ring in the server keeps it (daemon/server/events/b
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.base import Wire
@@ -61,7 +61,6 @@ class DeploymentChanged(Wire, frozen=True, kw_only=True):
     reverted_version: int = -1
 
 
-R = TypeVar("R")
 Result = JobRegistered | PlanApplied | PlansApplied | Launched | DeploymentChanged | EncampError | None
 
 #: thousands of changes are kept, and an empty mapping of its own would be half of a small one.
@@ -119,7 +118,7 @@ class Changes:
         #: node id, allocation id, evaluation id, or `namespace/job` -> why that part was left out.
         self.dropped: dict[str, str] = {}
 
-    def result_as(self, kind: type[R]) -> R:
+    def result_as[R](self, kind: type[R]) -> R:
         """The result, which the command's rule has set to this type."""
         check(isinstance(self.result, kind), "a command has the result of its kind", result=self.result)
         return cast(R, self.result)

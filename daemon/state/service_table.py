@@ -11,7 +11,6 @@ do not get them. Only the mesh and routes do, as a last resort (apply/suspects.p
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import takewhile
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -20,7 +19,6 @@ from daemon.model.node import Node
 from daemon.model.service import Health, ServiceInstance
 from daemon.state.table import ID_SHARDS, Table, id_shard
 
-K = TypeVar("K")
 Row = tuple[ServiceInstance, ...]
 #: (namespace, name).
 ServiceKey = tuple[str, str]
@@ -208,7 +206,7 @@ def _with_capitals(row: Iterable[ServiceInstance]) -> set[ServiceKey]:
     return {_folded(each.key) for each in row if _folded(each.key) != each.key}
 
 
-def _move(index: dict[K, dict[str, None]], alloc_id: str, before: set[K], after: set[K]) -> None:
+def _move[K](index: dict[K, dict[str, None]], alloc_id: str, before: set[K], after: set[K]) -> None:
     """List an allocation under other keys of an index."""
     for key in before - after:
         del index[key][alloc_id]

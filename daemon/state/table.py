@@ -7,11 +7,7 @@ of an id give its shard, so that a prefix search reads one shard.
 
 from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
-from typing import Generic, TypeVar
 from zlib import crc32
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 ID_SHARDS = 256
 _HEX = {f"{value:02x}": value for value in range(256)}
@@ -54,7 +50,7 @@ def number_shard(key: int) -> int:
     return key & 63
 
 
-class Table(Generic[K, V]):
+class Table[K, V]:
     """A dict in shards with cheap frozen copies."""
 
     __slots__ = ("_shared", "_size", "key_of", "name", "shard_of", "shards", "topic")

@@ -7,7 +7,7 @@ from it.
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 from daemon.api.acl import POLICIES, ROLES, TOKENS
 from daemon.api.alerts import NOTIFIERS
@@ -70,8 +70,6 @@ from daemon.state.table import ID_SHARDS, Table, id_shard, name_shard, one_shard
 from daemon.state.token_table import TokenTable
 from daemon.state.write_table import WriteTable
 
-K = TypeVar("K")
-V = TypeVar("V")
 #: inserts a row of a snapshot. It gets the tables as an argument: with a reference cycle, a replaced state would stay
 #: in memory.
 Load = Callable[["Tables", Any], object]
@@ -293,7 +291,7 @@ class Tables:
         indexed("patches", Patch | ConditionPatch, self.allocs.patches, "allocs", None)
         # fmt: on
 
-    def _table(
+    def _table[V, K](
         self,
         name: str,
         row_type: type[V],
@@ -308,7 +306,7 @@ class Tables:
         self._indexed(name, row_type, rows, topic, load or (lambda tables, row: rows.put(key(row), row)))
         return rows
 
-    def _table_of(self, resource: Resource[Any], row_type: type[V]) -> Table[str, V]:
+    def _table_of[V](self, resource: Resource[Any], row_type: type[V]) -> Table[str, V]:
         """Declare the table of a resource. Its rows may have more fields than clients get."""
         return self._table(resource.table, row_type, resource.key_of, resource.topic, _FEW)
 

@@ -8,15 +8,12 @@ Source: serf's event buffer.
 """
 
 from collections.abc import Hashable
-from typing import Generic, TypeVar
 
 from gossip import limits
 from gossip.core.clock import LamportClock
 
-T = TypeVar("T", bound=Hashable)
 
-
-class Recent(Generic[T]):
+class Recent[T: Hashable]:
     """The messages seen recently. `floor` is the lowest time that still counts as new."""
 
     def __init__(self, clock: LamportClock) -> None:

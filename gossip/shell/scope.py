@@ -7,9 +7,7 @@ repeatable (a TaskGroup cancels in the order of addresses). The failure of a tas
 import asyncio
 import logging
 from collections.abc import Coroutine
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 log = logging.getLogger("gossip")
 
@@ -25,7 +23,7 @@ class Scope:
     def __len__(self) -> int:
         return len(self._tasks)
 
-    def spawn(self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T] | None:
+    def spawn[T](self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T] | None:
         """Start a task; returns None, without a leak, when the scope is closed."""
         if self._closed:
             work.close()

@@ -12,7 +12,7 @@ import threading
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, suppress
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from plugins.docker_driver.facts import is_podman
 from plugins.docker_driver.stream import (
@@ -31,7 +31,6 @@ from plugins.tls import client_context
 if TYPE_CHECKING:
     import docker
 
-T = TypeVar("T")
 
 THREADS: Final = 8
 CALL_TIMEOUT_S: Final = 60
@@ -63,14 +62,14 @@ class Engine:
         self._lock = threading.Lock()
         self._is_closed = False
 
-    async def call(self, question: Callable[[Any], T]) -> T:
+    async def call[T](self, question: Callable[[Any], T]) -> T:
         """Call the engine through the SDK. Raises EngineDown or EngineError.
 
         Cost: one thread for each call. If the caller is cancelled, the thread still finishes the call.
         """
         return await asyncio.get_running_loop().run_in_executor(self._pool, self._ask, question)
 
-    def _ask(self, question: Callable[[Any], T]) -> T:
+    def _ask[T](self, question: Callable[[Any], T]) -> T:
         """Runs in a thread: one call, with its failures translated."""
         import docker
         import docker.errors

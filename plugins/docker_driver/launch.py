@@ -12,7 +12,7 @@ import os
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from pathlib import Path
-from typing import Any, ClassVar, Final, TypeVar
+from typing import Any, ClassVar, Final
 
 from msgspec.structs import replace
 
@@ -35,7 +35,6 @@ from plugins.folder import Folder
 #: how long a removal may take, with the kill before it.
 REMOVE_TIMEOUT_S: Final = 30.0
 Report = Callable[[str, str], None]
-T = TypeVar("T")
 
 
 def _loaded_names(lines: Iterable[dict[str, Any]], file: str) -> list[str]:
@@ -93,7 +92,7 @@ class Launcher:
         while (change := self._changes.get(name)) is not None:
             await asyncio.wait([change])
 
-    async def _change(self, name: str, question: Callable[[Any], T]) -> T:
+    async def _change[T](self, name: str, question: Callable[[Any], T]) -> T:
         """Let the engine change a container, after earlier changes, whose callers may have been cancelled."""
         await self._settled(name)
         change = asyncio.ensure_future(self.engine.call(question))

@@ -22,7 +22,7 @@ from contextlib import AbstractAsyncContextManager, suppress
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -40,8 +40,6 @@ from plugins.docker_driver.stream import EngineDown, EngineError, EngineStream
 from plugins.driver import LogConfig
 from plugins.logs.limit import Bucket
 from plugins.logs.rotate import RotatingFile
-
-T = TypeVar("T")
 
 MIB: Final = 2**20
 #: pause between attempts when only the rest of an ended container's output is missing.
@@ -365,7 +363,7 @@ class LogPump:
             del fresh[name]
         self._file.store(resume.position)
 
-    async def _in_pool(self, work: Callable[[], T]) -> T:
+    async def _in_pool[T](self, work: Callable[[], T]) -> T:
         running = asyncio.get_running_loop().run_in_executor(self.pool, work)
         try:
             return await asyncio.shield(running)

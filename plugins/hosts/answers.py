@@ -4,14 +4,12 @@ import asyncio
 import itertools
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from contextlib import contextmanager
-from typing import Any, Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple
 
 import msgspec
 
 from plugins.driver import DriverEvent, ExecIO
 from plugins.hosts.channel import TEXT_MAX
-
-T = TypeVar("T")
 
 _FORMS: dict[str, Any] = {
     "event": tuple[str, DriverEvent],
@@ -29,7 +27,7 @@ class _Caller(NamedTuple):
     stdin: AsyncIterator[bytes]
     sizes: AsyncIterator[tuple[int, int]]
 
-    async def do(self, work: Coroutine[Any, Any, T]) -> T:
+    async def do[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run something on the caller's loop."""
         return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, self.loop))
 
@@ -65,7 +63,7 @@ class Answers:
         return await caller.do(_next(caller.stdin if name == "stdin" else caller.sizes))
 
 
-async def _next(items: AsyncIterator[T]) -> T | None:
+async def _next[T](items: AsyncIterator[T]) -> T | None:
     return await anext(items, None)
 
 

@@ -9,9 +9,6 @@ Source: the kernel's documentation of scheduler statistics, /proc/PID/schedstat.
 import asyncio
 from collections.abc import Awaitable
 from pathlib import Path
-from typing import TypeVar
-
-T = TypeVar("T")
 
 #: a plugin that loops for ever waits for a CPU too, so a deadline is extended to this multiple at most.
 EXTENDED_MAX = 4
@@ -25,7 +22,7 @@ def run_queue_s(pid: int) -> float:
         return 0.0
 
 
-async def answer_within(limit_s: float, pid: int, call: Awaitable[T]) -> T:
+async def answer_within[T](limit_s: float, pid: int, call: Awaitable[T]) -> T:
     """The result of a call to the process `pid`. Raises: TimeoutError, and what the call raises."""
     now = asyncio.get_running_loop().time
     began_s, queued_before_s = now(), run_queue_s(pid)

@@ -1,14 +1,12 @@
 """A device plugin that runs in a process of its own."""
 
 from collections.abc import Sequence
-from typing import ClassVar, TypeVar
+from typing import ClassVar
 
 from plugins.device import DeviceContext, DeviceGroup, DevicePlugin, DeviceStats, DriverError, Reservation
 from plugins.hosts.calls import DeviceFacts
 from plugins.hosts.channel import ChannelLost, Unexpected, WrongAnswer
 from plugins.hosts.hosts import HostedPlugin
-
-T = TypeVar("T")
 
 _PATIENCE_S = 5.0
 
@@ -23,7 +21,7 @@ class HostedDevicePlugin(DevicePlugin):
         #: the start of the process for which the object was made there.
         self._made_for = 0
 
-    async def _ask(self, call: str, answer: type[T], *arguments: object) -> T:
+    async def _ask[T](self, call: str, answer: type[T], *arguments: object) -> T:
         """Raises: DriverError."""
         process = self.plugin.process
         if process.channel is None:

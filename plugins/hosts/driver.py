@@ -11,7 +11,7 @@ import asyncio
 import os
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any, ClassVar, TypeVar, cast
+from typing import Any, ClassVar, cast
 
 import msgspec
 
@@ -35,8 +35,6 @@ from plugins.hosts.schema import type_of
 from plugins.hosts.settings import CommonSettings, split
 from plugins.supervisor.commands import signal_number
 from plugins.supervisor.users import check_allowed, find_account
-
-T = TypeVar("T")
 
 #: seconds that a call waits for a plugin that is being started.
 _PATIENCE_S = 5.0
@@ -139,7 +137,7 @@ class HostedDriver(Driver):
             )
         )
 
-    async def _send(self, channel: Channel, call: str, answer: type[T], *arguments: Any) -> T:
+    async def _send[T](self, channel: Channel, call: str, answer: type[T], *arguments: Any) -> T:
         """Raises: what the driver raises, as its interface says; PluginAway."""
         name = self.plugin.process.name
         try:
@@ -153,10 +151,10 @@ class HostedDriver(Driver):
         except (WrongAnswer, Unexpected) as error:
             raise PluginFailed(f"plugin {name!r} has a bug: {error} (in `{call}`)") from None
 
-    async def _ask(self, call: str, answer: type[T], *arguments: Any) -> T:
+    async def _ask[T](self, call: str, answer: type[T], *arguments: Any) -> T:
         return await self._send(await self._channel(), call, answer, *arguments)
 
-    async def _ask_about(self, task_id: str, call: str, answer: type[T], *arguments: Any) -> T:
+    async def _ask_about[T](self, task_id: str, call: str, answer: type[T], *arguments: Any) -> T:
         """A call for one task, which the plugin takes back first if it has not yet."""
         channel = await self._channel()
         await self._take_back(channel, task_id)

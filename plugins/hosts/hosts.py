@@ -16,7 +16,7 @@ import time
 from collections.abc import Collection, Coroutine, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -29,8 +29,6 @@ from plugins.hosts.process import PluginProcess
 from plugins.hosts.schema import ANYTHING
 from plugins.loops import keep_running
 from plugins.private import private_directory, replace_private_file
-
-T = TypeVar("T")
 
 #: the directory of the records in the agent's data_dir.
 RECORDS = "plugins"
@@ -96,7 +94,7 @@ class HostedPlugin:
         unknown = DriverFacts(name=self.process.name, task_config=ANYTHING, plugin_config=ANYTHING)
         return Description(drivers=(unknown,))
 
-    async def in_time(self, question: Coroutine[Any, Any, T]) -> T:
+    async def in_time[T](self, question: Coroutine[Any, Any, T]) -> T:
         """The answer to a question that the agent's start waits for. Raises: DriverError when it cannot wait longer."""
         due_s = self.hosts.due_s
         try:
@@ -203,7 +201,7 @@ class Hosts:
         self.wait_for(own(), _STOP_S)
         return HostedPlugin(self, process, answers, self._read(name))
 
-    def wait_for(self, work: Coroutine[Any, Any, T], timeout_s: float) -> T:
+    def wait_for[T](self, work: Coroutine[Any, Any, T], timeout_s: float) -> T:
         """Run something on this loop from a thread without one. Raises: what it raises; TimeoutError."""
         future = asyncio.run_coroutine_threadsafe(work, self._loop)
         try:
@@ -212,7 +210,7 @@ class Hosts:
             future.cancel()
             raise
 
-    async def here(self, work: Coroutine[Any, Any, T]) -> T:
+    async def here[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run something on this loop from another one. Cancelling it cancels the work."""
         return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, self._loop))
 

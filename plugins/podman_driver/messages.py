@@ -6,11 +6,9 @@ configuration. Whoever writes a podman job shall read about podman.
 
 import functools
 from collections.abc import Callable, Coroutine
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from plugins.driver import Driver, DriverError
-
-DriverT = TypeVar("DriverT", bound=Driver)
 
 _WORDS: Final = {
     # before the general case: the socket of a user belongs to that user's systemd
@@ -33,7 +31,7 @@ def for_podman(text: str) -> str:
     return text
 
 
-def speaks_of_podman(driver: type[DriverT]) -> type[DriverT]:
+def speaks_of_podman[DriverT: Driver](driver: type[DriverT]) -> type[DriverT]:
     """Wrap the methods of a driver, so that their errors speak of podman."""
     for name in ("start", "recover", "held", "wait", "stop", "destroy", "signal", "stats", "exec"):
         setattr(driver, name, _wrapped(getattr(driver, name)))

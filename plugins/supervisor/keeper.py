@@ -14,7 +14,7 @@ import os
 import time
 from collections.abc import Awaitable, Callable, Coroutine
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -32,8 +32,6 @@ from plugins.supervisor.types import (
     cgroup_parent_of,
     key_of,
 )
-
-T = TypeVar("T")
 
 #: seconds that a request may take; the slowest one starts a container on a busy machine.
 REQUEST_S = 45.0
@@ -345,7 +343,7 @@ class Keeper:
             # the connection has just broken; `_connect` sets the event again for the next one
             self.ready.clear()
 
-    async def here(self, work: Coroutine[Any, Any, T]) -> T:
+    async def here[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine on the client's own event loop, from any loop."""
         if asyncio.get_running_loop() is self._loop:
             return await work

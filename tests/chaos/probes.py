@@ -10,20 +10,18 @@ from collections.abc import Callable, Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import TypeVar
 
 from plugins import syscalls
 from tests.chaos import network
 from tests.chaos.programs import Failure, pause
 from tests.chaos.sandbox import WORK
 
-T = TypeVar("T")
 Target = tuple[str, int]
 
 _WAIT_S = 0.9
 
 
-def in_network_of(pid: int, work: Callable[[], T]) -> T:
+def in_network_of[T](pid: int, work: Callable[[], T]) -> T:
     """The sockets that `work` creates belong to that process's network. Raises: OSError, if it has ended."""
 
     def enter() -> T:

@@ -8,9 +8,6 @@ import time
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TypeVar
-
-T = TypeVar("T")
 
 _CRASH = re.compile("Traceback|internal error|This is a bug")
 
@@ -53,7 +50,7 @@ def run(*words: str | Path, prefix: Iterable[str] = (), stdin: str = "", timeout
     return done.stdout
 
 
-def at_once(work: Callable[[T], object], items: Iterable[T]) -> None:
+def at_once[T](work: Callable[[T], object], items: Iterable[T]) -> None:
     """Call `work` with each item, each in a thread."""
     with ThreadPoolExecutor() as pool:
         list(pool.map(work, items))
@@ -80,7 +77,7 @@ def expect(what: str, condition: Callable[[], object]) -> None:
         raise Failure(f"waited 5 minutes for {what}")
 
 
-def retry(attempt: Callable[[], T], limit_s: float) -> T:
+def retry[T](attempt: Callable[[], T], limit_s: float) -> T:
     """The result of the first attempt that succeeds. Raises: Failure, at once for a crash."""
     deadline_s = time.monotonic() + limit_s
     while True:

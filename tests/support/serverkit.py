@@ -4,7 +4,7 @@ import asyncio
 import itertools
 from collections.abc import Callable
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -27,9 +27,6 @@ from daemon.server.server import Server
 from daemon.server.variables.tokens import new_signing_key
 from tests.support.local_workers import LocalWorkers
 from tests.support.virtual_time import is_virtual, monotonic, time_ns
-
-Q = TypeVar("Q")
-A = TypeVar("A")
 
 
 @cache
@@ -72,7 +69,7 @@ class Kit:
         await self.server.start(self.dispatcher)
         return self
 
-    async def call(self, method: Operation[Q, A], request: Q) -> A:
+    async def call[Q, A](self, method: Operation[Q, A], request: Q) -> A:
         return decode(
             await self.dispatcher.call(method.name, encode(request), Caller(Role.LOCAL)), method.response
         )

@@ -8,7 +8,7 @@ import shutil
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 from msgspec.structs import replace
@@ -39,7 +39,6 @@ from tests.support.clusterkit import Host, Network, until
 from tests.support.serverkit import make_job, make_node
 from tests.support.virtual_time import TestLoop
 
-T = TypeVar("T")
 #: the grace of uploads in these tests, because a day of Raft's heartbeats takes minutes.
 DAY_S = 300
 
@@ -102,7 +101,7 @@ class Servers:
         self.sent_bytes = 0
         self._tasks: list[asyncio.Task[None]] = []
 
-    def run(self, work: Awaitable[T]) -> T:
+    def run[T](self, work: Awaitable[T]) -> T:
         result: T = self.loop.run_until_complete(work)
         return result
 
@@ -110,7 +109,7 @@ class Servers:
         # sleep: virtual time
         self.run(asyncio.sleep(seconds))
 
-    def until(self, what: str, condition: Callable[[], T], limit_s: float = 60.0) -> T:
+    def until[T](self, what: str, condition: Callable[[], T], limit_s: float = 60.0) -> T:
         result: T = self.run(until(what, condition, limit_s))
         return result
 

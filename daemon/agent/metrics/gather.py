@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from daemon.agent.loop_lag import LoopLag
 from daemon.agent.metrics.names import METRICS, figure
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from daemon.server.server import Server
     from daemon.state.state import State
 
-T = TypeVar("T")
 
 #: rows that are counted in one turn of the event loop: a few milliseconds.
 _IN_A_TURN = 500
@@ -138,7 +137,7 @@ async def of_cluster(state: State) -> list[Figure]:
     ]
 
 
-async def _in_turns(items: Iterable[T]) -> AsyncIterator[list[T]]:
+async def _in_turns[T](items: Iterable[T]) -> AsyncIterator[list[T]]:
     # the state may change between two turns: what is counted is what was there at the beginning
     kept = list(items)
     for start in range(0, len(kept), _IN_A_TURN):

@@ -7,7 +7,7 @@ import sys
 import tempfile
 import time
 from contextlib import ExitStack
-from typing import Any, TypeVar
+from typing import Any
 
 from daemon.api.batch import BATCH_STATUS, RESULT_READ, BatchStatus, ResultStub
 from daemon.api.operation import Operation
@@ -20,8 +20,6 @@ from daemon.folders import FolderError
 from daemon.folders.results import Origin, OutputFolder
 from daemon.model.errors import DeadlineExceeded, EncampError, InvalidInput, NotLeader, PeerFault, Unavailable
 from daemon.rpc.pieces import READ_BYTES, unpack
-
-A = TypeVar("A")
 
 FAILED = 2
 _INTERRUPTED = 130
@@ -174,7 +172,7 @@ class BatchFollower:
                     return archive
         raise InvalidInput("the servers have only a damaged copy")
 
-    def _call(self, operation: Operation[Any, A], **fields: Any) -> A:
+    def _call[A](self, operation: Operation[Any, A], **fields: Any) -> A:
         until = None
         while True:
             try:

@@ -6,7 +6,7 @@ import select
 import time
 from collections.abc import Iterable, Sequence
 from contextlib import closing
-from typing import Any, TypeVar
+from typing import Any
 
 import encamp
 from daemon.agent.advertise import advertised
@@ -36,7 +36,6 @@ from daemon.rpc.transport.curve import Credentials, public_key
 from daemon.rpc.transport.handshake import is_unconfirmed
 from daemon.rpc.transport.tcp_dealer import TcpDealer
 
-A = TypeVar("A")
 #: the largest clock skew that certificates and tokens tolerate.
 SKEW_MAX_S = 60
 _CONNECT_S, _CALL_S = 3.0, 15.0
@@ -64,11 +63,11 @@ class Joiner:
         #: the one that has responded last comes first.
         self.addresses = list(map(parse_address, ticket.servers))
 
-    def present(self, operation: Operation[Any, A], **fields: Any) -> A:
+    def present[A](self, operation: Operation[Any, A], **fields: Any) -> A:
         """Make a request with the token's secret."""
         return self.call(operation, key=self.public, id=self.ticket.id, secret=self.ticket.secret, **fields)
 
-    def call(self, operation: Operation[Any, A], **fields: Any) -> A:
+    def call[A](self, operation: Operation[Any, A], **fields: Any) -> A:
         """Try the servers in turn, and again for some seconds while one of them may recover.
 
         The handshake fails before anything is sent, unless the server has the key that the token names.

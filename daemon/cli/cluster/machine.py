@@ -15,7 +15,6 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TypeVar
 
 from daemon.agent.socket_claim import WellKnownName, socket_path
 from daemon.config.load import load_config
@@ -27,7 +26,6 @@ from plugins import mounts
 from plugins.folder import Folder
 from plugins.python_command import python_command
 
-T = TypeVar("T")
 #: for the start of an agent, which may wait for a slow container engine.
 START_S = 330.0
 _POLL_S = 0.1
@@ -41,7 +39,7 @@ class StartFailed(Unavailable):
     """The agent has exited."""
 
 
-def wait_until(look: Callable[[], T], timeout_s: float) -> T | None:
+def wait_until[T](look: Callable[[], T], timeout_s: float) -> T | None:
     """The first true result; None after the timeout. A cluster that is not ready yet is no error."""
     until = time.monotonic() + timeout_s
     while time.monotonic() < until:

@@ -1,7 +1,7 @@
 """`encamp cluster status`."""
 
 from collections.abc import Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from daemon.api.operation import Operation
 from daemon.checkup import Checkup, check_up
@@ -11,8 +11,6 @@ from daemon.cli.text import Cell, Report, Styled, clean, table
 from daemon.cli.with_session import with_session
 from daemon.health.findings import Finding
 from daemon.model.errors import InvariantBroken
-
-A = TypeVar("A")
 
 _STYLES = {"ok": "green", "note": "", "warning": "yellow", "critical": "red"}
 
@@ -36,7 +34,7 @@ def status(session: Session, everything: bool, as_json: bool) -> int:
 def _check_up(session: Session, *, everything: bool) -> Checkup:
     """A session's calls block, so the coroutine runs to its end in one step, without an event loop."""
 
-    async def ask(operation: Operation[Any, A], /, **fields: Any) -> A:
+    async def ask[A](operation: Operation[Any, A], /, **fields: Any) -> A:
         return session.call(operation, **fields)
 
     try:

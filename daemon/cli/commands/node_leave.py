@@ -4,7 +4,6 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 from daemon.api.agent import AGENT_SUSPEND
 from daemon.api.node_list import NODE_LIST
@@ -35,7 +34,6 @@ POLL_S = 0.5
 #: how long the servers may be without a leader before the node stops its tasks by itself.
 NO_LEADER_S = 15.0
 _NO_RESPONSE = (Unavailable, NotLeader, DeadlineExceeded)
-T = TypeVar("T")
 
 
 @command("leave", example="encamp node leave -deadline 2m\nencamp node leave -undo")
@@ -80,7 +78,7 @@ def leave(session: Session, deadline_s: float, undo: bool) -> int:
     return 0
 
 
-def _insist(ask: Callable[[], T]) -> T:
+def _insist[T](ask: Callable[[], T]) -> T:
     """Repeat a request for as long as an election may take."""
     until_s = time.monotonic() + NO_LEADER_S
     while True:

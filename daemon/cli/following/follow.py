@@ -9,7 +9,7 @@ import shlex
 import time
 from collections.abc import Callable, Container, Iterable, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -43,7 +43,6 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.job import COMPOSE_META, Job
 from daemon.model.route import UPSTREAMS_REFRESH_MS
 
-A = TypeVar("A")
 POLL_S = 1.0
 PAUSE_S = 0.1
 #: while many allocations start, each list is long and soon outdated, and costs CPU time that their start may need.
@@ -113,7 +112,7 @@ class Follower:
         self.say([Line(verdict.headline, info=True), *details])
         return verdict
 
-    def fetch(self, method: Operation[Any, A], **fields: Any) -> A:
+    def fetch[A](self, method: Operation[Any, A], **fields: Any) -> A:
         """Call a method, and retry after temporary failures.
 
         Raises: a temporary failure that lasts longer than PATIENCE_S; any other error, at once.
@@ -131,7 +130,7 @@ class Follower:
                 self.say([Line(f"The agent is unavailable ({error.message}); retrying")])
                 time.sleep(POLL_S)
 
-    def changed(self, method: Operation[Any, A], **fields: Any) -> A:
+    def changed[A](self, method: Operation[Any, A], **fields: Any) -> A:
         """Read what has changed: waits for an index newer than the last one, for `POLL_S` at most."""
         since = time.monotonic() - self._fetched_s
         pending = sum(alloc.client_status == ClientStatus.PENDING for alloc in self.allocs)

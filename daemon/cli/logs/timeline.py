@@ -8,9 +8,6 @@ import heapq
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 DELAY_S = 0.3
 #: bytes of one log that may wait. Its stream is not read meanwhile, which slows its node down.
@@ -18,7 +15,7 @@ WAITING_MAX = 256 * 1024
 
 
 @dataclass(eq=False, slots=True)
-class Log(Generic[T]):
+class Log[T]:
     """One log in a timeline."""
 
     owner: T
@@ -41,7 +38,7 @@ class Log(Generic[T]):
         return self.size >= WAITING_MAX
 
 
-def due(logs: list[Log[T]], now_s: float) -> Iterator[tuple[T, bytes]]:
+def due[T](logs: list[Log[T]], now_s: float) -> Iterator[tuple[T, bytes]]:
     """Remove and yield the lines that can be shown now. At equal times, the first log comes first."""
     empty = [log for log in logs if not log.waiting and not log.has_ended]
     if not all(log.is_idle for log in empty):

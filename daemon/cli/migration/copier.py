@@ -7,7 +7,7 @@ copied whole or not at all: a namespace without one of its limits would allow mo
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import Any, Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple
 
 from msgspec.structs import replace
 
@@ -27,7 +27,6 @@ from daemon.model.scopes import Namespace, NodePool
 from daemon.nomad_json.job_input import read_job
 from daemon.nomad_json.read import from_nomad
 
-T = TypeVar("T")
 Outcome = Literal["copied", "to copy", "exists", "refused", "stays"]
 
 
@@ -204,7 +203,7 @@ class Copier(NamedTuple):
                     )
 
 
-def _whole(found: dict[str, Any], kind: type[T]) -> T:
+def _whole[T](found: dict[str, Any], kind: type[T]) -> T:
     """Raises InvalidInput for a field that encamp does not know."""
     unknown: list[str] = []
     value = from_nomad(found, kind, unknown)

@@ -6,7 +6,7 @@ and an upload that is started again skips what has arrived.
 
 import time
 from collections.abc import Callable, Iterable, Sequence
-from typing import IO, Any, NamedTuple, TypeVar
+from typing import IO, Any, NamedTuple
 
 from daemon.api import uploads as api
 from daemon.api.operation import Operation
@@ -22,7 +22,6 @@ from daemon.model.errors import (
 from daemon.model.upload import Blob, Upload, check_upload
 from daemon.rpc.pieces import PIECES_MAX, WRITE_BYTES_MAX, pack
 
-A = TypeVar("A")
 #: is told how many bytes of the blob the servers have.
 Progress = Callable[[int], None]
 
@@ -133,7 +132,7 @@ def _next_size(piece_bytes: int, took_s: float) -> int:
     return max(piece_bytes // 2, _PIECE_BYTES_MIN) if took_s > _PIECE_S else piece_bytes
 
 
-def _call(session: Session, operation: Operation[Any, A], **fields: Any) -> A:
+def _call[A](session: Session, operation: Operation[Any, A], **fields: Any) -> A:
     """Repeat a request through an election, a lost connection, and while the servers copy among themselves."""
     until = None
     copied_bytes = -1

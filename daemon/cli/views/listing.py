@@ -2,17 +2,15 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from daemon.api.operation import Operation
 from daemon.api.resource import PlainResource, label_of
 from daemon.cli.text import Cell, Report, field_text, table
 
-R = TypeVar("R")
-
 
 @dataclass(frozen=True)
-class Field(Generic[R]):
+class Field[R]:
     """One column of a listing. Only the terminal UI uses what follows `cell`."""
 
     title: str
@@ -27,7 +25,7 @@ class Field(Generic[R]):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Listing(Generic[R]):
+class Listing[R]:
     """The objects are the first field of the answer to `operation`."""
 
     #: of its page in the terminal UI.
@@ -47,7 +45,7 @@ class Listing(Generic[R]):
         return table([field.title for field in self.fields], rows)
 
 
-def listing_of(resource: PlainResource[R]) -> Listing[R]:
+def listing_of[R](resource: PlainResource[R]) -> Listing[R]:
     def field(name: str, **layout: Any) -> Field[R]:
         return Field(label_of(name), lambda row, now_ns: field_text(row, name), **layout)
 

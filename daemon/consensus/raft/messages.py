@@ -10,8 +10,6 @@ Not here: the pieces of a snapshot, which the shell transfers; the core gets `In
 arrived. Encryption and the identity of the sender belong to the connection.
 """
 
-from typing import TypeAlias
-
 import msgspec
 
 from daemon.consensus.port import Entry, SnapshotMark
@@ -102,7 +100,7 @@ class InstallSnapshot(Message, frozen=True, kw_only=True, array_like=True, gc=Fa
     members_index: int
 
 
-AnyMessage: TypeAlias = (
+type AnyMessage = (
     Append
     | AppendResponse
     | Heartbeat

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from daemon.api.diagnosis import SERVER_DIAGNOSE
 from daemon.api.operation import Operation
@@ -12,8 +12,6 @@ from daemon.http.route import route
 from daemon.model.private_network import PairState
 from daemon.nomad_json.write import to_nomad
 
-A = TypeVar("A")
-
 _PAIRS_MAX = 200
 
 
@@ -22,7 +20,7 @@ async def cluster_status(exchange: Exchange) -> Any:
     """The `Findings` of `encamp cluster status`, and their worst `Level`; `all` examines every node."""
     from daemon.checkup import check_up
 
-    async def ask(operation: Operation[Any, A], /, **fields: Any) -> A:
+    async def ask[A](operation: Operation[Any, A], /, **fields: Any) -> A:
         timeout_s = fields.pop("timeout_s", CALL_S)
         request = exchange.request(operation, **{"min_query_index": 0, "prefix": ""} | fields)
         return await exchange.client.call(operation, request, timeout_s=timeout_s)

@@ -6,7 +6,7 @@ Theory: Nomad's clients expect every error after the upgrade, as the reason of t
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 import msgspec
 from starlette.websockets import WebSocket, WebSocketDisconnect, WebSocketState
@@ -22,8 +22,6 @@ from daemon.http.streaming import received, until_one_ends
 from daemon.model.base import decode, encode
 from daemon.model.errors import EncampError, PeerFault
 from daemon.rpc.stream import Stream
-
-T = TypeVar("T")
 
 #: a silent command gets an empty message at this interval, so that a client which has gone is noticed.
 HEARTBEAT_S = 10.0
@@ -149,14 +147,14 @@ async def _token(socket: WebSocket) -> str:
     return handshake.auth_token
 
 
-async def _message(socket: WebSocket, kind: type[T]) -> T:
+async def _message[T](socket: WebSocket, kind: type[T]) -> T:
     message = await socket.receive()
     if message["type"] == "websocket.disconnect":
         raise WebSocketDisconnect
     return _read(message.get("text") or message.get("bytes") or "", kind, "a message")
 
 
-def _read(text: str | bytes, kind: type[T], what: str) -> T:
+def _read[T](text: str | bytes, kind: type[T], what: str) -> T:
     try:
         return msgspec.json.decode(text, type=kind)
     except (msgspec.DecodeError, ValueError, RecursionError) as error:

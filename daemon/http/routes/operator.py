@@ -1,7 +1,7 @@
 """The servers, their settings and their keys."""
 
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from msgspec.structs import replace
@@ -21,8 +21,6 @@ from daemon.model.server import ServerHealth
 from daemon.nomad_json.operator import UNWRITTEN_INDEX, health_json, peer_json, root_key_json
 from daemon.nomad_json.read import from_nomad, member
 from daemon.nomad_json.write import to_nomad
-
-Config = TypeVar("Config", SchedulerConfig, AutopilotConfig)
 
 #: a garbage collection of a large cluster takes longer than other calls.
 GC_S = 60.0
@@ -58,7 +56,9 @@ async def gc(exchange: Exchange) -> Response:
 # ---- settings ----
 
 
-def _over(stored: Any, exchange: Exchange, kind: type[Config], defaults: dict[str, Any], *own: str) -> Config:
+def _over[Config: (SchedulerConfig, AutopilotConfig)](
+    stored: Any, exchange: Exchange, kind: type[Config], defaults: dict[str, Any], *own: str
+) -> Config:
     """The settings in the body. A missing key has Nomad's default; those that only encamp has stay as stored."""
     kept = {key: value for key, value in to_nomad(stored).items() if key in own}
     return from_nomad(_merged(defaults | kept, exchange.require_body()), kind, exchange.warnings)
@@ -73,7 +73,7 @@ def _merged(base: dict[str, Any], said: dict[str, Any]) -> dict[str, Any]:
     return found
 
 
-async def _replace(
+async def _replace[Config: (SchedulerConfig, AutopilotConfig)](
     exchange: Exchange,
     read: Callable[[], Awaitable[Config]],
     write: Callable[[Config], Awaitable[api.Answer]],

@@ -1,6 +1,6 @@
 """Namespaces, node pools and quotas."""
 
-from typing import Any, TypeVar
+from typing import Any
 
 from starlette.responses import Response
 
@@ -15,15 +15,13 @@ from daemon.model.scopes import Namespace, NodePool
 from daemon.nomad_json.read import from_nomad, member
 from daemon.nomad_json.scopes import NODE_IDENTITY_TTL_NS
 
-Spec = TypeVar("Spec", Namespace, NodePool, QuotaSpec)
-
 _NO_NAMESPACE = "Namespace not found"
 _NO_POOL = "node pool not found"
 _NO_QUOTA = "Quota not found"
 _NEUTRAL_TTLS = (None, 0, "", "0s", "24h", "24h0m0s", NODE_IDENTITY_TTL_NS)
 
 
-def _spec(exchange: Exchange, kind: type[Spec]) -> Spec:
+def _spec[Spec: (Namespace, NodePool, QuotaSpec)](exchange: Exchange, kind: type[Spec]) -> Spec:
     """The object in the body. Raises: HttpError, InvalidInput."""
     named = next(iter(exchange.path.values()), "")
     spec = from_nomad({"Name": named} | exchange.require_body(), kind, exchange.warnings)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from enum import Enum, auto
 from functools import cached_property
 from types import UnionType
-from typing import Any, NamedTuple, TypeVar, get_args, get_origin
+from typing import Any, NamedTuple, get_args, get_origin
 
 from msgspec import NODEFAULT, Struct
 from msgspec.structs import replace
@@ -168,7 +168,6 @@ def keys(*names: str, **kinds: str) -> tuple[Key, ...]:
     return (*map(Key, names), *(Key(name, kind=kind, field="") for name, kind in kinds.items()))
 
 
-M = TypeVar("M", Key, Child)
 _SUFFIXES = ("", "_ns", "_s", "_mb", "_bytes", "s")
 _KINDS = {str: "string", int: "int", float: "number", bool: "bool", tuple: "strings", dict: "map"}
 
@@ -183,7 +182,7 @@ def _defaults(struct: Any) -> dict[str, Any]:
     }
 
 
-def _linked(member: M, struct: Any, defaults: dict[str, Any]) -> M:
+def _linked[M: (Key, Child)](member: M, struct: Any, defaults: dict[str, Any]) -> M:
     if struct is None or member.field == "":
         return member
     names = [member.field] if member.field else [member.name + suffix for suffix in _SUFFIXES]

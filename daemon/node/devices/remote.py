@@ -8,7 +8,7 @@ next call. The answers are checked, because a plugin may come from anybody.
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -22,8 +22,6 @@ from plugins.device import (
     DriverError,
     Reservation,
 )
-
-T = TypeVar("T")
 
 log = logging.getLogger("encamp.node")
 
@@ -83,7 +81,7 @@ class RemotePlugin:
         """What the plugin measures now."""
         return await self._ask(lambda plugin: plugin.statistics(), tuple[DeviceStats, ...])
 
-    async def _ask(
+    async def _ask[T](
         self, call: Callable[[DevicePlugin], Awaitable[Any]], answer: type[T], limit_s: float = 0.0
     ) -> T:
         """The checked answer of a call on the plugin's thread."""

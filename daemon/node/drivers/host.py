@@ -11,11 +11,9 @@ import logging
 import threading
 from collections.abc import Coroutine
 from contextlib import suppress
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from daemon.model.errors import Unavailable
-
-T = TypeVar("T")
 
 log = logging.getLogger("encamp.node")
 
@@ -57,7 +55,7 @@ class DriverHost:
         self._loop.run_until_complete(self._loop.shutdown_asyncgens())
         self._loop.run_until_complete(self._loop.shutdown_default_executor())
 
-    async def call(self, work: Coroutine[Any, Any, T], *, timeout_s: float | None = None) -> T:
+    async def call[T](self, work: Coroutine[Any, Any, T], *, timeout_s: float | None = None) -> T:
         """Run a coroutine on the drivers' loop and wait for its result.
 
         When the caller is cancelled or the timeout expires, the coroutine is cancelled, and `call` waits for its end.
@@ -96,7 +94,7 @@ class DriverHost:
             )
 
 
-class _Call(Generic[T]):
+class _Call[T]:
     """Runs a coroutine on the drivers' loop. However it ends, `outcome` is resolved on the caller's loop."""
 
     _task: asyncio.Task[T]
@@ -134,7 +132,7 @@ class _Call(Generic[T]):
             self.outcome.set_result(self._task.result())
 
 
-async def _without_exit(work: Coroutine[Any, Any, T]) -> T:
+async def _without_exit[T](work: Coroutine[Any, Any, T]) -> T:
     """In a task, these two exceptions would stop the loop."""
     try:
         return await work

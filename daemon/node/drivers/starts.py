@@ -12,12 +12,9 @@ import json
 import logging
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TypeVar
 
 from plugins.driver import DriverError
 from plugins.supervisor.types import key_of
-
-T = TypeVar("T")
 
 log = logging.getLogger("encamp.node")
 
@@ -80,7 +77,7 @@ class Starts:
         for task_id in [task_id for task_id in self._suspects if not is_known(task_id)]:
             self._forget(task_id)
 
-    async def run(self, task_id: str, start: Callable[[], Awaitable[T]]) -> T:
+    async def run[T](self, task_id: str, start: Callable[[], Awaitable[T]]) -> T:
         """Call a driver's start, with a mark. Raises: EndedAgent when the start must not be tried again; what `start`
         raises."""
         ends = self._suspects.get(task_id, 0)
@@ -106,7 +103,7 @@ class Starts:
                 raise
         return await work
 
-    async def _marked(self, task_id: str, ends: int, start: Callable[[], Awaitable[T]]) -> T:
+    async def _marked[T](self, task_id: str, ends: int, start: Callable[[], Awaitable[T]]) -> T:
         with contextlib.suppress(OSError):  # the disk is full: start without a mark
             self._marks.put(task_id, ends)
         try:

@@ -10,7 +10,7 @@ Source: https://protobuf.dev/programming-guides/encoding/
 
 from collections.abc import Iterator
 from functools import cache
-from typing import Annotated, Any, NamedTuple, TypeVar, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, NamedTuple, get_args, get_origin, get_type_hints
 
 import msgspec
 
@@ -33,9 +33,6 @@ class _Field(NamedTuple):
     kind: type
     #: tuple, dict, or None for a single value.
     container: type | None
-
-
-M = TypeVar("M", bound=Message)
 
 
 @cache
@@ -75,7 +72,7 @@ def _varint(number: int) -> bytes:
     return bytes([*data, number])
 
 
-def decode(data: bytes, kind: type[M]) -> M:
+def decode[M: Message](data: bytes, kind: type[M]) -> M:
     """The message in these bytes. Raises: ValueError."""
     fields = _fields(kind)
     found: dict[_Field, list[Any]] = {}

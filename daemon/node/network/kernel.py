@@ -9,7 +9,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
-from typing import TypeVar
 
 import psutil
 
@@ -18,8 +17,6 @@ from daemon.node.network.drift import IPV6_FORWARDING, Interface, Kernel
 from daemon.node.network.plan import Bridge, routes_ipv4, routes_ipv6, uplinks
 from plugins import syscalls
 from plugins.fingerprint.files import text_of
-
-T = TypeVar("T")
 
 #: that of the calling thread; /proc/self is about the first thread.
 _NET = Path("/proc/thread-self/net")
@@ -33,7 +30,7 @@ _MTU = 0x8921, struct.Struct("16si20x")
 _IFF_UP = 1
 
 
-def in_namespaces(jobs: Iterable[tuple[Path, Callable[[], T]]]) -> list[T]:
+def in_namespaces[T](jobs: Iterable[tuple[Path, Callable[[], T]]]) -> list[T]:
     """Call each function in its network namespace. Raises: OSError."""
 
     def call_all() -> list[T]:

@@ -12,7 +12,6 @@ import hashlib
 import ipaddress
 import zlib
 from collections.abc import Collection, Iterable, Iterator
-from typing import TypeVar
 
 import msgspec
 
@@ -40,7 +39,6 @@ PROTOCOLS = ("tcp", "udp")
 #: resolver at 127.0.0.53, so ports that are mapped at all addresses leave them alone.
 LOCALHOST = ("127.0.0.1", "127.0.1.1")
 _DEFAULT = ClientSettings()
-_Subnet = TypeVar("_Subnet", ipaddress.IPv4Network, ipaddress.IPv6Network)
 
 
 class Bridge(msgspec.Struct, frozen=True, kw_only=True):
@@ -223,7 +221,9 @@ def conflict_ipv6(bridge: Bridge, routes: str) -> str:
     return _overlap(bridge, ipaddress.IPv6Network(bridge.subnet_ipv6), routes_ipv6(routes))
 
 
-def _overlap(bridge: Bridge, subnet: _Subnet, routes: Iterable[tuple[str, _Subnet]]) -> str:
+def _overlap[Subnet: (ipaddress.IPv4Network, ipaddress.IPv6Network)](
+    bridge: Bridge, subnet: Subnet, routes: Iterable[tuple[str, Subnet]]
+) -> str:
     for device, route in routes:
         if device != bridge.name and route.prefixlen >= _SPECIFIC and route.overlaps(subnet):
             return f"{route} of {device}"

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from msgspec.structs import replace
 
@@ -48,8 +48,6 @@ def interfaces(host_ip: str) -> list[Interface]:
     """All addresses. The node's own one, `host_ip`, counts as that of the default route."""
     return [dataclasses.replace(each, is_default=each.address == host_ip) for each in machine_interfaces()]
 
-
-T = TypeVar("T")
 
 #: how long data may be missing before an event says so.
 REPORT_AFTER_S = 3.0
@@ -101,10 +99,10 @@ class RenderInputs(NamedTuple):
 
 
 #: renders a template or reads a secret. Raises: Waits, HookError.
-Work = Callable[[Data], T]
+type Work[T] = Callable[[Data], T]
 
 
-class _Outcome(NamedTuple, Generic[T]):
+class _Outcome[T](NamedTuple):
     """The outcome of a `Work` with the data that is known so far."""
 
     #: None: something is missing or wrong.
@@ -212,14 +210,14 @@ class Renderer:
             why = str(error)
         return why
 
-    async def _wait_for_all(self, works: Mapping[str, Work[T]], inputs: RenderInputs) -> dict[str, T]:
+    async def _wait_for_all[T](self, works: Mapping[str, Work[T]], inputs: RenderInputs) -> dict[str, T]:
         if self._context.knows_last_start:
             return await self._complete(works, inputs)
         async with Scope("start") as scope:
             scope.spawn(self._watcher.ask_any_server(self._reader), "stale reads")
             return await self._complete(works, inputs)
 
-    async def _complete(self, works: Mapping[str, Work[T]], inputs: RenderInputs) -> dict[str, T]:
+    async def _complete[T](self, works: Mapping[str, Work[T]], inputs: RenderInputs) -> dict[str, T]:
         reported: list[str] = []
         while True:
             seen = self.changed.value
@@ -239,7 +237,9 @@ class Renderer:
                 self._context.note_missing_input(_missing_message(reported))
                 await self.changed.wait_past(seen)
 
-    async def _converge(self, works: Mapping[str, Work[T]], inputs: RenderInputs) -> dict[str, _Outcome[T]]:
+    async def _converge[T](
+        self, works: Mapping[str, Work[T]], inputs: RenderInputs
+    ) -> dict[str, _Outcome[T]]:
         """Repeat the works until the servers have answered for every key that they read."""
         wait_s: float | None = inputs.patience_s or REPORT_AFTER_S
         while works:
@@ -273,7 +273,7 @@ class Renderer:
                 self._context.note_missing_input(message)
         return {}
 
-    def _ask_vault(
+    def _ask_vault[T](
         self, found: Mapping[str, _Outcome[T]], inputs: RenderInputs, *, is_complete: bool
     ) -> bool:
         """Tell the session what the works have asked of it. True while it has not answered all of that."""
@@ -293,7 +293,7 @@ def _secrets(secrets: Sequence[Secret]) -> dict[str, Work[Mapping[str, str]]]:
     return {f"\0{each.name}": partial(_items, each) for each in secrets}
 
 
-def _render_pass(
+def _render_pass[T](
     works: Mapping[str, Work[T]],
     inputs: RenderInputs,
     known: Mapping[Key, Found],

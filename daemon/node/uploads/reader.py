@@ -8,7 +8,7 @@ import asyncio
 import hashlib
 from collections import deque
 from collections.abc import AsyncGenerator
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import asdict
 
@@ -28,8 +28,6 @@ from daemon.model.errors import (
 from daemon.model.upload import Blob, Upload, short_id
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
-
-A = TypeVar("A")
 
 #: how long one piece is asked for, and one call for it.
 PATIENCE_S = 120.0
@@ -121,7 +119,7 @@ class UploadReader:
         except InvalidInput as error:
             raise _unreadable(request, error, is_recoverable=True) from None
 
-    async def _ask(self, operation: Operation[Any, A], request: api.NodeUploadRequest) -> A:
+    async def _ask[A](self, operation: Operation[Any, A], request: api.NodeUploadRequest) -> A:
         loop = asyncio.get_running_loop()
         until = loop.time() + PATIENCE_S
         while True:

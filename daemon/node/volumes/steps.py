@@ -10,7 +10,6 @@ import shlex
 import sqlite3
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -39,8 +38,6 @@ from plugins.driver import DriverError
 
 log = logging.getLogger("encamp.volumes")
 
-Q = TypeVar("Q")
-A = TypeVar("A")
 
 _TRANSIENT = (Unavailable, DeadlineExceeded, NotLeader, PeerFault)
 #: how long a move asks for one page, and the pause between two attempts or two reports of progress.
@@ -95,7 +92,7 @@ class Steps:
             report = replace(self._report, has_ended=True, error=why, is_interrupted=is_interrupted)
             await self._call(api.NODE_REPORT_STEP, report)
 
-    async def _call(self, operation: Operation[Q, A], request: Q, *, is_page: bool = False) -> A:
+    async def _call[Q, A](self, operation: Operation[Q, A], request: Q, *, is_page: bool = False) -> A:
         """Retry while no server answers: for PATIENCE_S if it asks for a page, and else until the step is cancelled."""
         until_s = asyncio.get_running_loop().time() + PATIENCE_S
         while True:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from functools import partial, reduce
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import numpy as np
 from msgspec.structs import replace
@@ -56,10 +56,7 @@ def conjunction(fleet: Fleet, checks: Sequence[Check]) -> Mask:
     return every
 
 
-T = TypeVar("T")
-
-
-def cached(fleet: Fleet, key: Hashable, make: Callable[[], T]) -> T:
+def cached[T](fleet: Fleet, key: Hashable, make: Callable[[], T]) -> T:
     """The result of `make`, kept until a node changes. It may depend on everything except usage."""
     kept = fleet.cache.get(key)
     if kept is not None and kept[0] == fleet.shape_version:

@@ -9,7 +9,7 @@ the sum of the row's own parts instead of the mean. The boost is added, and the 
 """
 
 from functools import lru_cache
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -18,7 +18,6 @@ from daemon.fleet.columns import Ints, true_rows
 
 Floats = NDArray[np.float32]
 Doubles = NDArray[np.float64]
-T = TypeVar("T", int, Ints)
 _LN10 = np.float32(np.log(10.0))
 
 #: a key of a row that cannot take any.
@@ -166,7 +165,7 @@ def _keys(costs: Ints, ties: Ints) -> Ints:
     return keys
 
 
-def own_steps(keys: T) -> T:
+def own_steps[T: (int, Ints)](keys: T) -> T:
     """The sums that the keys of `part_rows` contain, in steps."""
     return _BEST_SUM - (keys >> COST_SHIFT)
 
@@ -176,7 +175,7 @@ def steps(score: float) -> int:
     return round(score * _STEP)
 
 
-def mean_cost(own: T, boost: T, terms: T) -> T:
+def mean_cost[T: (int, Ints)](own: T, boost: T, terms: T) -> T:
     """The negative mean, in steps, of a row's parts and its boost. A boost of 0 does not count as a part.
 
     `own`: sum of the row's parts; `terms`: their number.

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from daemon.api.cluster import SERVER_STATUS, ServerStatusRequest, ServerStatusResponse
 from daemon.api.joining import ServerPortList
@@ -12,9 +12,6 @@ from daemon.model.errors import EncampError, Unavailable
 from daemon.model.server import ServerRecord
 from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.stream import Stream
-
-Q = TypeVar("Q")
-A = TypeVar("A")
 
 #: limit of open connections; beyond it the oldest is closed, which may be to an address that is no longer in use.
 KEPT_MAX = 64
@@ -28,13 +25,13 @@ class Connection(Protocol):
     async def start(self) -> None:
         """Begin to connect."""
 
-    async def call(self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
+    async def call[Q, A](self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
         """Call a unary method."""
 
     async def call_raw(self, name: str, body: bytes, *, timeout_s: float = 10.0) -> bytes:
         """Like `call`, for an encoded request; the answer is encoded, too."""
 
-    def stream(self, method: Operation[Q, Any], request: Q) -> AbstractAsyncContextManager[Stream]:
+    def stream[Q](self, method: Operation[Q, Any], request: Q) -> AbstractAsyncContextManager[Stream]:
         """Open a stream."""
 
     async def close(self) -> None:

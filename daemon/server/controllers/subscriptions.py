@@ -10,7 +10,7 @@ Several tables share a topic, so a handler may be called with no rows or keys.
 
 from collections.abc import Callable, Sequence
 from operator import attrgetter, methodcaller
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from daemon.model.alloc import Allocation
 from daemon.model.deployment import Deployment
@@ -21,10 +21,8 @@ from daemon.state.changes import Changes
 from daemon.state.table import Table
 from daemon.state.tables import TOPICS
 
-Key = TypeVar("Key")
-Row = TypeVar("Row")
 #: (before, after) for each changed row. A new row has no `before`, and a removed one no `after`.
-Changed = Sequence[tuple[Row | None, Row | None]]
+type Changed[Row] = Sequence[tuple[Row | None, Row | None]]
 
 _Selector = Callable[[Changes], Any]
 _Handler = Callable[[Any], None]
@@ -60,12 +58,12 @@ def on_nodes(handler: Callable[[Changed[Node]], None]) -> Subscription:
     return _on_rows("nodes", handler)
 
 
-def _on_rows(topic: str, handler: Callable[[Changed[Row]], None]) -> Subscription:
+def _on_rows[Row](topic: str, handler: Callable[[Changed[Row]], None]) -> Subscription:
     """Subscribe to a list of rows in `Changes`, each of which is named after its topic."""
     return Subscription(topic, attrgetter(topic), handler)
 
 
-def on_keys(table: Table[Key, Any], handler: Callable[[Sequence[Key]], None]) -> Subscription:
+def on_keys[Key](table: Table[Key, Any], handler: Callable[[Sequence[Key]], None]) -> Subscription:
     """Subscribe to the written and removed keys of a table that is reported in `Changes.rows`."""
     return Subscription(table.topic, methodcaller("keys_of", table.name), handler)
 

@@ -9,7 +9,6 @@ import asyncio
 import hashlib
 import logging
 from collections.abc import Callable, Iterator, Sequence
-from typing import Generic, TypeVar
 
 import msgspec
 
@@ -23,7 +22,6 @@ from daemon.state.members import members_index, members_of
 
 log = logging.getLogger("encamp.consul")
 
-T = TypeVar("T")
 
 #: services, and roughly instances, in one answer.
 PAGE_MAX = 2000
@@ -34,7 +32,7 @@ _SERVERS_S = 10.0
 _PAUSE_FACTOR = 20
 
 
-class _Listing(Generic[T]):
+class _Listing[T]:
     """A list and its digest, which are made once for all nodes after a table has changed."""
 
     def __init__(

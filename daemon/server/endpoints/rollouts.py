@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 from uuid import NAMESPACE_OID, uuid5
 
 from msgspec.structs import asdict, replace
@@ -27,7 +27,6 @@ from daemon.state.commands import DeploymentStatusUpdate
 from daemon.state.commands.deployments import RolloutStage
 from daemon.state.write_table import Repeated
 
-A = TypeVar("A")
 _BY_HAND = "the deployment was unblocked by an operator"
 #: checks a submission for this region, and returns the job and source to store, with warnings.
 Prepare = Callable[[api.JobRegisterRequest, Call], tuple[Job, JobSource | None, tuple[str, ...]]]
@@ -45,7 +44,9 @@ class RolloutEndpoints:
         row: Rollout | None = self._context.state.table("rollouts").get((namespace_of(namespace), job_id))
         return row
 
-    async def _call_in_region(self, region: str, operation: Operation[Any, A], request: Any, call: Call) -> A:
+    async def _call_in_region[A](
+        self, region: str, operation: Operation[Any, A], request: Any, call: Call
+    ) -> A:
         """Make a request in another region, or in this one, as the caller. Errors name the region."""
         write_id = request.write_id if operation is api.ROLLOUT_STAGE else None
         request = replace(request, region=region, write_id=write_id)

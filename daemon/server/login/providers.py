@@ -9,7 +9,7 @@ import asyncio
 import math
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
@@ -18,8 +18,6 @@ from daemon.model.errors import Unavailable
 from daemon.model.login import AuthConfig, is_web_url
 from daemon.server.clock import Clock
 from daemon.server.login import verify, web
-
-T = TypeVar("T")
 
 #: the age at which a document is fetched again; so long, a key that the provider has withdrawn stays valid.
 FRESH_S = 300.0
@@ -92,7 +90,7 @@ class Providers:
             "discovery document", url, ca_of(config), lambda found: _discovery(base, found), FRESH_S
         )
 
-    async def _document(
+    async def _document[T](
         self, what: str, url: str, ca_pem: str, read: Callable[[dict[str, Any]], T], age_s: float
     ) -> T:
         key, now_s = (what, url, ca_pem), self._clock.mono_s

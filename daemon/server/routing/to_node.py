@@ -5,7 +5,7 @@ connected to another server is reached through the leader, which knows the serve
 """
 
 import dataclasses
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -33,9 +33,6 @@ from daemon.server.cluster.peers import ToLeader
 from daemon.server.nodes.connections import NodeConnections
 from daemon.server.variables.registry_logins import RegistryLogins
 from daemon.state.state import State
-
-Q = TypeVar("Q")
-A = TypeVar("A")
 
 
 class NodeRouter:
@@ -94,7 +91,9 @@ class NodeRouter:
             return await self._local[call.operation.name](request, call)
         return await call.forward(await self._connection(node_id, call), request, TO_NODE_CALL_S)
 
-    async def ask(self, operation: Operation[Q, A], request: Q, node: Node | Allocation, call: Call) -> A:
+    async def ask[Q, A](
+        self, operation: Operation[Q, A], request: Q, node: Node | Allocation, call: Call
+    ) -> A:
         """Ask a node, or that of an allocation, in this server's name, for a call that this server has authorized."""
         server = Caller(Role.LOCAL, is_forwarded=call.caller.is_from_server)
         answer: A = await self.forward(

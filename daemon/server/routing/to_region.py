@@ -12,7 +12,7 @@ no time after the first requests.
 import dataclasses
 from collections import Counter
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -31,9 +31,6 @@ from daemon.server.cluster.member import MemberInfo
 from daemon.server.cluster.peers import Peers
 from daemon.state.commands.acl import TokenPut
 from gossip import Status
-
-Q = TypeVar("Q")
-A = TypeVar("A")
 
 #: the region of agents and jobs whose configuration names none.
 DEFAULT = "global"
@@ -143,12 +140,12 @@ class RegionRouter:
             reason="no_region",
         )
 
-    async def call(self, region: str, operation: Operation[Q, A], request: Q, *, timeout_s: float) -> A:
+    async def call[Q, A](self, region: str, operation: Operation[Q, A], request: Q, *, timeout_s: float) -> A:
         """Ask another region in the name of this server."""
         own_call = Call(operation, Caller(Role.LOCAL), timeout_s, rights=MANAGER)
         return decode(await self._forward(region, request, own_call), operation.response)
 
-    async def call_as(self, call: Call, region: str, operation: Operation[Q, A], request: Q) -> A:
+    async def call_as[Q, A](self, call: Call, region: str, operation: Operation[Q, A], request: Q) -> A:
         """Ask another region in the name of a caller, whose rights that region judges."""
         answer = await self._forward(region, request, dataclasses.replace(call, operation=operation))
         return decode(answer, operation.response)

@@ -10,7 +10,7 @@ import logging
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from daemon.aio.scope import Scope
 from daemon.api import uploads as api
@@ -26,8 +26,6 @@ from daemon.server.uploads.store import BlobStore
 
 log = logging.getLogger("encamp.uploads")
 
-Q = TypeVar("Q")
-A = TypeVar("A")
 
 #: a call to another server, and how long that server waits for its own fetching before it answers.
 CALL_S = 10.0
@@ -74,7 +72,7 @@ class Copies:
         known = self._directory.all()
         return [known[id_] for id_ in ids if id_ != self._log.server_id and id_ in known]
 
-    async def _call(self, server: ServerRecord, operation: Operation[Q, A], request: Q) -> A:
+    async def _call[Q, A](self, server: ServerRecord, operation: Operation[Q, A], request: Q) -> A:
         connection = await self._peers.at(server.rpc_address)
         return await connection.call(operation, request, timeout_s=CALL_S)
 
@@ -276,7 +274,7 @@ class Copies:
     ) -> api.ServerHoldBlobsResponse:
         return await self._call(server, api.SERVER_HOLD_BLOBS, request)
 
-    def _spawn(
+    def _spawn[Q](
         self,
         ask: Callable[[ServerRecord, Q], Awaitable[api.ServerHoldBlobsResponse]],
         server: ServerRecord,

@@ -8,7 +8,6 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import ParamSpec, TypeVar
 from weakref import WeakValueDictionary
 
 from daemon.aio.scope import Scope
@@ -25,8 +24,6 @@ from plugins.disk_full import NO_SPACE
 
 log = logging.getLogger("encamp.uploads")
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
 #: threads that move blobs at once, which also bounds their memory.
 _THREADS = 3
@@ -54,7 +51,7 @@ class BlobStore:
     def _lock(self, key: BlobKey) -> asyncio.Lock:
         return self._locks.setdefault(key, asyncio.Lock())
 
-    async def _on_disk(self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    async def _on_disk[**P, T](self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         try:
             async with self._threads:
                 return await in_thread(work, *args, **kwargs)

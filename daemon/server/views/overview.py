@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from functools import cache, partial
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 
 from daemon.api.rights import Rights
 from daemon.api.views import Overview
@@ -18,8 +18,6 @@ from daemon.model.job import Job
 from daemon.model.summary import JobSummary
 from daemon.server.views.tables import TABLES, Row, node_status
 from daemon.state.state import State
-
-T = TypeVar("T")
 
 #: objects that are counted between two chances for other work.
 AT_ONCE = 256
@@ -65,7 +63,7 @@ class Counts:
             deployments=(yield from self._counted("deployments", "read-job", state.deployments, by_status)),
         )
 
-    def _counted(
+    def _counted[T](
         self,
         table: str,
         capability: str,

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import cache
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
@@ -36,8 +36,6 @@ from daemon.server.views.overview import FRESH_NS, Counts
 from daemon.server.views.recent import RecentEvents
 from daemon.server.views.tables import TABLES, Indexes, Row, matcher
 from daemon.state.changes import Changes
-
-R = TypeVar("R")
 
 #: seconds between two frames, at least.
 PERIOD_S = 0.25
@@ -221,7 +219,7 @@ class Views:
             self._counts[rights] = Counts(self._context.state, self._context.health, rights)
         return self._counts[rights]
 
-    async def _drive(
+    async def _drive[R](
         self, steps: Generator[Any, None, R], take: Callable[[Any], None] = lambda step: None
     ) -> R:
         """The result of a generator. All SLICE_S, other tasks run."""

@@ -5,7 +5,7 @@ the end of the entry: job summaries, derived job statuses, and the removal of ve
 """
 
 from collections.abc import Callable, Collection
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -33,10 +33,6 @@ from daemon.state.job_versions import VERSIONS_KEPT, last_releases, trimmed_vers
 from daemon.state.quotas import QuotaLedger
 from daemon.state.run_history import with_end
 from daemon.state.tables import Tables
-
-K = TypeVar("K")
-V = TypeVar("V")
-C = TypeVar("C", bound=Command)
 
 
 class Draft(PlainDraft):
@@ -370,17 +366,19 @@ class Draft(PlainDraft):
 APPLY: dict[type[Command], Callable[[Draft, Any], None]] = {}
 
 
-def applies(command: type[C]) -> Callable[[Callable[[Draft, C], None]], Callable[[Draft, C], None]]:
+def applies[C: Command](
+    command: type[C],
+) -> Callable[[Callable[[Draft, C], None]], Callable[[Draft, C], None]]:
     """Register a function as the rule that applies a command."""
     return lambda rule: APPLY.setdefault(command, rule)
 
 
-def _real(notes: dict[K, tuple[V | None, V | None]]) -> tuple[tuple[V | None, V | None], ...]:
+def _real[K, V](notes: dict[K, tuple[V | None, V | None]]) -> tuple[tuple[V | None, V | None], ...]:
     """Leave out what the entry has both created and removed."""
     return tuple(pair for pair in notes.values() if pair != (None, None)) if notes else ()
 
 
-def _note(notes: dict[K, tuple[V | None, V | None]], key: K, before: V | None, after: V | None) -> None:
+def _note[K, V](notes: dict[K, tuple[V | None, V | None]], key: K, before: V | None, after: V | None) -> None:
     """Remember the first `before` and the last `after`."""
     first = notes.get(key)
     notes[key] = (before if first is None else first[0], after)

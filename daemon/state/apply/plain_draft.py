@@ -4,7 +4,7 @@ Consumers that need such a row read it again.
 """
 
 from collections.abc import Collection, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -19,8 +19,6 @@ from daemon.state.table import Table
 from daemon.state.tables import Membership, Tables
 from daemon.state.volumes import Volumes
 
-K = TypeVar("K")
-V = TypeVar("V")
 #: the tables whose rows are in `Changes.pairs`, besides services.
 _WITH_EVENTS = frozenset(
     [
@@ -59,7 +57,7 @@ class PlainDraft:
         """Record that a part of the command was left out."""
         self.changes.dropped[what] = reason
 
-    def put(self, table: Table[K, V], row: V) -> None:
+    def put[V, K](self, table: Table[K, V], row: V) -> None:
         """Insert or replace a row."""
         key = table.key_of(row)
         if table.name in _WITH_EVENTS:
@@ -67,13 +65,13 @@ class PlainDraft:
         table.put(key, row)
         self.note(table, (key,))
 
-    def upsert(self, table: Table[K, Any], row: Any) -> None:
+    def upsert[K](self, table: Table[K, Any], row: Any) -> None:
         """Like `put`, and set the row's `create_index` and `modify_index`."""
         before = table.get(table.key_of(row))
         created = before.create_index if before else self.index
         self.put(table, replace(row, create_index=created, modify_index=self.index))
 
-    def remove(self, table: Table[K, V], key: K) -> bool:
+    def remove[K, V](self, table: Table[K, V], key: K) -> bool:
         """Remove a row. False if it does not exist."""
         before = table.pop(key)
         if before is not None:

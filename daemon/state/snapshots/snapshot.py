@@ -11,7 +11,7 @@ Not here: reading (reader.py); where the pieces are stored (daemon/consensus).
 from collections.abc import Iterator
 from itertools import islice
 from struct import Struct
-from typing import Any, TypeVar
+from typing import Any
 from zlib import crc32
 
 import msgspec
@@ -30,8 +30,6 @@ _ROWS_DEFAULT = 256
 _BYTES_MAX = 4 << 20
 #: tables that share a kind of piece with another one, as all versions expect.
 _KINDS = {"patches": "rows"}
-
-T = TypeVar("T")
 
 
 class Header(Strict, frozen=True, kw_only=True):

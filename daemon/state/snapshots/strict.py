@@ -7,15 +7,13 @@ one that was written with its default value. An unknown field is refused, unless
 version, and not in use yet (daemon/state/commands/base.py).
 """
 
-from typing import Any, TypeVar
+from typing import Any
 
 from daemon.model.base import decode, encode, to_plain
 from daemon.model.errors import InvalidInput
 
-T = TypeVar("T")
 
-
-def decode_strict(data: bytes, type_: type[T]) -> T:
+def decode_strict[T](data: bytes, type_: type[T]) -> T:
     """Read msgpack bytes as `type_`.
 
     Raises: InvalidInput, naming the first field that is unknown.

@@ -5,15 +5,13 @@ import random
 import selectors
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from gossip import LAN, Config, Gossip
 from gossip.config import Timing
 from gossip.memory.links import Links
 from gossip.memory.transport import Fabric
 from gossip.model import Address
-
-T = TypeVar("T")
 
 
 class _Skipping(selectors.DefaultSelector):
@@ -39,7 +37,7 @@ class _Loop(asyncio.SelectorEventLoop):
         return 1000.0 + self._skipping.skipped_s
 
 
-def virtually(work: Coroutine[Any, Any, T]) -> T:
+def virtually[T](work: Coroutine[Any, Any, T]) -> T:
     """Run this to its end in virtual time. Threads and sockets work too slowly for it."""
     with asyncio.Runner(loop_factory=_Loop) as runner:
         return runner.run(work)

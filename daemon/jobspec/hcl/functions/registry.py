@@ -2,7 +2,7 @@
 
 import importlib
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import Struct
 
@@ -37,10 +37,9 @@ class Function(Struct, frozen=True):
 
 
 REGISTRY: dict[str, Function] = {}
-F = TypeVar("F", bound=Callable[..., Any])
 
 
-def function(
+def function[F: Callable[..., Any]](
     name: str, *params: str, rest: str | None = None, least: int | None = None, reads_files: bool = False
 ) -> Callable[[F], F]:
     """Register the decorated function. It must raise ValueError, with a reason, when it fails."""

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from daemon.model.job import Task
 from daemon.model.resources import AllocatedTask
@@ -18,8 +18,6 @@ from daemon.node.runner.delivered import Delivered, redact, save
 from daemon.node.runner.deps import RunnerDeps
 from daemon.node.runner.taskconfig import Placed, Start, environment_of, task_user
 from plugins.driver import Capabilities, DriverError
-
-T = TypeVar("T")
 
 _SPACE_POLL_S = 1.0
 
@@ -106,7 +104,7 @@ class TaskContext:
         """The resources that the scheduler has allocated to the task."""
         return self.placed().alloc.allocated_resources.tasks.get(self.name, AllocatedTask())
 
-    def shared(self, factory: Callable[[TaskContext], T]) -> T:
+    def shared[T](self, factory: Callable[[TaskContext], T]) -> T:
         """The task's only instance of a class, created on first use."""
         if factory not in self._shared:
             self._shared[factory] = factory(self)
