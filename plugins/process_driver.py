@@ -36,6 +36,7 @@ from plugins.driver import (
     TaskHandle,
 )
 from plugins.preparation import Preparation, contained
+from plugins.signatures import signature_of
 from plugins.supervisor.commands import DEFAULT_PATH, find_program
 from plugins.supervisor.driver import SupervisedDriver
 from plugins.supervisor.streams import run_command
@@ -122,7 +123,7 @@ class ProcessDriver(SupervisedDriver):
 
     async def __prepare(self, task: TaskConfig, config: Any) -> None:
         # a driver for encamp 0.4 may have a helper of this name
-        if not inspect.ismethod(self.prepare) or "progress" not in inspect.signature(self.prepare).parameters:
+        if not inspect.ismethod(self.prepare) or "progress" not in signature_of(self.prepare).parameters:
             return
 
         def show(message: str) -> None:

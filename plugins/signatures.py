@@ -1,6 +1,13 @@
 """Checks whether the methods of a plugin's class can be called as encamp calls them."""
 
 import inspect
+from annotationlib import Format
+from collections.abc import Callable
+
+
+def signature_of(function: Callable[..., object]) -> inspect.Signature:
+    """The signature, with its annotations as text: a plugin may import their names for type checkers only."""
+    return inspect.signature(function, annotation_format=Format.STRING)
 
 
 def check_methods(kind: type, base: type) -> str:
@@ -15,13 +22,13 @@ def check_methods(kind: type, base: type) -> str:
             continue
         if not callable(found):
             return f"has a `{name}` that is not a method"
-        parameters = list(inspect.signature(wanted).parameters.values())
+        parameters = list(signature_of(wanted).parameters.values())
         named = {each.name: None for each in parameters if each.kind is each.KEYWORD_ONLY}
         given = [None] * (len(parameters) - len(named))
         try:
-            inspect.signature(found).bind(*given, **named)
+            signature_of(found).bind(*given, **named)
         except TypeError:
-            return f"has a method `{name}{inspect.signature(found)}`; it is called as `{name}{_shown(parameters)}`"
+            return f"has a method `{name}{signature_of(found)}`; it is called as `{name}{_shown(parameters)}`"
     return ""
 
 

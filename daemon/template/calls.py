@@ -1,6 +1,7 @@
 """Whether arguments fit a function. Its annotations say what it takes."""
 
 import inspect
+from annotationlib import Format
 from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import Any, NamedTuple
@@ -49,7 +50,9 @@ def signature(call: Callable[..., Any]) -> Signature:
 # bounded, because methods of values are new closures in each render
 @lru_cache(1024)
 def _signature(call: Callable[..., Any], is_method: bool) -> Signature:
-    parameters = list(inspect.signature(call).parameters.values())[is_method:]
+    parameters = list(inspect.signature(call, annotation_format=Format.STRING).parameters.values())[
+        is_method:
+    ]
     return Signature(
         tuple(str(each.annotation) for each in parameters if each.kind is not each.VAR_POSITIONAL),
         next((str(each.annotation) for each in parameters if each.kind is each.VAR_POSITIONAL), None),
