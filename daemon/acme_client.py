@@ -13,15 +13,19 @@ import sys
 import time
 from contextlib import closing, suppress
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urljoin, urlsplit
+
+lazy import dns
+lazy import dns.resolver
+lazy from acme import challenges, crypto_util, errors, messages
+lazy from acme.client import ClientNetwork, ClientV2
+lazy from cryptography import x509
+lazy from josepy import b64, json_util, jwa, jwk
 
 from daemon.model.ingress import CHALLENGE_PATH
 from plugins.syscalls import memfd_create
 from plugins.tls import client_context, configure_libraries
-
-if TYPE_CHECKING:
-    from acme.client import ClientV2
 
 Json = dict[str, Any]
 _ADDRESSES_MAX, _CHECK_S, _REQUEST_S, _ORDER_S = 8, 4, 20, 90
@@ -32,9 +36,6 @@ _PORTS = {"http": 80, "https": 443}
 def _addresses(host: str, resolver: str) -> list[str]:
     if not resolver:
         return sorted({str(each[4][0]) for each in socket.getaddrinfo(host, 80)})
-    import dns
-    import dns.resolver
-
     server = urlsplit(f"//{resolver}")
     names = dns.resolver.make_resolver_at(server.hostname or "", server.port or 53)
     return sorted(names.resolve_name(host, lifetime=2 * _CHECK_S).addresses())
@@ -115,11 +116,6 @@ def check(asked: Json) -> Json:
 
 
 def _client(asked: Json, result: Json) -> ClientV2:
-    from acme import errors, messages
-    from acme.client import ClientNetwork, ClientV2
-    from cryptography import x509
-    from josepy import b64, json_util, jwa, jwk
-
     class Renewal(messages.NewOrder):
         """The library lacks this field of RFC 9773."""
 
@@ -166,9 +162,6 @@ def _client(asked: Json, result: Json) -> ClientV2:
 
 def _certificate_id(chain: str) -> str:
     """RFC 9773, section 4.1: the key identifier of the issuer, and the serial number as DER encodes it."""
-    from cryptography import x509
-    from josepy import b64
-
     certificate = x509.load_pem_x509_certificate(chain.encode())
     issuer = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value
     serial = certificate.serial_number
@@ -177,8 +170,6 @@ def _certificate_id(chain: str) -> str:
 
 
 def _sign_in(client: ClientV2, email: str) -> None:
-    from acme import errors, messages
-
     wanted = messages.NewRegistration.from_data(email=email, terms_of_service_agreed=True)
     try:
         client.new_account(wanted)
@@ -187,8 +178,6 @@ def _sign_in(client: ClientV2, email: str) -> None:
 
 
 def _order(client: ClientV2, host: str, key: str) -> str:
-    from acme import challenges, crypto_util, messages
-
     order = client.new_order(crypto_util.make_csr(key.encode(), [host]))
     for authorization in order.authorizations:
         for each in (
@@ -203,8 +192,6 @@ def _order(client: ClientV2, host: str, key: str) -> str:
 
 def _renewals(client: ClientV2, chains: dict[str, str]) -> Json:
     """For each certificate: when the authority wants it renewed, and when to ask again."""
-    from acme import errors
-
     result: Json = {"renewals": {}}
     for id_, chain in chains.items():
         try:
@@ -220,8 +207,6 @@ def _renewals(client: ClientV2, chains: dict[str, str]) -> Json:
 
 def at_authority(asked: Json) -> Json:
     """The steps `terms`, `renewal_info`, `register` and `order`."""
-    from acme import errors, messages
-
     result: Json = {}
     try:
         client = _client(asked, result)

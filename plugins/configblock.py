@@ -21,6 +21,7 @@ import operator
 import re
 from collections.abc import Callable
 from typing import Any, Final
+lazy import difflib
 
 import msgspec
 from msgspec import inspect
@@ -203,8 +204,6 @@ class _Reader:
             self.wrong(_join(path, key), f"is not supported: {unsupported[key]}")
             return
         names = sorted(field.encode_name for field in kind.fields)
-        import difflib
-
         close = difflib.get_close_matches(str(key), names, n=1)
         hint = f"did you mean {close[0]!r}?" if close else f"known keys: {', '.join(names)}"
         self.wrong(_join(path, str(key)), f"unknown key; {hint}")

@@ -10,7 +10,7 @@ from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, ClassVar, Literal
+from typing import Any, ClassVar, Literal
 
 import msgspec
 
@@ -23,10 +23,8 @@ from plugins.common import TaskNotFound as TaskNotFound
 from plugins.common import TaskView
 from plugins.images import ImageStore, PinnedImage
 from plugins.run_config import RunConfig
-
-if TYPE_CHECKING:
-    from plugins.cache import Cache
-    from plugins.supervisor.client import SupervisorClient
+lazy from plugins.cache import Cache
+lazy from plugins.supervisor.client import SupervisorClient
 
 Health = Literal["undetected", "unhealthy", "healthy"]
 
@@ -300,14 +298,12 @@ class DriverContext(msgspec.Struct, frozen=True, kw_only=True):
     dev: bool = False
     emit: Callable[[DriverEvent], None] = lambda event: None
     logger: logging.Logger = logging.getLogger("encamp.driver")
-    supervisor: SupervisorClient | None = None
+    supervisor: "SupervisorClient | None" = None  # noqa: UP037 - a struct evaluates its annotations
     cache_dir: Path | None = None
 
     @property
     def cache(self) -> Cache:
         """For what the driver prepares once for many tasks."""
-        from plugins.cache import Cache
-
         return Cache(self.cache_dir or self.data_dir / "cache" / "entries")
 
 

@@ -5,6 +5,7 @@ Job files, drivers, templates and the command line each accept their own units a
 
 import re
 from collections.abc import Collection
+lazy from decimal import Decimal
 
 UNITS_NS = {
     "ns": 1,
@@ -42,8 +43,6 @@ def seconds_of(text: str, units: Collection[str] = _DRIVER_UNITS) -> float | Non
 
 def nanoseconds_of(text: str, number: str = r"\d+(?:\.\d*)?|\.\d+") -> int | None:
     """The exact length of a duration such as `-1h30m` or `0`; None when the text is not one."""
-    from decimal import Decimal  # most commands do not need it
-
     rest = text[1:] if text.startswith(("+", "-")) else text
     terms = _terms(rest, number, GO_UNITS)
     if not terms and rest != "0":

@@ -27,6 +27,7 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 import msgspec
+lazy import pytest
 
 from plugins.driver import ConfigError, Driver, DriverError, TaskHandle, TaskNotFound
 from plugins.kit_bench import Bench, Scenario, ScriptedIO, eventually
@@ -68,8 +69,6 @@ class DriverContract(Scenarios):
     def need(scenario: Any) -> Any:
         """Skip the test when the driver has no such scenario."""
         if scenario is None:
-            import pytest
-
             pytest.skip("this driver has no such scenario")
         return scenario
 

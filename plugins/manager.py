@@ -19,7 +19,8 @@ from functools import cached_property
 from importlib import import_module
 from importlib.machinery import PathFinder
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
+lazy from importlib.metadata import EntryPoint, entry_points
 
 import msgspec
 import pluggy
@@ -30,12 +31,14 @@ from plugins.device import DevicePlugin
 from plugins.driver import Driver
 from plugins.fingerprint.base import Fingerprinter
 from plugins.signatures import check_methods
-
-if TYPE_CHECKING:
-    from importlib.metadata import EntryPoint
-
-    from plugins.hosts.calls import Description
-    from plugins.hosts.hosts import Hosts
+lazy from plugins.damage import REMEDY, damage
+lazy from plugins.hosts.calls import Description
+lazy from plugins.hosts.device import hosted_device
+lazy from plugins.hosts.driver import hosted_driver
+lazy from plugins.hosts.hosts import Hosts
+lazy from plugins.hosts.probe import hosted_fingerprinter
+lazy from plugins.hosts.schema import type_of
+lazy from plugins.hosts.settings import CommonSettings, split
 
 #: the same list as in setup.cfg; used when encamp runs from a checkout.
 BUILT_IN: Final = {
@@ -217,11 +220,6 @@ class PluginManager:
 
     def _host_others(self, hosts: Hosts) -> None:
         """Start the plugins of third parties, also those that are gone and may have left tasks."""
-        from plugins.damage import REMEDY, damage
-        from plugins.hosts.device import hosted_device
-        from plugins.hosts.driver import hosted_driver
-        from plugins.hosts.probe import hosted_fingerprinter
-
         if problem := damage():
             self.refused["encamp"] = f"{problem}. {REMEDY}"
             self.logger.error("%s", self.refused["encamp"])
@@ -250,8 +248,6 @@ class PluginManager:
 
     def learn(self, description: Description) -> None:
         """Check blocks of these drivers, too, though their plugins are not loaded here."""
-        from plugins.hosts.schema import type_of
-
         for facts in description.drivers:
             settings = type_of(facts.plugin_config) if facts.plugin_config is not None else None
             if facts.name not in self._forms or facts.name in self._may_replace:
@@ -299,8 +295,6 @@ class PluginManager:
         settings = self._forms[driver].settings
         problems: configblock.Problems = []
         if self._forms[driver].has_common_settings:
-            from plugins.hosts.settings import CommonSettings, split
-
             common, config = split(config, settings)
             problems = configblock.check(CommonSettings, common)
         if settings is None:
@@ -339,8 +333,6 @@ def _may_have_foreign() -> bool:
 
 def installed_points() -> dict[str, EntryPoint]:
     """The installed entry points by name. The built-in ones are included even if encamp itself is not installed."""
-    from importlib.metadata import EntryPoint, entry_points
-
     found = {
         name: EntryPoint(name=name, value=module, group=spec.ENTRY_POINT_GROUP)
         for name, module in BUILT_IN.items()
@@ -359,8 +351,6 @@ def installed_points() -> dict[str, EntryPoint]:
 
 def usurpers() -> dict[str, str]:
     """Installed plugins that are not used because they have the name of a built-in one, and what to do about it."""
-    from importlib.metadata import entry_points
-
     return {
         point.name: f"plugin {point.name!r} ({point.value}) is not used, because encamp has a plugin of this name: "
         "rename its entry point"

@@ -42,6 +42,7 @@ from plugins.supervisor.driver import SupervisedDriver
 from plugins.supervisor.streams import run_command
 from plugins.supervisor.types import CommandSpec, LogTarget, ProcessSpec, StartFailed
 from plugins.supervisor.users import Account, find_account
+lazy from plugins.supervisor.attached import start_attached
 
 #: temporary errors of a start.
 _PASSING = (errno.EAGAIN, errno.ENOMEM, errno.EMFILE, errno.ENFILE, errno.ENOSPC, errno.EDQUOT)
@@ -117,8 +118,6 @@ class ProcessDriver(SupervisedDriver):
         )
 
     async def start_attached(self, task: TaskConfig) -> tuple[TaskHandle, Attachment]:
-        from plugins.supervisor.attached import start_attached
-
         return await start_attached(self.start, task, self.context.data_dir)
 
     async def __prepare(self, task: TaskConfig, config: Any) -> None:

@@ -2,6 +2,7 @@
 
 import os
 import sys
+lazy import shutil
 
 
 def python_command(module: str, *arguments: str, site_packages: bool = True) -> list[str]:
@@ -12,6 +13,4 @@ def python_command(module: str, *arguments: str, site_packages: bool = True) -> 
 
 def find_program(name: str) -> str | None:
     """The path of a program beside this Python, where the self-contained file has its own, or else in the PATH."""
-    import shutil
-
     return shutil.which(name, path=os.path.dirname(sys.executable)) or shutil.which(name)

@@ -7,14 +7,11 @@ Theory: hooks are used for discovery only. The work is done through typed object
 loaded.
 """
 
-from typing import TYPE_CHECKING
-
 import pluggy
 
-if TYPE_CHECKING:
-    from plugins.device import DevicePlugin
-    from plugins.driver import Driver
-    from plugins.fingerprint.base import Fingerprinter
+lazy from plugins.device import DevicePlugin
+lazy from plugins.driver import Driver
+lazy from plugins.fingerprint.base import Fingerprinter
 
 PROJECT = "encamp"
 ENTRY_POINT_GROUP = "encamp.plugins"

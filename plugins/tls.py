@@ -3,6 +3,10 @@
 import ssl
 from typing import Any
 
+lazy import requests
+
+lazy from plugins.syscalls import memfd_create
+
 
 def client_context(*, verify: bool = True, ca_file: str = "", ca_pem: str = "") -> ssl.SSLContext:
     """Return a new context that trusts `ca_file` and `ca_pem`, or else the CAs of the machine. Reading those is
@@ -16,8 +20,6 @@ def client_context(*, verify: bool = True, ca_file: str = "", ca_pem: str = "") 
 
 def load_key_pair(context: ssl.SSLContext, chain: str, key: str) -> None:
     """Both are PEM. `ssl` reads only files, and the key must not reach a disk."""
-    from plugins.syscalls import memfd_create  # loads ctypes
-
     with open(memfd_create("certificate"), "w") as file:
         file.write(chain + key)
         file.flush()
@@ -27,8 +29,6 @@ def load_key_pair(context: ssl.SSLContext, chain: str, key: str) -> None:
 def configure_libraries() -> None:
     """Make `requests`, and libraries that create a default context, accept what `client_context` accepts. This
     changes the whole process, so it is for helper processes whose libraries take no context."""
-    import requests
-
     adapter = requests.adapters.HTTPAdapter
 
     of_machine = client_context()

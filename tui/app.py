@@ -43,6 +43,10 @@ from tui.tables import line_of
 from tui.theme import DARK, LIGHT, ON_DARK, ON_LIGHT
 from tui.usage import ROUND_S, Meter
 from tui.view_stream import ViewStream
+lazy from daemon.api.acl import ACL_CHECK
+lazy from daemon.api.alerts import ALERT_LIST
+lazy from daemon.cli.views.alerts import severity
+lazy from tui import events, forwards, listings, servers, topology
 
 #: seconds between two points of a trend, and how many there are.
 TREND_S = 5.0
@@ -76,8 +80,6 @@ def _new_page(name: str) -> Page:
         return Page("Private network", [pairs])
     if name in LISTS:
         return list_page(name)
-    from tui import events, forwards, listings, servers, topology
-
     others = {
         "topology": topology.TopologyPage,
         "servers": servers.ServersPage,
@@ -249,8 +251,6 @@ class Tui(ObjectActions):
         return replace(frame, capabilities={**self._listed, "": (*self._listed.get("", ()), *self._unlisted)})
 
     async def _ask_for_unlisted(self) -> None:
-        from daemon.api.acl import ACL_CHECK
-
         held = []
         for capability in UNLISTED_CAPABILITIES:
             try:
@@ -289,9 +289,6 @@ class Tui(ObjectActions):
             self.run_worker(self._count_alerts, group="alerts")  # type: ignore[arg-type]
 
     async def _count_alerts(self) -> None:
-        from daemon.api.alerts import ALERT_LIST
-        from daemon.cli.views.alerts import severity
-
         try:
             pages = await self.meter.runner.pages(ALERT_LIST, "*")
             self.alerts = Counter(severity(alert) for page in pages for alert in page.alerts)

@@ -16,6 +16,10 @@ from tui.dialogs import Ask, Confirm, Menu
 from tui.host import Host
 from tui.lines import styled_line
 from tui.targets import named, question_for
+lazy from daemon.api.consequences import rollback_warnings
+lazy from daemon.api.deployments import JOB_REVERT_PLAN
+lazy from daemon.cli.views.plan import diff_lines
+lazy from daemon.compose.hidden import hidden_in_history
 
 Target = Mapping[str, str]
 #: the question and the command; None if the user has cancelled.
@@ -174,11 +178,6 @@ async def _revert(app: Host, target: Target) -> Prepared:
 
 async def _revert_plan(app: Host, current: Job, version: int) -> Report:
     """Nothing, if the servers are too old to say."""
-    from daemon.api.consequences import rollback_warnings
-    from daemon.api.deployments import JOB_REVERT_PLAN
-    from daemon.cli.views.plan import diff_lines
-    from daemon.compose.hidden import hidden_in_history
-
     try:
         plan = await app.runner.ask(
             JOB_REVERT_PLAN, current.namespace, job_id=current.id, job_version=version

@@ -29,9 +29,10 @@ from daemon.cli.text import Block, Pairs, Report, Section, Spans, Styled, render
 from daemon.model.base import to_json
 from daemon.model.errors import DeadlineExceeded, EncampError, Unavailable
 from plugins.python_command import python_command
+lazy from daemon.cli.access import port_pairs
+lazy from daemon.cli.access.destination import Destination
 
 if TYPE_CHECKING:
-    from daemon.cli.access.destination import Destination
     from daemon.cli.access.forward import Forward
 
 
@@ -230,7 +231,6 @@ class Runner:
         self, destination: Destination, port: str, on_problem: Callable[[str], None]
     ) -> Forward:
         """Forward `[LOCAL:]REMOTE` in threads of this process, so that it ends with the UI. Raises: EncampError."""
-        from daemon.cli.access import port_pairs
         from daemon.cli.access.forward import Forward
 
         pair = port_pairs.parse(port)

@@ -14,6 +14,7 @@ from tui.listings import ListingPage
 from tui.services import choose_service, job_of
 from tui.tables import Row
 from tui.targets import qualified
+lazy from daemon.cli.access.destination import Destination
 
 Target = Mapping[str, str]
 _FORWARDS_MAX = 20
@@ -45,8 +46,6 @@ def _port_labels(group: TaskGroup) -> list[str]:
 
 
 async def start(app: Host, target: Target) -> None:
-    from daemon.cli.access.destination import Destination
-
     if len(app.forwards) >= _FORWARDS_MAX:
         raise Conflict(f"there are {_FORWARDS_MAX} forwards already; stop one on the page `:forwards`")
     job = await job_of(app, target)

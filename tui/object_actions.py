@@ -20,6 +20,12 @@ from tui.page import Page
 from tui.pages import node_page, text_page
 from tui.tables import Row
 from tui.targets import named, qualified
+lazy from daemon.api.allocs import ALLOC_GET
+lazy from daemon.cli.alloc_choice import task_names
+lazy from tui.editor import EditorPage
+lazy from tui.files import FilesPage
+lazy from tui.listings import tasks_page
+lazy from tui.logs import LogsPage
 
 #: action -> a cell of the selected row, and the values with which the action makes sense.
 _NEEDED = {
@@ -108,8 +114,6 @@ class ObjectActions(App[None]):
 
     def action_logs(self) -> None:
         """The output of the allocation, or of all tasks of the job."""
-        from tui.logs import LogsPage
-
         target = self.page.target if self.page is not None else {}
 
         def of_task(task: str) -> None:
@@ -123,9 +127,6 @@ class ObjectActions(App[None]):
 
     async def _with_task(self, target: Mapping[str, str], work: Callable[[str], None]) -> None:
         """Do something with a task of the allocation. If it has several, ask which."""
-        from daemon.api.allocs import ALLOC_GET
-        from daemon.cli.alloc_choice import task_names
-
         try:
             found = await self.runner.ask(ALLOC_GET, target["namespace"], id=target["alloc"])
         except EncampError as error:
@@ -152,8 +153,6 @@ class ObjectActions(App[None]):
 
     def action_tasks(self) -> None:
         """The tasks of the allocation."""
-        from tui.listings import tasks_page
-
         if self.page is not None:
             self.push_screen(tasks_page(self.page.target))
 
@@ -163,15 +162,11 @@ class ObjectActions(App[None]):
 
     def action_edit(self, *, outside: bool = False) -> None:
         """Edit the job."""
-        from tui.editor import EditorPage
-
         if self.page is not None:
             self.push_screen(EditorPage(self.page.target, outside=outside))
 
     def action_files(self) -> None:
         """The files of the allocation."""
-        from tui.files import FilesPage
-
         if self.page is not None:
             self.push_screen(FilesPage(self.page.target))
 

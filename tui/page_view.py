@@ -26,6 +26,8 @@ from tui.output import Output, Pane
 from tui.tables import TABLES, Row
 from tui.targets import target_of
 from tui.usage import CANDIDATES, MEASURED, by_usage
+lazy from tui import changes
+lazy from tui.volume_changes import change_volume
 
 #: for pages that need only the frame around them.
 NO_ROWS = ViewSpec(table="jobs", count=0)
@@ -326,7 +328,6 @@ class PageView(Screen[None]):
 
     def action_run(self, id_: str) -> None:
         """Run an action that changes something, after its questions."""
-        from tui import changes
 
         def done() -> None:
             if self.grid is not None:
@@ -345,8 +346,6 @@ class PageView(Screen[None]):
 
     async def _change_volume(self, id_: str, target: Mapping[str, str]) -> None:
         """The volume's page shows the progress."""
-        from tui.volume_changes import change_volume
-
         app = self.app
         is_accepted = await change_volume(app, id_, target)
         if not is_accepted or app.screen_stack[-1] is not self:

@@ -6,6 +6,8 @@ from tui.object_page import ObjectPage
 from tui.output import Pane
 from tui.page import Page
 from tui.targets import command_for, named
+lazy from tui.application import ApplicationPage
+lazy from tui.volume_page import VolumePage
 
 #: pages that are one table.
 LISTS = {
@@ -30,8 +32,6 @@ def _usage(kind: str, *arguments: str) -> Pane:
 
 def job_page(target: Mapping[str, str]) -> Page:
     """The allocations are one tab to the right of the first, and the evaluations one to the left."""
-    from tui.application import ApplicationPage
-
     job, of_job = target["job"], {"job": target["job"]}
     return ApplicationPage(
         [
@@ -102,8 +102,6 @@ def page_of(target: Mapping[str, str]) -> Page | None:
         case "node":
             return node_page(target)
         case "volume" if "host_volume" in target:
-            from tui.volume_page import VolumePage
-
             return VolumePage(target)
         case "eval":
             return text_page(target["eval"][:8], target, "eval", "status", target["eval"], is_prose=True)

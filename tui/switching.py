@@ -9,6 +9,8 @@ from daemon.model.errors import EncampError
 from tui.dialogs import Menu
 from tui.formatting import fit
 from tui.host import Host
+lazy from daemon.api.namespaces import NAMESPACE_LIST
+lazy from daemon.api.regions import REGION_LIST
 
 #: choices that are no address.
 _FIRST, _TYPED, _CONTEXT = "the first one", "a typed one", "context "
@@ -16,8 +18,6 @@ _FIRST, _TYPED, _CONTEXT = "the first one", "a typed one", "context "
 
 async def choose_namespace(app: Host, page: str) -> None:
     """Ask for a namespace, and show this main page for it."""
-    from daemon.api.namespaces import NAMESPACE_LIST
-
     try:
         names = [each.name for found in await app.runner.pages(NAMESPACE_LIST) for each in found.namespaces]
     except EncampError as error:
@@ -48,8 +48,6 @@ def use_context(app: Host, name: str) -> None:
 
 async def choose_region(app: Host) -> None:
     """Ask for a region, and look at it."""
-    from daemon.api.regions import REGION_LIST
-
     # without a connection, the regions that were shown before are the way out
     counts = dict.fromkeys(sorted(app.stream.known), "shown before")
     if not app.lost or not counts:

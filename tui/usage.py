@@ -12,6 +12,8 @@ from typing import NamedTuple
 from daemon.model.errors import EncampError
 from tui.commands import Runner
 from tui.tables import Row
+lazy from daemon.api.allocs import ALLOC_STATS
+lazy from daemon.api.nodes import NODE_STATS
 
 ROUND_S = 2.0
 #: rows that one round measures for the first time, and again.
@@ -90,10 +92,6 @@ class Meter:
         return bool(due)
 
     async def _measure(self, id_: str, row: Row) -> None:
-        # the first screen does not wait for the model of jobs
-        from daemon.api.allocs import ALLOC_STATS
-        from daemon.api.nodes import NODE_STATS
-
         try:
             if "pool" in row:
                 host = await self.runner.ask(NODE_STATS, id=id_, timeout_s=TIMEOUT_S)

@@ -13,6 +13,8 @@ import sys
 import tempfile
 from pathlib import Path
 
+lazy import conda_pack
+
 from contrib.release import components
 from contrib.release.runtime import BUNDLED, GLIBC, install
 from encamp import __version__
@@ -101,8 +103,6 @@ def _keep_uv_as_program(site: Path, tree: Path) -> None:
 
 def _copy_environment(conda: Path, tree: Path) -> list[components.Component]:
     """Make a relocatable copy of the files that are needed, with their licenses. Returns their packages."""
-    import conda_pack
-
     records = [json.loads(path.read_text()) for path in sorted(conda.glob("conda-meta/*.json"))]
     kept = [each for each in records if not each["name"].startswith(LEFT_OUT)]
     programs = {f"bin/{name}" for names in BUNDLED.values() for name in names}

@@ -13,7 +13,7 @@ import os
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 
@@ -49,11 +49,14 @@ from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.peer import Peer
 from daemon.rpc.transport.listener import Listener
 from plugins.private import private_directory
-
-if TYPE_CHECKING:
-    from daemon.consensus.sockets import RaftSockets
-    from daemon.node.agent import NodeAgent
-    from plugins.hosts.hosts import Hosts
+lazy from daemon.agent.cluster import open_ports
+lazy from daemon.consensus.sockets import RaftSockets
+lazy from daemon.node.agent import NodeAgent
+lazy from daemon.server.server import Server
+lazy from encamp import __version__
+lazy from plugins.hosts.hosts import RECORDS, Hosts
+lazy from plugins.manager import PluginManager
+lazy from plugins.supervisor.client import SupervisorClient
 
 log = logging.getLogger("encamp.agent")
 
@@ -163,9 +166,6 @@ class Agent:
         os.pwrite(self._lock, f"{os.getpid()}\n".encode(), 0)
 
     async def _start_server(self) -> None:
-        from daemon.agent.cluster import open_ports
-        from daemon.server.server import Server
-
         check_addresses(self.config)
         cluster, ports, self._sockets = await open_ports(self.config, self._keys, self.data_dir)
         config = msgspec.structs.replace(server_config(self.config, self.data_dir), cluster=cluster)
@@ -216,11 +216,6 @@ class Agent:
         log.info("connected to server %s", self._client.address if self._client else "")
 
     async def _start_node(self, config: NodeConfig, port: ServerPort) -> None:
-        from daemon.node.agent import NodeAgent
-        from plugins.hosts.hosts import RECORDS, Hosts
-        from plugins.manager import PluginManager
-        from plugins.supervisor.client import SupervisorClient
-
         self._plugins = Hosts(
             self.data_dir / RECORDS, logging.getLogger("encamp.plugin"), self.config.plugins
         )
@@ -361,8 +356,6 @@ class Agent:
                 wait.cancel()
 
     def _describe(self) -> api.AgentSelfResponse:
-        from encamp import __version__
-
         return api.AgentSelfResponse(
             address=self._server.directory.address.removeprefix("tcp://") if self._server is not None else "",
             name=self.config.name,

@@ -5,7 +5,6 @@ Used only with the cluster key, because servers trust each other with everything
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from daemon.agent.advertise import advertised
 from daemon.agent.keys import AgentKeys
@@ -20,10 +19,8 @@ from daemon.rpc.dispatch import Dispatcher
 from daemon.server.config import ClusterConfig
 from daemon.server.ports import ServerPorts
 from gossip import LAN, WAN, Check, Config, Gossip
-
-if TYPE_CHECKING:
-    from daemon.rpc.cluster_key import ClusterSecrets
-    from daemon.server.cluster.gossip_pool import MakeGossip
+lazy from daemon.rpc.cluster_key import ClusterSecrets
+lazy from daemon.server.cluster.gossip_pool import MakeGossip
 
 #: seconds to wait for a connection to another server. The wait is short: if that server is dead, another leads soon.
 READY_S = 1.0

@@ -5,7 +5,6 @@ import shutil
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -17,10 +16,10 @@ from daemon.node.disk.probe import DiskProbe
 from daemon.rpc.dispatch import Call, handles
 from daemon.rpc.probe import unreachable
 from plugins.loops import failing_loops
-
-if TYPE_CHECKING:
-    from daemon.node.agent import NodeAgent
-    from daemon.server.server import Server
+lazy from daemon.node.agent import NodeAgent
+lazy from daemon.node.host.examine import examine
+lazy from daemon.node.host.ports import port_notes
+lazy from daemon.server.server import Server
 
 _EXAMINE_S = 1.5
 
@@ -69,9 +68,6 @@ class NodeDiagnosis:
 
     async def _examine_host(self, node: NodeAgent | None) -> tuple[api.HostNote, ...]:
         """The last notes, if a firewall's program is slow: that must not make the agent look unresponsive."""
-        from daemon.node.host.examine import examine
-        from daemon.node.host.ports import port_notes
-
         config = self._config
         if config.dev or (node is not None and not node.ready.is_set()):
             return ()

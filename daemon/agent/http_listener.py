@@ -10,9 +10,9 @@ import logging
 import socket
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import msgspec
+lazy from cryptography import x509
 
 from daemon.agent.advertise import advertised
 from daemon.agent.http_channel import Channel
@@ -33,9 +33,7 @@ from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.transport.listener import Listener
 from plugins.helpers.kinds import HTTP
 from plugins.helpers.spawn import attached
-
-if TYPE_CHECKING:
-    from daemon.agent.certificate import Renewal
+lazy from daemon.agent.certificate import Renewal
 
 log = logging.getLogger("encamp.http")
 
@@ -74,8 +72,6 @@ class HttpListener:
     def certificate_expires_ns(self) -> int:
         """0: there is no certificate."""
         if self._pem:
-            from cryptography import x509
-
             with suppress(ValueError):
                 return (
                     int(x509.load_pem_x509_certificate(self._pem).not_valid_after_utc.timestamp()) * NS_PER_S
@@ -156,8 +152,6 @@ class HttpListener:
 
     def renew_from(self, server: ServerPort, node_id: str, data_dir: Path) -> None:
         """Serve the certificate that the cluster issues; until it has come, that of the last run."""
-        from daemon.agent.certificate import Renewal
-
         config, path = self._config, data_dir / "https.pem"
         tls = msgspec.structs.replace(self._tls, cert_file=str(path), key_file=str(path))
         with suppress(ValueError):

@@ -21,11 +21,12 @@ from daemon.rpc.client import Client
 from daemon.rpc.keys import KEY_BYTES, Keys, Kind, join_proof, key_text, read_keys, write_private
 from daemon.rpc.peer import Peer
 from daemon.rpc.transport.curve import Credentials, operator_credentials, public_key
+lazy from daemon.node.identity import Identity
+lazy from daemon.rpc.cluster_key import derive
+lazy from daemon.server.variables.sealing import WrappingKeys
 
 if TYPE_CHECKING:
-    from daemon.node.identity import Identity
     from daemon.rpc.cluster_key import ClusterSecrets
-    from daemon.server.variables.sealing import WrappingKeys
 
 #: file in data_dir with the agent's own key.
 OWN_KEY = "agent.key"
@@ -65,8 +66,6 @@ def load_keys(config: AgentConfig, data_dir: Path) -> AgentKeys:
             raise InvalidInput(
                 f"key_file {path} lacks the cluster key, which a server needs: use cluster.key"
             )
-        from daemon.rpc.cluster_key import derive
-
         cluster = derive(keys.cluster)
         return AgentKeys(credentials=cluster.credentials, cluster=cluster)
     if keys.cluster:
@@ -95,8 +94,6 @@ def wrapping_keys(keys: AgentKeys, data_dir: Path) -> WrappingKeys:
 
     They follow from the cluster key. A server without a key file makes itself one, in a file that backups do not have.
     """
-    from daemon.server.variables.sealing import WrappingKeys
-
     path = data_dir / VARIABLES_KEY
     if keys.cluster is None and not path.exists():
         write_private(path, key_text(Kind.AGENT, secrets.token_bytes(KEY_BYTES)) + "\n")

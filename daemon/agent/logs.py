@@ -11,6 +11,7 @@ from pathlib import Path
 import msgspec
 
 from daemon.config.settings import LogSettings
+lazy from daemon.agent.log_file import LogFile
 
 #: Nomad's names for the log levels.
 LEVELS = {
@@ -115,8 +116,6 @@ def set_up(settings: LogSettings) -> MonitorHandler:
     handlers: list[logging.Handler] = [logging.StreamHandler(sys.stdout)]
     path = log_path(settings)
     if path is not None:
-        from daemon.agent.log_file import LogFile
-
         handlers.append(
             LogFile(
                 path,

@@ -1,7 +1,6 @@
 """Makes the configuration of each role from the agent's configuration. Pure."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -10,16 +9,11 @@ from daemon.config.generated import inherited, not_inherited
 from daemon.config.keys import split
 from daemon.config.settings import AgentConfig
 from daemon.node.config import NodeConfig
-
-if TYPE_CHECKING:
-    from daemon.server.config import ServerConfig
+lazy from daemon.server.config import ServerConfig
 
 
 def server_config(config: AgentConfig, data_dir: Path) -> ServerConfig:
     """Configuration of the server role. With `-dev`, the server keeps nothing on disk."""
-    # it loads the state and numpy: 13 MB that a node does not need
-    from daemon.server.config import ServerConfig
-
     return ServerConfig(
         dev=config.dev,
         data_dir=None if config.dev else data_dir / "server",

@@ -4,16 +4,13 @@ The command and the UIs show these same sentences.
 """
 
 from collections.abc import Container, Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from daemon.model.kept_data import risk
 from daemon.model.wording import some_names
-
-if TYPE_CHECKING:
-    from daemon.api.deployments import DataRevertPlan, RollbackPlan
-    from daemon.api.volumes import JobVolumesResponse
-    from daemon.model.deployment import Deployment
-    from daemon.model.job import Job
+lazy from daemon.api.deployments import DataRevertPlan, RollbackPlan
+lazy from daemon.api.volumes import JobVolumesResponse
+lazy from daemon.model.deployment import Deployment
+lazy from daemon.model.job import Job
 
 
 def kept_values_warning(names: Sequence[str]) -> str:

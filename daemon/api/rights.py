@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from daemon.model.capabilities import ALL, DENY, IMPLIED_MARK, KIND_OF, KINDS, words_for
 from daemon.model.patterns import matches_parts
+lazy from daemon.model.variable import paths_of_job
 
 if TYPE_CHECKING:
     from daemon.model.acl import ParsedPolicy, Rule, Workload
@@ -134,8 +135,6 @@ class Rights:
         A task may read the services of its namespace, and its own and shared variables. Only a `deny` rule
         for the exact path of a variable overrides that.
         """
-        from daemon.model.variable import paths_of_job
-
         if capability not in _OF_OWN_VARIABLES:
             return capability == "read-services" and name == own.namespace
         namespace, _, path = name.partition(_JOINT)

@@ -1,7 +1,6 @@
 """Finds the allocation and the task that a command means, from an id, or from a job with a group and a task."""
 
 import shlex
-from typing import TYPE_CHECKING
 
 from daemon.api.allocs import ALLOC_GET, ALLOC_LIST
 from daemon.cli import resolve, targets
@@ -9,9 +8,7 @@ from daemon.cli.session import Session
 from daemon.model.alloc import Allocation
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job
-
-if TYPE_CHECKING:
-    from daemon.api.job_list import JobStub
+lazy from daemon.api.job_list import JobStub
 
 
 def choose(

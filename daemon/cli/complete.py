@@ -4,7 +4,7 @@ Every command imports this module, but completion is rare. Therefore each functi
 """
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -12,23 +12,26 @@ from daemon.api.operation import Operation
 from daemon.cli import connect
 from daemon.cli.framework import settings_of
 from daemon.model.errors import EncampError
-
-if TYPE_CHECKING:
-    from daemon.api.resource import Resource
+lazy from daemon.api.allocs import ALLOC_LIST, EVAL_LIST
+lazy from daemon.api.autopilot import SERVER_MEMBERS
+lazy from daemon.api.csi import CSI_LIST
+lazy from daemon.api.deployments import DEPLOYMENT_LIST
+lazy from daemon.api.job_list import JOB_LIST
+lazy from daemon.api.node_list import NODE_LIST
+lazy from daemon.api.resource import Resource, payload_field
+lazy from daemon.api.services import SERVICE_LIST
+lazy from daemon.api.variables import VARIABLE_LIST
+lazy from daemon.api.volumes import VOLUME_LIST
 
 _MOST = 200
 
 
 def jobs(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    from daemon.api.job_list import JOB_LIST
-
     return _ids(ctx, JOB_LIST, "jobs", incomplete)
 
 
 def allocs(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Ids of allocations."""
-    from daemon.api.allocs import ALLOC_LIST
-
     return _ids(ctx, ALLOC_LIST, "allocations", incomplete)
 
 
@@ -38,40 +41,27 @@ def jobs_and_allocs(ctx: click.Context, param: click.Parameter, incomplete: str)
 
 def evals(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Ids of evaluations."""
-    from daemon.api.allocs import EVAL_LIST
-
     return _ids(ctx, EVAL_LIST, "evaluations", incomplete)
 
 
 def deployments(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    from daemon.api.deployments import DEPLOYMENT_LIST
-
     return _ids(ctx, DEPLOYMENT_LIST, "deployments", incomplete)
 
 
 def nodes(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    from daemon.api.node_list import NODE_LIST
-
     return _ids(ctx, NODE_LIST, "nodes", incomplete)
 
 
 def services(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    from daemon.api.services import SERVICE_LIST
-
     return _ids(ctx, SERVICE_LIST, "services", incomplete, key="service_name")
 
 
 def volumes(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Ids of dynamic host volumes and of CSI volumes."""
-    from daemon.api.csi import CSI_LIST
-    from daemon.api.volumes import VOLUME_LIST
-
     return _ids(ctx, VOLUME_LIST, "volumes", incomplete) + _ids(ctx, CSI_LIST, "volumes", incomplete)
 
 
 def variables(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    from daemon.api.variables import VARIABLE_LIST
-
     return _ids(ctx, VARIABLE_LIST, "variables", incomplete, key="path")
 
 
@@ -80,8 +70,6 @@ def names(resource: Resource[Any]) -> Callable[[click.Context, click.Parameter, 
     field = "name" if "name" in getattr(resource.row, "__struct_fields__", ()) else resource.key
 
     def complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-        from daemon.api.resource import payload_field
-
         # the servers compare a prefix with the key
         prefix = incomplete if field == resource.key else ""
         found = _ids(ctx, resource.list, payload_field(resource.list.response), prefix, key=field)
@@ -92,8 +80,6 @@ def names(resource: Resource[Any]) -> Callable[[click.Context, click.Parameter, 
 
 def servers(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Names and ids of servers."""
-    from daemon.api.autopilot import SERVER_MEMBERS
-
     try:
         with connect.session(settings_of(ctx), is_typed=False) as session:
             found = session.call(SERVER_MEMBERS, allow_stale=True, timeout_s=1.0).servers

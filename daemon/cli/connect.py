@@ -9,11 +9,12 @@ from daemon.cli.console import Console
 from daemon.cli.session import ConnectionPort, Session
 from daemon.cli.settings import Settings
 from daemon.rpc.address import is_http, split_addresses
+lazy from daemon.cli.failover import FailoverConnection
+lazy from daemon.rpc.over_http import HttpConnection
+lazy from daemon.rpc.sync_client import Connection
 
 
 def _blocking(address: str, key_file: str) -> ConnectionPort:
-    from daemon.rpc.sync_client import Connection
-
     connection: ConnectionPort = Connection.open(address or None, key_file=key_file)
     return connection
 
@@ -27,16 +28,12 @@ def open_to(address: str, settings: Settings) -> ConnectionPort:
     addresses = split_addresses(address)
     if len(addresses) == 1 and not (settings.has_context_address and "tls-server-name" in settings.tls):
         return _open_one(settings, addresses[0])
-    from daemon.cli.failover import FailoverConnection
-
     return FailoverConnection(addresses, settings, partial(_open_one, settings))
 
 
 def _open_one(settings: Settings, address: str, timeout_s: float = 0.0) -> ConnectionPort:
     if not is_http(address):
         return connect(address, settings.key_file)
-    from daemon.rpc.over_http import HttpConnection
-
     return HttpConnection(address, settings.token, settings.tls, timeout_s)
 
 

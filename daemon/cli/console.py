@@ -16,6 +16,8 @@ from typing import TextIO
 from daemon.cli import shaping
 from daemon.cli.settings import wants_color
 from daemon.cli.text import Block, harmless, paint, render, section
+lazy from daemon.model.base import to_json
+lazy from daemon.model.suggestions import with_options
 
 PATIENCE_S = 1.0
 
@@ -40,8 +42,6 @@ class Console:
     def _completed(self, text: str) -> str:
         if not self.repeated:
             return text
-        from daemon.model.suggestions import with_options
-
         return with_options(text, self.repeated)
 
     def verbatim(self) -> None:
@@ -72,9 +72,6 @@ class Console:
 
     def json(self, value: object, indent: int = 2) -> None:
         """Print a value as a JSON document. Later progress messages go to stderr."""
-        # `help` and `version` start faster without msgspec
-        from daemon.model.base import to_json
-
         sys.stdout.write(f"{shaping.formatted(to_json(value, indent=indent))}\n")
         self.progress_to_stderr = True
 

@@ -9,11 +9,13 @@ import os
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
+lazy from pathlib import Path
 
 import msgspec
 
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.rpc.address import split_addresses
+lazy from plugins.private import replace_private_file
 
 #: the name that selects no context, although one is current.
 NONE = "none"
@@ -97,10 +99,6 @@ def read(path: str) -> Contexts:
 @contextmanager
 def editing(path: str) -> Iterator[Contexts]:
     """The contexts, which are saved when the block ends without an error."""
-    from pathlib import Path
-
-    from plugins.private import replace_private_file
-
     path = os.path.realpath(path)
     directory = os.path.dirname(path)
     os.makedirs(directory, mode=0o700, exist_ok=True)

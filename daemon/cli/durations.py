@@ -2,6 +2,7 @@
 
 import time
 from typing import Any
+lazy from datetime import datetime
 
 import click
 
@@ -38,8 +39,6 @@ class _Since(click.ParamType[int]):
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:
         if isinstance(value, int):
             return value
-        from datetime import datetime
-
         try:
             ago_s = seconds(value)
             at_s = datetime.fromisoformat(value).timestamp() if ago_s is None else time.time() - ago_s

@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import cache
 from importlib import import_module
 from typing import Any, NoReturn
+lazy import difflib
 
 import click
 
@@ -19,6 +20,7 @@ from daemon.cli.console import Console, PipeClosed
 from daemon.cli.registry import ALIASES, DEFAULTS, LINUX_ONLY, MISSING, SECTIONS, Entry, child
 from daemon.cli.settings import TLS_OPTIONS, Settings
 from daemon.model.errors import EncampError, InvalidInput
+lazy from daemon.cli import foreign
 
 GLOBAL_HELP = (
     "Global options: -context -address -key-file -token -region -namespace -stale -no-color -force-color; "
@@ -265,8 +267,6 @@ class _Common(click.Command):
 
 
 def _refuse_option(ctx: click.Context, name: str, known: Collection[str]) -> NoReturn:
-    from daemon.cli import foreign
-
     if advice := foreign.option_advice(f"-{name.lstrip('-')}", known, ctx.command.name or ""):
         raise click.UsageError(f"No such option {name}: {advice}.", ctx)
     near = _alike(f"-{name.lstrip('-')}", [each for each in known if each[:2] != "--"])
@@ -275,8 +275,6 @@ def _refuse_option(ctx: click.Context, name: str, known: Collection[str]) -> NoR
 
 def _alike(name: str, known: Sequence[str]) -> list[str]:
     """Known names that are similar to a misspelt one."""
-    import difflib
-
     return difflib.get_close_matches(name, known, n=2)
 
 
@@ -362,8 +360,6 @@ class LazyGroup(_Common, click.Group):
                 raise click.UsageError(
                     f"`{f'{self.path} {name}'.strip()}` is not supported: {advice}.", ctx=ctx
                 )
-            from daemon.cli import foreign
-
             if advice := foreign.COMMANDS.get(f"{self.path} {name}".strip()):
                 raise click.UsageError(f"No such command {name!r}. {advice}.")
             near = _alike(name, [*self.list_commands(ctx), *(ALIASES if not self.path else ())])

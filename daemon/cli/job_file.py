@@ -10,10 +10,11 @@ import sys
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 import msgspec
+lazy from click.shell_completion import CompletionItem
 
 from daemon.cli.console import Console
 from daemon.cli.framework import option
@@ -22,12 +23,15 @@ from daemon.cli.text import clean, many
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.job import Job, JobSource
 from daemon.model.text import NotText, read_text
-
-if TYPE_CHECKING:
-    from daemon.compose.edition import Deployed, LookUp
-    from daemon.compose.read import ComposeResult
-    from daemon.compose.storage import Needs
-    from daemon.jobspec.parse import ParseResult
+lazy from daemon.cli import connect
+lazy from daemon.cli.compose import updates
+lazy from daemon.cli.compose.own_node import find_own_node
+lazy from daemon.compose.edition import Deployed, LookUp
+lazy from daemon.compose.project import Options
+lazy from daemon.compose.read import ComposeResult, read_compose
+lazy from daemon.compose.storage import Needs
+lazy from daemon.jobspec.diagnostics import render
+lazy from daemon.jobspec.parse import ParseResult, parse_job
 
 #: no job file written by hand is this large; a wrong file is refused before it is parsed.
 FILE_BYTES_MAX = 4 * 1024 * 1024
@@ -148,8 +152,6 @@ pull_option = option(
 
 
 def _complete_file(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[Any]:
-    from click.shell_completion import CompletionItem
-
     return [CompletionItem(incomplete, type="file")]
 
 
@@ -202,8 +204,6 @@ def parse(
 
     Raises: OSError; InvalidInput.
     """
-    from daemon.jobspec.parse import parse_job
-
     # nothing here becomes garbage before the command ends, and collections would take half the time of a large file
     gc.set_threshold(100_000, 50, 100)
     name, data = read_file(file)
@@ -231,9 +231,6 @@ def parse_compose(
     label: str, data: bytes, /, variables: Sequence[str], look_up: LookUp | None = None, **options: Any
 ) -> ComposeResult:
     """Parse a Compose file. `label`: its name in messages."""
-    from daemon.compose.project import Options
-    from daemon.compose.read import read_compose
-
     environment = dict(os.environ) | dict(map(assignment, variables))
     return read_compose(data, label, Options(environment=environment, **options), look_up)
 
@@ -259,10 +256,6 @@ def load(
     """
 
     def look_up(namespace: str, name: str) -> Deployed:
-        from daemon.cli import connect
-        from daemon.cli.compose import updates
-        from daemon.cli.compose.own_node import find_own_node
-
         session = opened.enter_context(connect.session(settings, console, is_typed=False))
         deployed = updates.deployed(session, session.namespace or namespace, name)
         return deployed._replace(find_own_node=partial(find_own_node, session))
@@ -294,8 +287,6 @@ def warn_of_overrides(console: Console, settings: Settings, result: ParseResult)
 
 def show(console: Console, result: ParseResult) -> None:
     """Print all errors and warnings, with their positions, to stderr."""
-    from daemon.jobspec.diagnostics import render
-
     console.note(render(result.diagnostics))
 
 

@@ -1,7 +1,5 @@
 """Copies the live cluster over the RPC, as a state that a simulation may change."""
 
-from typing import TYPE_CHECKING
-
 from daemon.api.allocs import ALLOC_LIST
 from daemon.api.job_list import JOB_LIST
 from daemon.api.jobs import JOB_VERSIONS
@@ -9,12 +7,12 @@ from daemon.api.node_list import NODE_LIST
 from daemon.api.nodes import NODE_GET
 from daemon.api.operator import SCHEDULER_GET_CONFIG
 from daemon.cli.session import Session
-
-if TYPE_CHECKING:
-    from daemon.model.alloc import Allocation
-    from daemon.model.job import Job
-    from daemon.model.node import Node
-    from daemon.state.state import State
+lazy from daemon.model.alloc import Allocation
+lazy from daemon.model.job import Job
+lazy from daemon.model.node import Node
+lazy from daemon.state.assembling import assembled
+lazy from daemon.state.commands import SchedulerConfigSet
+lazy from daemon.state.state import State
 
 
 def read_cluster(session: Session, now_ns: int) -> State:
@@ -23,9 +21,6 @@ def read_cluster(session: Session, now_ns: int) -> State:
     The pages are not from the same index, so changes during the read may be incomplete. An allocation without its node
     or job is therefore left out.
     """
-    from daemon.state.assembling import assembled
-    from daemon.state.commands import SchedulerConfigSet
-
     nodes = _nodes(session)
     jobs = _jobs(session)
     known, node_ids = {versions[0].key for versions in jobs}, {node.id for node in nodes}

@@ -11,6 +11,13 @@ import os
 import sys
 from collections.abc import Sequence
 
+lazy import click
+
+lazy from daemon.cli.complain import usage
+lazy from daemon.cli.console import Console, PipeClosed
+lazy from daemon.cli.framework import LazyGroup
+lazy from daemon.rpc.address import candidates
+
 INTERRUPTED = 130
 PIPE_CLOSED = 141
 
@@ -37,8 +44,6 @@ def main(args: Sequence[str] | None = None) -> int:
 def _guarded(args: Sequence[str]) -> int:
     _open_closed()
     _leave_ascii()
-    from daemon.cli.console import PipeClosed
-
     try:
         return _flush(_run(args))
     except BrokenPipeError, PipeClosed:
@@ -80,12 +85,6 @@ def _flush(code: int) -> int:
 
 
 def _run(args: Sequence[str]) -> int:
-    import click
-
-    from daemon.cli.complain import usage
-    from daemon.cli.console import Console
-    from daemon.cli.framework import LazyGroup
-
     top = LazyGroup("", help="encamp runs jobs on your machines, and says why when it does not.")
     try:
         result = top.main(list(args), prog_name="encamp", standalone_mode=False)
@@ -106,8 +105,6 @@ def _run(args: Sequence[str]) -> int:
 
 def _has_agent() -> bool:
     """Whether a command without an address would find an agent on this machine."""
-    from daemon.rpc.address import candidates
-
     return next(candidates(None, os.environ)).transport == "ipc"
 
 

@@ -1,7 +1,5 @@
 """Provides what the file of `job rehearse -file` needs, and changes nothing that the running job uses."""
 
-from typing import TYPE_CHECKING
-
 from daemon.api.jobs import JOB_GET
 from daemon.cli.apply.resources import CREATE, Secrets, needed
 from daemon.cli.images.shipment import ImageOptions, Shipment
@@ -9,9 +7,7 @@ from daemon.cli.session import Session
 from daemon.cli.uploads.folders import upload_folders
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job
-
-if TYPE_CHECKING:
-    from daemon.compose.storage import Needs
+lazy from daemon.compose.storage import Needs
 
 
 def prepare_upgrade(session: Session, job: Job, needs: Needs | None, file: str, *, pulls: bool) -> Job:

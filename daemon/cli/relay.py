@@ -11,6 +11,8 @@ import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
+lazy import termios
+lazy import tty
 
 from daemon.api.alloc_files import ExecInput, ExecOutput
 from daemon.cli.console import write_raw
@@ -148,9 +150,6 @@ class Relay:
 @contextmanager
 def _raw(fd: int) -> Iterator[None]:
     """Set the terminal to raw mode, and restore it afterwards, also on SIGTERM and SIGHUP."""
-    import termios
-    import tty
-
     before = termios.tcgetattr(fd)
 
     def leave(number: int, _: Any) -> None:

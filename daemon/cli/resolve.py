@@ -7,18 +7,19 @@ Each function imports only the messages that it needs, so that commands start fa
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING
+lazy import difflib
 
 from daemon.cli.session import Session
 from daemon.cli.text import render, table
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.model.wording import some_names
-
-if TYPE_CHECKING:
-    from daemon.api.job_list import JobStub
-    from daemon.api.node_list import NodeStub
-    from daemon.model.alloc import Allocation
-    from daemon.model.deployment import Deployment
+lazy from daemon.api.allocs import ALLOC_LIST, EVAL_LIST
+lazy from daemon.api.deployments import DEPLOYMENT_LIST
+lazy from daemon.api.job_list import JOB_LIST, JobStub
+lazy from daemon.api.jobs import JOB_GET
+lazy from daemon.api.node_list import NODE_LIST, NodeStub
+lazy from daemon.model.alloc import Allocation
+lazy from daemon.model.deployment import Deployment
 
 _SHOWN = 20
 _LOOKED_AT = 1000
@@ -89,8 +90,6 @@ def only_exact(session: Session, job_id: str, stubs: Sequence[JobStub]) -> JobSt
 
 def jobs_with_prefix(session: Session, prefix: str) -> list[JobStub]:
     """Launches only if no other job matches. A caller who may not list jobs gets only the one with exactly this id."""
-    from daemon.api.job_list import JOB_LIST
-
     try:
         stubs = [stub for page in session.pages(JOB_LIST, prefix=prefix) for stub in page.jobs]
     except PermissionDenied:
@@ -102,9 +101,6 @@ def jobs_with_prefix(session: Session, prefix: str) -> list[JobStub]:
 
 def _unlisted_job(session: Session, job_id: str) -> list[JobStub]:
     """The stub has only what the job itself says."""
-    from daemon.api.job_list import JobStub
-    from daemon.api.jobs import JOB_GET
-
     try:
         stored = session.call(JOB_GET, id=job_id).job
     except NotFound:
@@ -115,10 +111,6 @@ def _unlisted_job(session: Session, job_id: str) -> list[JobStub]:
 
 def _no_job(session: Session, typed: str) -> NotFound:
     """The error suggests jobs with a similar id, from the first page of jobs."""
-    import difflib
-
-    from daemon.api.job_list import JOB_LIST
-
     try:
         listed = session.call(JOB_LIST, per_page=_LOOKED_AT, namespace=session.settings.namespace).jobs
     except PermissionDenied:
@@ -137,8 +129,6 @@ def _no_job(session: Session, typed: str) -> NotFound:
 
 def allocation(session: Session, typed: str) -> Allocation:
     """The allocation with that id or prefix, without its metrics."""
-    from daemon.api.allocs import ALLOC_LIST
-
     check_prefix(typed, "allocation")
     found = [each for page in session.pages(ALLOC_LIST, prefix=typed) for each in page.allocations]
     columns = {"ID": "id", "Job": "job_id", "Task Group": "task_group", "Status": "client_status"}
@@ -149,8 +139,6 @@ def allocation(session: Session, typed: str) -> Allocation:
 
 def eval_id(session: Session, typed: str) -> str:
     """The full id of the evaluation with that id or prefix."""
-    from daemon.api.allocs import EVAL_LIST
-
     if len(typed) == _UUID_CHARS:
         return typed
     check_prefix(typed, "evaluation")
@@ -161,8 +149,6 @@ def eval_id(session: Session, typed: str) -> str:
 
 def deployment(session: Session, typed: str) -> Deployment:
     """The deployment with that id or prefix."""
-    from daemon.api.deployments import DEPLOYMENT_LIST
-
     check_prefix(typed, "deployment")
     found = [row for page in session.pages(DEPLOYMENT_LIST, prefix=typed) for row in page.deployments]
     columns = {"ID": "id", "Job": "job_id", "Version": "job_version", "Status": "status"}
@@ -171,8 +157,6 @@ def deployment(session: Session, typed: str) -> Deployment:
 
 def node(session: Session, typed: str) -> NodeStub:
     """The node with that id, prefix or name."""
-    from daemon.api.node_list import NODE_LIST
-
     check_prefix(typed, "node")
     found = [stub for page in session.pages(NODE_LIST, prefix=typed) for stub in page.nodes]
     if not found:

@@ -12,6 +12,7 @@ from daemon.cli.session import CALL_S, Session
 from daemon.cli.text import Report, clean
 from daemon.cli.with_session import with_session
 from daemon.model.errors import EncampError
+lazy from daemon.api.backups import TARGET_TEST
 
 #: for the test of a backup target.
 TEST_S = 60.0
@@ -39,8 +40,6 @@ def put[R](session: Session, resource: Resource[R], row: R) -> None:
 
 
 def _test_target(session: Session, name: str) -> None:
-    from daemon.api.backups import TARGET_TEST
-
     try:
         session.call(TARGET_TEST, name=name, timeout_s=TEST_S)
     except EncampError as error:

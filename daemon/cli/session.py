@@ -17,6 +17,11 @@ from daemon.cli.text import Block
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.rpc.address import Address, split_addresses
+lazy from daemon.api.agent import AGENT_SELF
+lazy from daemon.api.autopilot import SERVER_MEMBERS
+lazy from daemon.model.levels import newest
+lazy from daemon.model.server import upgrade_advice
+lazy from daemon.model.variable import is_path_too_new
 
 PAGE = 1000
 CALL_S = 15.0
@@ -102,8 +107,6 @@ class Session:
 
     def own_node_id(self) -> str:
         """The node of the agent that is asked; "" if it has none. Raises: InvalidInput."""
-        from daemon.api.agent import AGENT_SELF
-
         if len(split_addresses(self.settings.address)) > 1:
             raise InvalidInput(
                 "this command is about the node of one agent, but may be sent to any of several servers; name "
@@ -133,8 +136,6 @@ class Session:
                     ) from None
                 raise
             except InvalidInput as error:
-                from daemon.model.variable import is_path_too_new
-
                 if is_path_too_new(error):
                     raise Unavailable(
                         f"a server does not support dots in variable paths yet; {self._upgrade_advice()}"
@@ -153,13 +154,9 @@ class Session:
 
         Raises: Unavailable, naming the field.
         """
-        from daemon.model.levels import newest
-
         needed = newest(request)
         if needed.level == 1:
             return
-        from daemon.api.autopilot import SERVER_MEMBERS
-
         try:
             level = self.call(SERVER_MEMBERS).feature_level
         except PermissionDenied:
@@ -172,9 +169,6 @@ class Session:
 
     def _upgrade_advice(self) -> str:
         """Names the servers of the oldest version."""
-        from daemon.api.autopilot import SERVER_MEMBERS
-        from daemon.model.server import upgrade_advice
-
         try:
             members = self._connection.call(
                 SERVER_MEMBERS, self._request(SERVER_MEMBERS, {}), timeout_s=CALL_S

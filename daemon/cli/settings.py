@@ -9,6 +9,8 @@ import os
 import sys
 from collections.abc import Mapping
 
+lazy from daemon.cli import contexts
+
 #: options for https:// addresses -> their variables without the prefix, what they take, and their help.
 TLS_OPTIONS = {
     "ca-cert": ("CACERT", "FILE", "CA that has signed the certificate of an https:// address"),
@@ -89,8 +91,6 @@ class Settings:
         path = contexts_path(environment)
         if self.context == "none" or (not self.context and (self.address or not os.path.exists(path))):
             return
-        from daemon.cli import contexts
-
         found = contexts.read(path)
         self.context = self.context or found.current
         if self.context:

@@ -3,8 +3,13 @@
 from collections.abc import Iterable
 
 import click
+lazy import msgspec
 
 from daemon.model.errors import InvalidInput
+lazy from daemon.model.selector import parse
+lazy from daemon.nomad_json.write import to_nomad
+lazy from daemon.template.faults import TemplateFault
+lazy from daemon.template.render import value_renderer
 
 #: keys of `click.Context.meta`, under which the options keep their values.
 TEMPLATE, FILTER = "encamp.template", "encamp.filter"
@@ -19,9 +24,6 @@ def keep(ctx: click.Context, parameter: click.Parameter, value: str | None) -> N
 def check_template() -> None:
     """Refuse a wrong template before the command changes anything. Raises: InvalidInput."""
     if (template := _given(TEMPLATE)) is not None:
-        from daemon.template.faults import TemplateFault
-        from daemon.template.render import value_renderer
-
         try:
             value_renderer(template)
         except TemplateFault as fault:
@@ -38,11 +40,6 @@ def formatted(data: bytes) -> str:
     template = _given(TEMPLATE)
     if template is None:
         return data.decode()
-    import msgspec
-
-    from daemon.template.faults import TemplateFault
-    from daemon.template.render import value_renderer
-
     try:
         return value_renderer(template)(msgspec.json.decode(data)).removesuffix("\n")
     except TemplateFault as fault:
@@ -56,8 +53,5 @@ def filtered[T](rows: Iterable[T]) -> list[T]:
     expression = _given(FILTER)
     if expression is None:
         return list(rows)
-    from daemon.model.selector import parse
-    from daemon.nomad_json.write import to_nomad
-
     matches = parse(expression).matches
     return [row for row in rows if matches(to_nomad(row))]

@@ -2,19 +2,17 @@
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
 from daemon.cli.console import Console
 from daemon.cli.framework import option, settings_of
 from daemon.model.errors import Conflict, InvalidInput
-
-if TYPE_CHECKING:
-    from daemon.api.resource import PlainResource
-    from daemon.jobspec.diagnostics import Diagnostic
-    from daemon.model.alert import Notifier
-
+lazy from daemon.api.resource import PlainResource
+lazy from daemon.cli.job_file import read_file
+lazy from daemon.jobspec.diagnostics import Diagnostic
+lazy from daemon.jobspec.resource_file import read_struct
+lazy from daemon.model.alert import Notifier, check_notifier
 
 json_input_option = option("-json", "is_json", is_flag=True, help="Parse the file as JSON.")
 out_option = option("-out", type=click.Choice(["hcl", "json"]), default="hcl", help="The format of the file.")
@@ -29,8 +27,6 @@ def load[T](
     is_json: bool,
 ) -> T:
     """The specification in a file; `-` is stdin. Prints its warnings. Raises: InvalidInput, OSError."""
-    from daemon.cli.job_file import read_file
-
     name, data = read_file(file)
     if is_json and b"{" not in data.lstrip()[:4]:
         raise InvalidInput(f"{name} is not a JSON object; leave out -json for a file in HCL")
@@ -47,16 +43,12 @@ def read_plain[T](resource: PlainResource[T], data: bytes, name: str) -> tuple[T
 
 def read_notifier(data: bytes, name: str) -> tuple[Notifier, tuple[Diagnostic, ...]]:
     """Like `read_plain`."""
-    from daemon.model.alert import Notifier, check_notifier
-
     return _read_checked("notifier", Notifier, check_notifier, data, name)
 
 
 def _read_checked[T](
     noun: str, struct: type[T], check: Callable[[T], None], data: bytes, name: str
 ) -> tuple[T, tuple[Diagnostic, ...]]:
-    from daemon.jobspec.resource_file import read_struct
-
     row, warnings = read_struct(data, name, noun, struct)
     try:
         check(row)

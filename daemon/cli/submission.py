@@ -4,7 +4,8 @@ import shlex
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 from msgspec.structs import replace
 
@@ -20,10 +21,15 @@ from daemon.cli.views.launches import next_launch
 from daemon.model.enums import JobStatus, JobType
 from daemon.model.errors import DeadlineExceeded, EncampError, NotLeader, Unavailable
 from daemon.model.job import Job, JobSource
-
-if TYPE_CHECKING:
-    from daemon.cli.images.shipment import ImageOptions
-    from daemon.compose.storage import Needs
+lazy from daemon.api.ingress import ROUTE_LIST
+lazy from daemon.cli.apply.git import commit_of
+lazy from daemon.cli.apply.resources import needed
+lazy from daemon.cli.compose import local_engine, mount_data, own_node, updates
+lazy from daemon.cli.following import rollout
+lazy from daemon.cli.following.release import ReleaseFollower
+lazy from daemon.cli.images.shipment import ImageOptions, Shipment
+lazy from daemon.cli.ports import port_lines
+lazy from daemon.compose.storage import Needs
 
 _ROUTES_S = 20.0
 _REVERTED = "==> The release has failed, and the previous one is back. Fix it, and deploy again."
@@ -37,9 +43,6 @@ def prepare_project(
     session: Session, job: Job, source: JobSource, needs: Needs, options: ImageOptions, prefer: str
 ) -> tuple[Job, JobSource]:
     """Provide what a Compose project needs besides its job. Returns what to submit."""
-    from daemon.cli.compose import local_engine, mount_data, own_node, updates
-    from daemon.cli.images.shipment import Shipment
-
     own_node.choose_node(session, job, needs)
     local_engine.require_settings(session, job, needs)
     local_engine.require_not_in_compose(session, job, needs)
@@ -66,8 +69,6 @@ def prepare_project(
 
 
 def _write_needed(session: Session, job: Job, needs: Needs, *, is_pinned_later: bool = False) -> None:
-    from daemon.cli.apply.resources import needed
-
     for resource in needed(job, needs, is_pinned_later=is_pinned_later):
         if resource.compare(session).action:
             resource.write(session)
@@ -77,10 +78,6 @@ def _write_needed(session: Session, job: Job, needs: Needs, *, is_pinned_later: 
 
 def with_commit(job: Job, file: str) -> Job:
     """The job with the git commit of its file's folder, if that has one."""
-    from pathlib import Path
-
-    from daemon.cli.apply.git import commit_of
-
     return replace(job, commit=commit_of(Path(file).parent)) if file != "-" else job
 
 
@@ -115,8 +112,6 @@ def submit(
     for warning in answer.warnings:
         session.console.warn(warning)
     if answer.rollout_id and not detach:
-        from daemon.cli.following import rollout
-
         verdict = rollout.follow(session, job, answer.rollout_id, timeout_s)
     elif detach or not answer.eval_id:
         verdict = Verdict(Outcome.REGISTERED, f'Job "{job.id}" is registered')
@@ -139,8 +134,6 @@ def submit(
             session.console.progress(_node_lines(session, job))
         has_ports = any(group.has_own_network for group in job.task_groups)
         if has_ports and not (detach or verdict.exit_code):
-            from daemon.cli.ports import port_lines
-
             session.console.progress(port_lines(session, job, answer.index))
         session.console.progress([f"URL: {each}" for each in urls])
     return verdict.exit_code
@@ -167,8 +160,6 @@ def _node_lines(session: Session, job: Job) -> list[str]:
 
 def _urls(session: Session, job: Job, *, waits: bool) -> list[str]:
     """`waits`: briefly for the ingress nodes and a certificate, and then warn of what does not work."""
-    from daemon.api.ingress import ROUTE_LIST
-
     deadline_s = time.monotonic() + (_ROUTES_S if waits else 0)
     while True:
         try:
@@ -203,8 +194,6 @@ def _next(session: Session, job: Job, answer: JobRegisterResponse) -> list[str]:
 def follower_for(session: Session, namespace: str, *, verbose: bool, is_brief: bool) -> follow.Follower:
     if verbose or not is_brief:
         return follow.Follower(session, namespace, verbose=verbose)
-    from daemon.cli.following.release import ReleaseFollower
-
     return ReleaseFollower(session, namespace)
 
 

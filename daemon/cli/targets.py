@@ -6,16 +6,16 @@ an exactly named job, and only then prefixes. Each form can have a namespace, as
 
 import re
 from contextlib import suppress
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from daemon.cli import resolve
 from daemon.cli.session import Session
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job, TaskGroup
-
-if TYPE_CHECKING:
-    from daemon.api.job_list import JobStub
-    from daemon.model.alloc import Allocation
+lazy from daemon.api.allocs import ALLOC_LIST
+lazy from daemon.api.job_list import JobStub
+lazy from daemon.api.jobs import JOB_GET
+lazy from daemon.model.alloc import Allocation
 
 _ALLOCATION_PREFIX = re.compile(r"[0-9a-f]{2,8}|[0-9a-f]{8}-[0-9a-f-]{0,27}")
 
@@ -116,8 +116,6 @@ def allocation_meant(session: Session, typed: str) -> Allocation | None:
 
 
 def allocations_with_prefix(session: Session, typed: str) -> list[Allocation]:
-    from daemon.api.allocs import ALLOC_LIST
-
     if not _ALLOCATION_PREFIX.fullmatch(typed):
         return []
     return [alloc for page in session.pages(ALLOC_LIST, prefix=typed) for alloc in page.allocations]
@@ -129,8 +127,6 @@ def _exactly(session: Session, job_id: str) -> JobStub | None:
 
 
 def _job(session: Session, stub: JobStub) -> Job:
-    from daemon.api.jobs import JOB_GET
-
     return session.call(JOB_GET, id=stub.id, namespace=stub.namespace).job
 
 

@@ -11,6 +11,7 @@ from daemon.cli import connect
 from daemon.cli.framework import settings_of
 from daemon.cli.session import Session
 from daemon.model.errors import NotFound, PermissionDenied
+lazy from daemon.cli import elsewhere
 
 
 def with_session[**P, R](function: Callable[Concatenate[Session, P], R]) -> Callable[P, R]:
@@ -30,8 +31,6 @@ def namespace_hint(session: Session, target: str = "") -> Iterator[None]:
     try:
         yield
     except (NotFound, PermissionDenied) as error:
-        from daemon.cli import elsewhere
-
         if "has_hint" in error.details:
             raise
         if hint := elsewhere.hint(session, click.get_current_context(), error, target):

@@ -6,6 +6,9 @@ The template language is imported, and the interfaces are read, only if a settin
 from daemon.config.merge import Layers, Path
 from daemon.config.settings import ClientSettings
 from daemon.jobspec.diagnostics import Diagnostic, error
+lazy from daemon.config.interfaces import machine_interfaces
+lazy from daemon.template.faults import TemplateFault
+lazy from daemon.template.functions.addresses import render_address
 
 _SETTINGS = (("bind_addr",), ("http", "address"), ("telemetry", "address"), ("client", "network_interface"))
 
@@ -24,10 +27,6 @@ def render_addresses(layers: Layers) -> list[Diagnostic]:
     }
     if not templates:
         return []
-    from daemon.config.interfaces import machine_interfaces
-    from daemon.template.faults import TemplateFault
-    from daemon.template.functions.addresses import render_address
-
     # the node's own bridge exists only while it has allocations, and must not change the result of the next start
     bridge = layers.get("client", "bridge_network_name") or ClientSettings().bridge_network_name
     interfaces = [each for each in machine_interfaces() if each.name != bridge]

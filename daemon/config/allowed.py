@@ -11,6 +11,7 @@ import msgspec
 
 from daemon.config.merge import Layers
 from daemon.config.settings import ClientSettings
+lazy from plugins.docker_driver.settings import DockerSettings
 
 ALLOWED_FILE = "node-allow.hcl"
 HEAD = """# Written by `encamp node allow`.
@@ -21,8 +22,6 @@ HEAD = """# Written by `encamp node allow`.
 
 def add_allowed(layers: Layers, allowed: Layers) -> None:
     """Add the settings of that file to those of all others."""
-    from plugins.docker_driver.settings import DockerSettings
-
     defaults = {
         "client": {"host_volume_roots": ClientSettings().host_volume_roots},
         "plugin": {"docker": {"config": msgspec.to_builtins(DockerSettings())}},

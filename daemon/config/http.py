@@ -3,14 +3,11 @@
 import ipaddress
 import re
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+lazy import ssl
 
 from daemon.config.settings import CERTIFICATE_TTL_MAX_S, AgentConfig, HttpSettings, TlsSettings
 from daemon.jobspec.schema.blocks import Key, block
 from daemon.model.addresses import is_loopback, parse_ip
-
-if TYPE_CHECKING:
-    import ssl
 
 HEADERS = "http_api_response_headers"
 
@@ -185,8 +182,6 @@ def http_warnings(config: AgentConfig) -> list[str]:
 
 def server_context(tls: TlsSettings) -> ssl.SSLContext:
     """Read the certificate, its key and the CA. Raises: ValueError, with a message for the operator."""
-    import ssl
-
     versions = {"tls12": ssl.TLSVersion.TLSv1_2, "tls13": ssl.TLSVersion.TLSv1_3}
     if tls.tls_min_version not in versions:
         raise ValueError(f'tls_min_version is "tls12" or "tls13", and not "{tls.tls_min_version}"')

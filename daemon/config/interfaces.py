@@ -4,14 +4,14 @@ import ipaddress
 import socket
 from pathlib import Path
 
+lazy import psutil
+
 from daemon.template.sources import Interface
 from plugins.fingerprint.network import OWN_LINK_PREFIX, default_devices
 
 
 def machine_interfaces() -> list[Interface]:
     """One entry for each IP address, in the kernel's order. The link to the private network is left out."""
-    import psutil
-
     default, stats = default_devices(Path("/proc/net"))[:1], psutil.net_if_stats()
     return [
         Interface(

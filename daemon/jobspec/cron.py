@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta, tzinfo
 from functools import lru_cache
 from typing import NamedTuple
+lazy from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
 
@@ -110,8 +111,6 @@ def next_launch_ns(periodic: PeriodicConfig, after_ns: int) -> int:
 
 
 def _zone(name: str) -> tzinfo:
-    from zoneinfo import ZoneInfo  # every server imports this module
-
     return UTC if name in ("", "UTC") else ZoneInfo(name)
 
 

@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from enum import Enum, StrEnum, auto
 from typing import Any
+lazy import difflib
 
 from msgspec import Struct
 
@@ -90,8 +91,6 @@ def nearest(word: str, known: Iterable[str]) -> str:
     lower = {option.lower(): option for option in options}
     if word.lower() in lower and lower[word.lower()] != word:
         return f'did you mean "{lower[word.lower()]}"?'
-    import difflib
-
     found = difflib.get_close_matches(word, options, n=1, cutoff=0.7)
     return f'did you mean "{found[0]}"?' if found else ""
 

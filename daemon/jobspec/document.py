@@ -5,17 +5,18 @@ Anything else at the top level of the file is checked here.
 """
 
 import os
-from typing import TYPE_CHECKING
 
 from daemon.jobspec.apijson import body_of_api_job, is_api_job
 from daemon.jobspec.body import Block
 from daemon.jobspec.diagnostics import DiagnosticError, error, nearest
 from daemon.jobspec.read import Document, is_json, read_classic_document, read_hcl
 from daemon.jobspec.source import Folder, Source
-
-if TYPE_CHECKING:
-    from daemon.jobspec.hcl.nodes import RawBody
-    from daemon.jobspec.hcl.variables import Inputs
+lazy from daemon.jobspec.hcl.expand import Expander, misplaced
+lazy from daemon.jobspec.hcl.jsonhcl import TOP, raw_body
+lazy from daemon.jobspec.hcl.nodes import RawBody
+lazy from daemon.jobspec.hcl.scope import Scope
+lazy from daemon.jobspec.hcl.variables import Inputs, resolve_locals, resolve_variables
+lazy from daemon.jobspec.jsontext import read_json
 
 _TOP = ("job", "variable", "variables", "locals")
 
@@ -46,9 +47,6 @@ def _folder(source: Source) -> str:
 
 
 def _read_json(source: Source, inputs: Inputs, document: Document) -> None:
-    from daemon.jobspec.hcl.jsonhcl import TOP, raw_body
-    from daemon.jobspec.jsontext import read_json
-
     document.format = "json"
     value = read_json(source)
     if not isinstance(value.data, dict):
@@ -61,11 +59,6 @@ def _read_json(source: Source, inputs: Inputs, document: Document) -> None:
 
 
 def _evaluate(raw: RawBody, inputs: Inputs, document: Document, folder: Folder | None) -> None:
-    from daemon.jobspec.hcl.expand import Expander, misplaced
-    from daemon.jobspec.hcl.nodes import RawBody
-    from daemon.jobspec.hcl.scope import Scope
-    from daemon.jobspec.hcl.variables import resolve_locals, resolve_variables
-
     document.found += misplaced(raw, _TOP, "a job file")
     variables, found = resolve_variables(raw, inputs, folder)
     document.found += found

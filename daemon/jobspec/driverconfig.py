@@ -7,12 +7,14 @@ used leaves its driver unknown, which is no error here: the agent reports it.
 
 import threading
 from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 from daemon.jobspec.diagnostics import nearest
-
-if TYPE_CHECKING:
-    from plugins.manager import PluginManager
+lazy from plugins import configblock
+lazy from plugins.hosts.descriptions import descriptions
+lazy from plugins.hosts.hosts import RECORDS, remembered
+lazy from plugins.manager import BUILT_IN, PluginError, PluginManager
 
 #: the `task_config` of the built-in drivers. A command checks a job with these, without importing the drivers.
 TASK_CONFIGS = {
@@ -32,8 +34,6 @@ _asked: set[str] = set()
 def prepare(manager: PluginManager | None = None) -> None:
     """Learn of all plugins now, so that no later check has to wait. `manager`: one that knows them already."""
     global _manager
-    from plugins.manager import PluginManager
-
     if manager is None:
         if PluginManager().foreign():
             _knowing("")
@@ -46,8 +46,6 @@ def prepare(manager: PluginManager | None = None) -> None:
 def _knowing(driver: str) -> PluginManager:
     """A manager that knows the driver, if there is any plugin with it."""
     global _manager
-    from plugins.manager import BUILT_IN, PluginError, PluginManager
-
     with _lock:
         manager = _manager = _manager or PluginManager()
         for name in [driver] if driver in BUILT_IN else BUILT_IN:
@@ -61,8 +59,6 @@ def _knowing(driver: str) -> PluginManager:
         for names in ({driver} & set(others), set(others)):
             wanted = {name: others[name] for name in names - _asked}
             if wanted and not manager.knows(driver):
-                from plugins.hosts.descriptions import descriptions
-
                 _asked.update(wanted)
                 for description in descriptions(wanted).values():
                     manager.learn(description)
@@ -72,8 +68,6 @@ def _knowing(driver: str) -> PluginManager:
 def check_task_config(driver: str, config: dict[str, Any]) -> list[tuple[str, str]] | None:
     """Problems as (path inside config, message); None when no plugin on this machine has the driver."""
     if _manager is None and driver in TASK_CONFIGS:
-        from plugins import configblock
-
         module, _, name = TASK_CONFIGS[driver].partition(":")
         return configblock.check(getattr(import_module(module), name), config)
     manager = _knowing(driver)
@@ -82,8 +76,6 @@ def check_task_config(driver: str, config: dict[str, Any]) -> list[tuple[str, st
 
 def like_known_driver(driver: str) -> str:
     """A `did you mean` sentence for a misspelt driver, what to do about a plugin that does not load, or ""."""
-    from plugins.manager import PluginManager
-
     names = PluginManager().names()
     return f"run `encamp plugin doctor {driver}` for the cause" if driver in names else nearest(driver, names)
 
@@ -103,11 +95,6 @@ def goes_by_record(plugin: str, config: dict[str, Any], data_dir: str) -> bool:
     So it is when they fit what the plugin said when it last worked: the start does not wait for one that hangs now. And
     when the plugin is gone or does not load: the agent must start for all other tasks.
     """
-    from pathlib import Path
-
-    from plugins.hosts.hosts import RECORDS, remembered
-    from plugins.manager import BUILT_IN, PluginManager
-
     description = remembered(Path(data_dir, RECORDS), plugin) if data_dir and plugin not in BUILT_IN else None
     if description is None:
         return False

@@ -23,6 +23,7 @@ from daemon.jobspec.source import Range
 from daemon.jobspec.validate import ConfigCheck, validate_job
 from daemon.model.defaults import canonicalize
 from daemon.model.job import Job, JobSource
+lazy from daemon.jobspec.hcl.variables import Inputs
 
 
 class ParseResult(Struct, frozen=True):
@@ -80,8 +81,6 @@ def parse_job(
     values for undeclared variables. `allow_files` False (on servers) refuses functions that read files, and
     `root` confines them to a folder.
     """
-    from daemon.jobspec.hcl.variables import Inputs
-
     source, decoding_errors = decode_text(text, filename)
     given = dict(variables or {})
     if decoding_errors:

@@ -7,7 +7,6 @@ nothing.
 """
 
 import re
-from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 
@@ -15,9 +14,14 @@ from daemon.jobspec.body import Attribute, Body, Value
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, DiagnosticKind, error
 from daemon.jobspec.source import Source
 from daemon.model.text import NotText, lines, read_text
-
-if TYPE_CHECKING:
-    from daemon.jobspec.hcl.nodes import RawBody
+lazy from daemon.jobspec.hcl.build import read_body
+lazy from daemon.jobspec.hcl.classic import ClassicRefused, ClassicSyntaxError, read_classic
+lazy from daemon.jobspec.hcl.expand import Expander
+lazy from daemon.jobspec.hcl.grammar import SyntaxFault
+lazy from daemon.jobspec.hcl.nodes import RawBody
+lazy from daemon.jobspec.hcl.scope import Scope
+lazy from daemon.jobspec.hcl.typing_marks import with_plain_spaces
+lazy from daemon.jobspec.jsontext import read_json
 
 #: Nomad stores sources up to 1 MB. No larger file was written by hand.
 SIZE_MAX_BYTES = 2 * 1024 * 1024
@@ -72,10 +76,6 @@ def is_json(text: str) -> bool:
 
 def read_plain(source: Source, *, runtime: bool = False) -> Document:
     """Read a text without variables (the agent's configuration) in any dialect. `runtime`: it may have `${attr.X}`."""
-    from daemon.jobspec.hcl.expand import Expander
-    from daemon.jobspec.hcl.scope import Scope
-    from daemon.jobspec.jsontext import read_json
-
     document = Document(source)
     try:
         if is_json(source.text):
@@ -112,18 +112,12 @@ def read_hcl(source: Source, document: Document) -> RawBody | None:
 
     Raises: DiagnosticError when neither dialect accepts the text.
     """
-    from daemon.jobspec.hcl.build import read_body
-    from daemon.jobspec.hcl.grammar import SyntaxFault
-    from daemon.jobspec.hcl.typing_marks import with_plain_spaces
-
     document.found += with_plain_spaces(source)
     try:
         raw = read_body(source)
         document.found += raw.found
         return raw
     except SyntaxFault as modern:
-        from daemon.jobspec.hcl.classic import ClassicRefused, ClassicSyntaxError, read_classic
-
         try:
             document.body = read_classic(source, forced=False)
         except ClassicRefused as refused:
@@ -141,8 +135,6 @@ def read_hcl(source: Source, document: Document) -> RawBody | None:
 
 def read_classic_document(source: Source) -> Document:
     """Read a text that, according to the user, is in the classic dialect."""
-    from daemon.jobspec.hcl.classic import read_classic
-
     document = Document(source, format="hcl1")
     try:
         document.body = read_classic(source, forced=True)

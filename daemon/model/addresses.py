@@ -1,12 +1,10 @@
 """Parses IP addresses, and prints them with a port. Pure."""
 
 from functools import lru_cache
-from typing import TYPE_CHECKING
+lazy import ipaddress
+lazy from ipaddress import IPv4Address, IPv6Address, ip_network
 
 from plugins.private_ranges import PRIVATE_RANGES
-
-if TYPE_CHECKING:
-    from ipaddress import IPv4Address, IPv6Address
 
 #: how the names of the interfaces for containers and virtual machines begin.
 CONTAINER_BRIDGES = ("docker", "br-", "podman", "cni", "virbr", "lxdbr")
@@ -15,8 +13,6 @@ CONTAINER_BRIDGES = ("docker", "br-", "podman", "cni", "virbr", "lxdbr")
 @lru_cache(maxsize=64)  # each HTTP request has its client's address checked several times
 def parse_ip(text: str) -> IPv4Address | IPv6Address | None:
     """None if the text is not an IP address."""
-    import ipaddress  # every command imports this module, and few parse an address
-
     try:
         return ipaddress.ip_address(text)
     except ValueError:
@@ -33,8 +29,6 @@ def is_loopback(host: str) -> bool:
 
 def is_public(host: str) -> bool:
     """Whether it is an address outside the ranges for private networks."""
-    from ipaddress import ip_network
-
     address = parse_ip(host)
     if address is None or address.is_loopback or address.is_link_local or address.is_unspecified:
         return False

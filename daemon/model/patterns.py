@@ -2,6 +2,8 @@
 
 from typing import Any
 
+lazy import re2
+
 
 def matches(pattern: str, name: str) -> bool:
     """Whether a name matches a pattern, which need not have a star."""
@@ -26,8 +28,6 @@ def matches_parts(parts: list[str], name: str) -> bool:
 
 def compile_re2(pattern: str | bytes, **settings: Any) -> Any:
     """`settings`: fields of `re2.Options`. Raises: ValueError, with the library's reason."""
-    import re2
-
     options = re2.Options()
     for name, value in {"log_errors": False, **settings}.items():
         setattr(options, name, value)

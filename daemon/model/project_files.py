@@ -4,6 +4,8 @@ Theory: they have secrets, so the servers store them together as one encrypted v
 `Job.files_id`. So they share all rules of daemon/model/encrypted_env.py about root keys, snapshots and deletion.
 """
 
+lazy from pathlib import PurePosixPath
+
 from daemon.model.base import Wire
 
 FILES_SINCE = 6
@@ -28,8 +30,6 @@ class ProjectFile(Wire, frozen=True, kw_only=True):
     @property
     def has_plain_path(self) -> bool:
         """Whether no part of it leads upwards."""
-        from pathlib import PurePosixPath
-
         path = PurePosixPath(self.path)
         return bool(path.name) and str(path) == self.path and ".." not in path.parts and "\0" not in self.path
 

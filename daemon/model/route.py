@@ -1,6 +1,7 @@
 """The `route` block of a service: which HTTP requests the ingress nodes send to it. Pure."""
 
 from typing import ClassVar, NamedTuple
+lazy import hashlib
 
 from daemon.model.base import NS_PER_S, Wire
 
@@ -108,6 +109,4 @@ class Claim(NamedTuple):
 
 def backend_name(namespace: str, job_id: str) -> str:
     """The name that the allocations of a job prove to the ingress nodes. No service can have a dot in its name."""
-    import hashlib  # every command imports this module, and OpenSSL is slow to load
-
     return hashlib.sha256(f"{namespace}/{job_id}".encode()).hexdigest()[:32] + ".route.encamp"

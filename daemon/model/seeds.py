@@ -8,6 +8,7 @@ import base64
 import re
 from collections.abc import Iterator, Mapping
 from enum import Enum
+lazy import hashlib
 
 from daemon.model.job import COMPOSE_META, Job, Task, TaskGroup
 
@@ -54,9 +55,6 @@ def verbatim(data: bytes) -> dict[str, str]:
 
 def sent_digests(task: Task, folder: str) -> dict[str, str]:
     """The digests of the verbatim templates at or below `folder`, by their paths in a seeded volume."""
-    # every `job run` loads this module
-    import hashlib
-
     found = {}
     for template in task.templates:
         if f"{template.destination}/".startswith(f"{folder}/") and not template.directory:

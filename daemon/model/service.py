@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from enum import StrEnum
 from typing import ClassVar
+lazy import hashlib
 
 from daemon.model.base import NS_PER_S, Wire
 from daemon.model.connect import Connect
@@ -207,6 +208,4 @@ def rank(instance: ServiceInstance, key: str) -> str:
         *instance.tags,
         key,
     )
-    import hashlib  # every command imports this module, and OpenSSL is slow to load
-
     return hashlib.sha256(instance.port.to_bytes(8, "big") + "".join(parts).encode()).hexdigest()

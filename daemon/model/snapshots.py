@@ -8,6 +8,7 @@ that has written after a takeover is alive, and keeps its snapshots.
 from collections.abc import Mapping, Sequence
 from datetime import UTC
 from typing import Annotated, ClassVar
+lazy from urllib.parse import quote, unquote
 
 from msgspec import Meta
 from msgspec.structs import replace
@@ -61,16 +62,12 @@ class Release(Wire, frozen=True, kw_only=True):
     @property
     def tag(self) -> str:
         """restic would split a tag at a comma."""
-        from urllib.parse import quote  # too slow for the start of every command
-
         words = (self.job_id, str(self.create_index), str(self.version), *self.images)
         return "job=" + "+".join(quote(word, safe="/:@") for word in words)
 
     @classmethod
     def from_tag(cls, tag: str) -> Release | None:
         """None for any other tag."""
-        from urllib.parse import unquote
-
         name, _, value = tag.partition("=")
         job_id, *words = (unquote(word)[:_NAME_MAX] for word in value.split("+"))
         numbers = [int(word) for word in words[:2] if word.isascii() and word.isdecimal() and len(word) < 19]

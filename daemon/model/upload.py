@@ -7,15 +7,13 @@ manifest lists all of its blobs, so the state alone says which files a server mu
 import hashlib
 import re
 from enum import StrEnum
-from typing import TYPE_CHECKING
+lazy import json
 
 import msgspec
 
 from daemon.model.base import NS_PER_S, Wire
 from daemon.model.errors import InvalidInput
-
-if TYPE_CHECKING:
-    from daemon.model.job import Job
+lazy from daemon.model.job import Job
 
 UPLOADS_SINCE = 6
 #: how long an upload stays that nothing names, and a blob that belongs to no upload yet.
@@ -207,7 +205,6 @@ def check_config(variant: ImageVariant, config: bytes) -> None:
 
 def _check_keys(config: bytes) -> None:
     """Engines match keys without regard to case, and merge those that are repeated. Raises: ValueError."""
-    import json
 
     def check(pairs: list[tuple[str, object]]) -> None:
         for decisive in ("rootfs", "diff_ids"):

@@ -7,6 +7,8 @@ submits a job can write any policy name into it, so a grant holds in one namespa
 import re
 from collections.abc import Iterable
 from contextlib import suppress
+lazy import shlex
+lazy from ipaddress import ip_address, ip_network
 
 import msgspec
 
@@ -160,8 +162,6 @@ def is_host_name(name: str) -> bool:
 
 def is_address(name: str) -> bool:
     """Whether a name is an IP address."""
-    from ipaddress import ip_address
-
     with suppress(ValueError):
         return bool(ip_address(name)) and "%" not in name
     return False
@@ -170,8 +170,6 @@ def is_address(name: str) -> bool:
 def covers(granted: str, name: str) -> bool:
     """Whether a certificate may have a name. `*.DOMAIN` covers all names below the domain, but not the domain."""
     if is_address(name):
-        from ipaddress import ip_address, ip_network
-
         with suppress(ValueError):
             return ip_address(name) in ip_network(granted)
         return False
@@ -189,8 +187,6 @@ def not_granted(grants: Iterable[VaultGrant], path: str, names: Iterable[str]) -
 
 def grant_command(vault: Vault, namespace: str, job_id: str, path: str, names: Iterable[str]) -> str:
     """The command that lets a job have certificates for these names."""
-    import shlex
-
     place = [] if namespace == DEFAULT else ["-namespace", namespace]
     named = [word for name in names for word in ("-name", name)]
     return shlex.join(["encamp", "vault", "grant", *place, "-job", job_id, *named, vault.names[0], path])

@@ -15,6 +15,7 @@ outlives the job.
 from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from typing import Any, ClassVar
+lazy import hashlib
 
 from msgspec.structs import replace
 
@@ -427,8 +428,6 @@ class VolumeClaim(Wire, frozen=True, kw_only=True):
     @property
     def id(self) -> str:
         """An id in the form of a UUID, which follows from the fields."""
-        import hashlib
-
         text = hashlib.sha256(f"{self.volume_id} {self.alloc_id}".encode()).hexdigest()
         return f"{text[:8]}-{text[8:12]}-{text[12:16]}-{text[16:20]}-{text[20:32]}"
 

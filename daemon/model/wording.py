@@ -1,18 +1,13 @@
 """Times, sizes and counts as text, for commands and notifications. Pure."""
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from datetime import tzinfo
+lazy from collections.abc import Sequence
+lazy from datetime import UTC, datetime, tzinfo
 
 
 def iso(at_ns: int, zone: tzinfo | None = None) -> str:
     """A wall-clock time as ISO 8601 with its offset, by default in the local time zone; "" for 0."""
     if at_ns <= 0:
         return ""
-    from datetime import UTC, datetime
-
     when = datetime.fromtimestamp(at_ns // 10**9, UTC).astimezone(zone)
     text = when.isoformat(timespec="seconds")
     return text.removesuffix("+00:00") + "Z" if text.endswith("+00:00") else text

@@ -17,7 +17,6 @@ import random
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache, partial
 from types import MappingProxyType
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -82,12 +81,10 @@ from daemon.rpc.timeouts import EXPIRY_S
 from plugins.device import DevicePlugin
 from plugins.driver import Driver
 from plugins.fingerprint.base import Fingerprinter
-
-if TYPE_CHECKING:
-    from daemon.node.connect.mesh import Mesh
-    from daemon.node.ingress import NodeIngress
-    from daemon.node.workspaces.cache import WorkspaceCache
-    from daemon.node.workspaces.results import ResultSender
+lazy from daemon.node.connect.mesh import Mesh
+lazy from daemon.node.ingress import NodeIngress
+lazy from daemon.node.workspaces.cache import WorkspaceCache
+lazy from daemon.node.workspaces.results import ResultSender
 
 log = logging.getLogger("encamp.node")
 
@@ -409,16 +406,12 @@ class NodeAgent:
         flusher = Flusher(self._machine.disk.sync)
 
         def workspaces() -> WorkspaceCache:
-            from daemon.node.workspaces.cache import WorkspaceCache
-
             limit_bytes = config.client.workspace_cache_mb << 20
             return WorkspaceCache(
                 config.state_path / "workspaces", limit_bytes, flusher, self.runners.__contains__
             )
 
         def results() -> ResultSender:
-            from daemon.node.workspaces.results import ResultSender
-
             return ResultSender(self.identity, self._server)
 
         return RunnerDeps(
@@ -468,8 +461,6 @@ class NodeAgent:
         settings, directory = self.config.client.ingress, self.config.state_path / "ingress"
         # if it is no longer enabled, the process of an earlier agent must be stopped
         if settings.enabled or directory.exists():
-            from daemon.node.ingress import NodeIngress
-
             self.ingress = NodeIngress(
                 directory, settings, self.identity, self._server, self.usage.add, self.private_network.detours
             )
@@ -478,8 +469,6 @@ class NodeAgent:
 
     def _use_mesh(self) -> Mesh:
         if self._mesh is None:
-            from daemon.node.connect.mesh import Mesh
-
             parts = self.identity, self._server, self._watcher
             self._mesh = Mesh(
                 self.config.state_path / _PROXY,

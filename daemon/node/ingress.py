@@ -33,6 +33,7 @@ from daemon.node.usage.core import Key
 from daemon.rpc.dispatch import Call, handles
 from plugins.helpers.kinds import INGRESS
 from plugins.python_command import find_program
+lazy from daemon.ingress import handover
 
 log = logging.getLogger("encamp.ingress")
 #: between two reports to the leader: with routes, without any, and while Caddy reloads.
@@ -290,8 +291,6 @@ class NodeIngress:
         A new ingress process normally ends those from before an upgrade, but it may have been killed before it could.
         """
         if self._directory.exists():
-            from daemon.ingress import handover
-
             for process in await asyncio.to_thread(handover.other_processes, self._directory):
                 handover.kill(process)
 

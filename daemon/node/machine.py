@@ -5,7 +5,6 @@ memory that crashes. All methods block, except `driver_host`.
 """
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from daemon.model.errors import Unavailable
 from daemon.node.clock import NodeClock
@@ -25,9 +24,7 @@ from daemon.node.usage.file import UsageFile
 from daemon.node.volumes.plugins import VolumePlugins
 from plugins.alloc_user import DYNAMIC_UIDS
 from plugins.private import private_directory, replace_private_file
-
-if TYPE_CHECKING:
-    from daemon.node.csi.host import CSIHost
+lazy from daemon.node.csi.host import CSIHost
 
 
 class Machine:
@@ -84,8 +81,6 @@ class Machine:
 
     def csi_host(self) -> CSIHost:
         """The directories and sockets of CSI plugins."""
-        from daemon.node.csi.host import CSIHost  # loads grpclib
-
         return CSIHost(self._config.data_dir)
 
     def start_marks(self) -> StartMarks:

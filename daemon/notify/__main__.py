@@ -20,6 +20,8 @@ from daemon.notify.attempt import Attempt, Redactor
 from daemon.notify.native import native_url
 from daemon.notify.outcome import Fate, Outcome
 from daemon.notify.webhook import Webhook
+lazy from daemon.notify.paging import PAGERS, Pages
+lazy from daemon.notify.services import Notification, load
 
 
 def _prepare(order: dict[str, Any]) -> Attempt:
@@ -29,9 +31,6 @@ def _prepare(order: dict[str, Any]) -> Attempt:
         if not url or "payload" not in order:
             return Webhook(order)
         order = order | {"url": url}
-
-    from daemon.notify.paging import PAGERS, Pages
-    from daemon.notify.services import Notification, load
 
     service = load(order["url"])
     kind = Pages if type(service).__name__ in PAGERS else Notification

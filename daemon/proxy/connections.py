@@ -20,6 +20,7 @@ from daemon.proxy import sockets, tls
 from daemon.proxy.relay import ByteCount, relay
 from daemon.proxy.routes import Routes
 from daemon.proxy.table import Endpoint, Exposed, Inbound, Listener, Outbound, Routed
+lazy from daemon.proxy.expose import HEAD_MAX, Refused, forwarded
 
 log = logging.getLogger("encamp.proxy")
 
@@ -161,8 +162,6 @@ class Connections:
             await _relay(sock, server, self._counted("inbound", source, destination))
 
     async def _exposed(self, listener: Exposed, client: socket.socket, owned: ExitStack) -> None:
-        from daemon.proxy.expose import HEAD_MAX, Refused, forwarded
-
         loop, data, request = asyncio.get_running_loop(), b"", None
         try:
             async with asyncio.timeout(EXPOSED_S):

@@ -10,14 +10,13 @@ functions that use them.
 import _socket  # `socket` is a thin layer over it that takes several times as long to import
 import os
 from contextlib import closing
+lazy import hashlib
 
 PathText = str | os.PathLike[str]
 
 
 def entry(name: PathText, target: PathText) -> str:
     """The path of the entry for the agent that listens at `target`. `name` is the well-known path."""
-    import hashlib
-
     return os.path.join(_entries(name), hashlib.sha256(os.fsencode(target)).hexdigest()[:16])
 
 

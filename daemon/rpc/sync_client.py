@@ -27,6 +27,9 @@ from daemon.rpc.frames import (
 )
 from daemon.rpc.local_agents import live_sockets, others
 from daemon.rpc.write_ids import WriteIds
+lazy from daemon.rpc.transport.curve import operator_credentials
+lazy from daemon.rpc.transport.ipc_dealer import IpcDealer
+lazy from daemon.rpc.transport.tcp_dealer import TcpDealer
 
 #: a stream is dead when nothing has come on it for this long, not even a ping.
 IDLE_TIMEOUT_S = 20.0
@@ -130,15 +133,9 @@ class Dealer(Protocol):
 def _dealer(target: Address, key_file: str, timeout_s: float) -> Dealer:
     """Imports only what this address needs. Raises: Unavailable, PermissionDenied, InvalidInput."""
     if target.transport == "ipc":
-        from daemon.rpc.transport.ipc_dealer import IpcDealer
-
         return IpcDealer(target, timeout_s)
-    from daemon.rpc.transport.tcp_dealer import TcpDealer
-
     credentials = None
     if key_file:
-        from daemon.rpc.transport.curve import operator_credentials
-
         credentials = operator_credentials(key_file)
     if credentials is None:
         target.need_keys()

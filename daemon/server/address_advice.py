@@ -6,6 +6,7 @@ from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.scopes import ALL
 from daemon.server.submission import Submission
+lazy from plugins.docker_driver.direct_routing import CLOSED_NETWORKS_ATTRIBUTE
 
 _NODES_SHOWN = 3
 
@@ -37,8 +38,6 @@ def address_warnings(job: Job, nodes: Iterable[Node]) -> Iterator[str]:
 
 
 def _closed_networks(node: Node) -> list[str]:
-    from plugins.docker_driver.direct_routing import CLOSED_NETWORKS_ATTRIBUTE
-
     names = node.attributes.get(CLOSED_NETWORKS_ATTRIBUTE)
     return names.split(",") if names else []
 

@@ -10,6 +10,7 @@ from daemon.server.context import Ids
 from daemon.server.controllers.alerts.sender import Send, send
 from daemon.server.controllers.ingress.certificates import AskAcme, ask_acme
 from daemon.server.variables.tokens import new_signing_key
+lazy from daemon.evaluation.workers import WorkerProcesses
 
 if TYPE_CHECKING:
     from daemon.consensus.logstore import LogStore
@@ -22,8 +23,6 @@ if TYPE_CHECKING:
 
 
 def _processes(size: int) -> Workers:
-    from daemon.evaluation.workers import WorkerProcesses
-
     return WorkerProcesses(size)
 
 

@@ -10,7 +10,6 @@ import gc
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
@@ -72,9 +71,7 @@ from daemon.server.variables.sealing import WrappingKeys
 from daemon.server.views.watching import Views
 from daemon.state.changes import Changes
 from daemon.state.commands import Command
-
-if TYPE_CHECKING:
-    from daemon.server.audit.auditor import Auditor
+lazy from daemon.server.audit.auditor import Auditor
 
 log = logging.getLogger("encamp.server")
 
@@ -218,8 +215,6 @@ class Server:
         dispatcher.acl = self.acl if self.config.acl.enabled else None
         dispatcher.task_acl, dispatcher.is_http_open = self.acl, context.is_http_open
         if self.config.audit.enabled:
-            from daemon.server.audit.auditor import Auditor
-
             dispatcher.audit = self._auditor = Auditor(
                 context, self.config.audit, self.directory.record(log_)
             )

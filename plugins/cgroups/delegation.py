@@ -8,6 +8,8 @@ scope is never started again, so there the agent moves itself, provided that the
 
 import os
 
+lazy import psutil
+
 AGENT_GROUP = "agent"
 
 
@@ -41,8 +43,6 @@ def claim_scope(root: str, supervisor: int) -> None:
 
     `supervisor`: pid of a supervisor that may be running already; 0: none.
     """
-    import psutil  # not at the top: the supervisor imports this module, and has no site-packages
-
     scope = group_of("self")
     if not root or _is_ours(root, "") or not scope.endswith(".scope"):
         return

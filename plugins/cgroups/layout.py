@@ -7,14 +7,14 @@ weight is 1 to 10000, with 100 as the default.
 
 import math
 import os
+lazy import hashlib
+lazy from typing import TypedDict
 
 from plugins.cgroups.detect import V1_CONTROLLERS, V2_CONTROLLERS
+lazy from plugins.cgroups.detect import Machine
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from typing import TypedDict
-
-    from plugins.cgroups.detect import Machine
 
     class Layout(TypedDict):
         """Groups of one task. `dirs`: created for the task and removed with it; `settings`: (file, value) in order."""
@@ -48,8 +48,6 @@ class Limits:
 
 def parent_name(directory: str) -> str:
     """Return the name of the group above all tasks of one supervisor. It is different for each data directory."""
-    import hashlib  # imported here: the supervisor itself rarely needs it
-
     return "encamp-" + hashlib.sha256(os.path.realpath(directory).encode()).hexdigest()[:12]
 
 

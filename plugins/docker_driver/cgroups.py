@@ -11,14 +11,12 @@ import logging
 import os
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from plugins.cgroups.detect import SLICE
 from plugins.cgroups.layout import weight_of
 from plugins.cgroups.shared import set_values
-
-if TYPE_CHECKING:
-    from plugins.supervisor.client import SupervisorClient
+lazy from plugins.supervisor.client import SupervisorClient
 
 _MONITORS_S = 3.0
 _POLL_S = 0.05

@@ -12,7 +12,12 @@ import threading
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+
+lazy import docker
+lazy import docker.errors
+lazy import requests
+lazy import requests.exceptions
 
 from plugins.docker_driver.facts import is_podman
 from plugins.docker_driver.stream import (
@@ -27,10 +32,6 @@ from plugins.docker_driver.stream import (
     unreachable,
 )
 from plugins.tls import client_context
-
-if TYPE_CHECKING:
-    import docker
-
 
 THREADS: Final = 8
 CALL_TIMEOUT_S: Final = 60
@@ -71,11 +72,6 @@ class Engine:
 
     def _ask[T](self, question: Callable[[Any], T]) -> T:
         """Runs in a thread: one call, with its failures translated."""
-        import docker
-        import docker.errors
-        import requests
-        import requests.exceptions
-
         self._check_listening()
         client: docker.APIClient | None = None
         try:
@@ -127,8 +123,6 @@ class Engine:
         return found
 
     def _new_client(self) -> docker.APIClient:
-        import docker
-
         address = self.address
 
         class Tls(docker.TLSConfig):

@@ -15,6 +15,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from io import BytesIO
 from typing import Any, Final
+lazy import tarfile
 
 from plugins.docker_driver.create import LABEL_ALLOC, LABEL_NODE, pause_container_name
 from plugins.docker_driver.engine import Engine
@@ -153,8 +154,6 @@ def _is_inside(found: dict[str, Any], namespace: str) -> bool:
 
 def _import_image(client: Any) -> None:
     """Make the image, which has no files."""
-    import tarfile
-
     archive = BytesIO()
     tarfile.open(fileobj=archive, mode="w").close()
     client.import_image_from_data(archive.getvalue(), repository=_REPOSITORY, tag=_TAG)

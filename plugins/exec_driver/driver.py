@@ -54,6 +54,7 @@ from plugins.supervisor.driver import SupervisedDriver
 from plugins.supervisor.streams import run_command
 from plugins.supervisor.types import CommandSpec, Launcher, LogTarget, ProcessSpec, StartFailed, key_of
 from plugins.supervisor.users import Account, check_allowed, find_account, parse_ranges
+lazy from plugins.supervisor.attached import start_attached
 
 #: the runtime's name for a container's definition.
 _CONFIG = "config.json"
@@ -185,8 +186,6 @@ class ExecDriver(SupervisedDriver):
         return True
 
     async def start_attached(self, task: TaskConfig) -> tuple[TaskHandle, Attachment]:
-        from plugins.supervisor.attached import start_attached
-
         return await start_attached(self.start, task, self.context.data_dir, runtime_makes_terminal=True)
 
     def _etc_of(self, task: TaskConfig) -> list[Piece]:

@@ -11,6 +11,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import ClassVar, Final
 
+lazy import psutil
+
 from plugins.fingerprint.base import Fingerprinter, NodeResources, ProbeContext, ProbeResult
 from plugins.fingerprint.files import number_of, override, text_of
 from plugins.private_ranges import PRIVATE_RANGES
@@ -28,8 +30,6 @@ Addresses = dict[str, list[str]]
 
 def machine_addresses() -> Addresses:
     """IPv4 and IPv6 addresses of each interface that is up, in the kernel's order."""
-    import psutil
-
     up = {name for name, stats in psutil.net_if_stats().items() if stats.isup}
     return {
         name: [

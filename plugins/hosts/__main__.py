@@ -24,6 +24,7 @@ from plugins.hosts.channel import Channel
 from plugins.hosts.inside import Inside, description_of
 from plugins.manager import PluginError, PluginManager, installed_points
 from plugins.spec import ENTRY_POINT_GROUP
+lazy from plugins.hosts.doctor import ConstructorError, examine, try_constructors
 
 #: a plugin that takes too much memory is ended before the agent and before the tasks.
 _OOM_SCORE = 900
@@ -64,8 +65,6 @@ def main(argv: list[str]) -> int:
         sys.stderr.write(f"{error}\n")
         return UNUSABLE_STATUS
     if staged:
-        from plugins.hosts.doctor import ConstructorError, try_constructors
-
         try:
             asyncio.run(try_constructors(plugins))
         except ConstructorError as error:
@@ -75,8 +74,6 @@ def main(argv: list[str]) -> int:
         os.write(out, msgspec.json.encode(description_of(plugins)) + b"\n")
         return 0
     if number == "examine":
-        from plugins.hosts.doctor import examine
-
         os.write(out, msgspec.json.encode(asyncio.run(examine(plugins))) + b"\n")
         return 0
     asyncio.run(_serve(socket.socket(fileno=int(number)), plugins))

@@ -35,6 +35,7 @@ from plugins.hosts.schema import type_of
 from plugins.hosts.settings import CommonSettings, split
 from plugins.supervisor.commands import signal_number
 from plugins.supervisor.users import check_allowed, find_account
+lazy from plugins.supervisor.attached import start_attached
 
 #: seconds that a call waits for a plugin that is being started.
 _PATIENCE_S = 5.0
@@ -305,8 +306,6 @@ class HostedDriver(Driver):
         return cls.facts.takes_one_off_runs
 
     async def start_attached(self, task: TaskConfig) -> tuple[TaskHandle, Attachment]:
-        from plugins.supervisor.attached import start_attached
-
         return await start_attached(self.start, task, self.context.data_dir)
 
     async def recover(self, handle: TaskHandle) -> None:

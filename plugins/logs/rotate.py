@@ -16,14 +16,11 @@ Not here: rate limits (`limit`), the index of times (`times`), reading logs (the
 import errno
 import os
 import time
+lazy from collections.abc import Sequence
 
 from plugins import syscalls
 from plugins.folder import Folder, by_descriptor
 from plugins.logs.times import IndexWriter, index_name
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 _SPLICE_FLAGS = getattr(os, "SPLICE_F_MOVE", 1) | getattr(os, "SPLICE_F_NONBLOCK", 2)
 #: errors of an open when there is something else than our file, or when another process has a lease on it.

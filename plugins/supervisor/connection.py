@@ -8,16 +8,12 @@ belong to the connection, and are killed when it closes.
 import os
 import socket
 import struct
+lazy from collections.abc import Callable
+lazy from typing import Any
 
 from plugins.supervisor import protocol
 from plugins.supervisor.loop import Loop, log
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import Any
-
-    from plugins.supervisor.session import Session
+lazy from plugins.supervisor.session import Session
 
 _QUEUE_MAX_COUNT = 4096
 

@@ -8,6 +8,7 @@ its open files is in our directory. All its descendants were started for a node 
 import os
 import signal
 import time
+lazy import glob
 
 from plugins.cgroups import group
 from plugins.cgroups.detect import DELEGATED, SLICE, find_machine
@@ -44,8 +45,6 @@ def _remove_cgroups(base: str) -> None:
     """Remove the cgroups that were created for tasks of this directory, wherever they may have been placed."""
     machine = find_machine()
     if machine is not None:
-        import glob  # imported here: it would cost every supervisor memory
-
         name = parent_name(base)
         dirs = [
             path

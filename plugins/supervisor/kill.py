@@ -11,6 +11,7 @@ The fingerprint of the drivers says when there is no cgroup.
 
 import os
 import signal
+lazy from collections.abc import Callable
 
 from plugins.cgroups import group
 from plugins.supervisor.kernel import Stat, all_stats, open_process, send_signal
@@ -18,8 +19,6 @@ from plugins.supervisor.loop import Loop, log
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from plugins.cgroups.layout import Layout
 
 #: environment variable that marks the processes of a task without a cgroup. Its value is the task's directory in the

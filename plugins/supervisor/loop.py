@@ -12,10 +12,8 @@ import selectors
 import signal
 import sys
 import time
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable
+lazy import traceback
+lazy from collections.abc import Callable
 
 _DEFECT_PAUSE_S = 0.05
 _DEFECT_RETRY_S = 1.0
@@ -149,8 +147,6 @@ class Loop:
         try:
             callback()
         except Exception as error:
-            import traceback  # imported only after an error, because it costs a megabyte
-
             text = f"defect in {callback!r}: {error!r}"
             now_s = time.monotonic()
             if text != self._logged_defect or now_s - self._logged_s > _DEFECT_QUIET_S:

@@ -17,12 +17,9 @@ The error KIND is one of: `not-found`, `spawn`, `launch`, `busy`, `expired`, `ba
 import json
 import os
 import socket
+lazy from typing import Any
 
 from plugins import syscalls
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
 
 #: increased with every addition; a newer client asks an older supervisor to replace itself.
 VERSION = 5

@@ -13,16 +13,13 @@ import os
 import sys
 import termios
 import time
+lazy from collections.abc import Callable
+lazy from typing import Any
 
 from plugins.logs.limit import Bucket
 from plugins.logs.rotate import NullFile, RotatingFile
 from plugins.supervisor.loop import Loop, Timer, log
 from plugins.supervisor.protocol import PIPE_BYTES
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import Any
 
 #: bytes that one stream may move before the others get their turn.
 _TURN_BYTES = 1024 * 1024

@@ -14,12 +14,9 @@ arguments may contain secrets, so neither is written to a disk.
 
 import json
 import os
+lazy from typing import Any
 
 from plugins import memory_files
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
 
 STREAMS = ("stdout", "stderr")
 _ENVIRONMENT = "environment.json"

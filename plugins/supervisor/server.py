@@ -15,6 +15,8 @@ import re
 import signal
 import socket
 import time
+lazy from collections.abc import Callable
+lazy from typing import Any
 
 from plugins.cgroups import group
 from plugins.supervisor import protocol, spawn
@@ -26,12 +28,10 @@ from plugins.supervisor.loop import Loop, Timer, log
 from plugins.supervisor.records import Records
 from plugins.supervisor.session import Session
 from plugins.supervisor.task import StartError, Task
+lazy from plugins.supervisor.kernel import all_stats
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import Any
-
     Message = dict[str, Any]
 
 #: seconds after which a supervisor without tasks and clients ends.
@@ -437,6 +437,4 @@ def _children() -> list[int]:
         with open(f"/proc/self/task/{pid}/children", encoding="ascii") as file:
             return [int(word) for word in file.read().split()]
     except OSError:
-        from plugins.supervisor.kernel import all_stats  # for kernels without CONFIG_PROC_CHILDREN
-
         return [stat.pid for stat in all_stats() if stat.ppid == pid]

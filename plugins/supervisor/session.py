@@ -5,6 +5,8 @@ supervisor, and `cancel` ends it with the client's connection. The client that s
 """
 
 import os
+lazy from collections.abc import Callable
+lazy from typing import Any
 
 from plugins import syscalls
 from plugins.supervisor import spawn
@@ -12,11 +14,6 @@ from plugins.supervisor.kernel import all_stats, read_stat
 from plugins.supervisor.kill import kill_members
 from plugins.supervisor.loop import Loop
 from plugins.supervisor.task import StartError, exit_of
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import Any
 
 
 class Session:

@@ -14,12 +14,9 @@ import os
 import signal
 import termios
 from functools import cache
+lazy from typing import Any
 
 from plugins import openfiles, syscalls
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
 
 
 @cache

@@ -11,10 +11,10 @@ from plugins.cpu_rate import CpuRate
 from plugins.driver import TaskStats
 from plugins.supervisor.kernel import all_stats
 from plugins.supervisor.kill import MARKER, find_members
+lazy from plugins.supervisor.types import TaskInfo
 
 if TYPE_CHECKING:
     from plugins.cgroups.layout import Layout
-    from plugins.supervisor.types import TaskInfo
 
 _TICKS = os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")

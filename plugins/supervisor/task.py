@@ -12,6 +12,8 @@ any point. If the disk is full, only a start depends on the record: other change
 import os
 import signal
 import time
+lazy from collections.abc import Callable
+lazy from typing import Any
 
 from plugins import syscalls
 from plugins.cgroups import group
@@ -26,9 +28,6 @@ from plugins.supervisor.records import STREAMS, Records
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import Any
-
     from plugins.cgroups.layout import Layout
 
 #: seconds for an agent to report the status of a task that it has reaped.

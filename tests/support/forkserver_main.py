@@ -28,8 +28,6 @@ def preload():
         for module in pkgutil.walk_packages(importlib.import_module(name).__path__, f"{name}."):
             if not module.name.endswith("__main__"):
                 importlib.import_module(module.name)
-    # its submodule `run` has replaced its function of that name
-    importlib.reload(sys.modules["daemon.agent"])
     PluginManager().load_all()
     # loads the grammar
     parse_job('job "warm" {\n  type = "batch"\n}\n', filename="warm.nomad.hcl")

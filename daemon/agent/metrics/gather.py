@@ -8,20 +8,22 @@ from collections import Counter
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from daemon.agent.loop_lag import LoopLag
 from daemon.agent.metrics.names import METRICS, figure
 from daemon.api.agent import Figure
 from daemon.model.connect import Traffic
 from daemon.model.errors import EncampError, Unavailable
-
-if TYPE_CHECKING:
-    from daemon.node.agent import NodeAgent
-    from daemon.node.runner.alloc_runner import AllocRunner
-    from daemon.server.server import Server
-    from daemon.state.state import State
-
+lazy from daemon.agent.metrics.jobs import by_importance, of_job
+lazy from daemon.model.alert import KINDS
+lazy from daemon.node.agent import NodeAgent
+lazy from daemon.node.runner.alloc_runner import AllocRunner
+lazy from daemon.node.runner.status import client_status
+lazy from daemon.node.serve.stats import host_usage, task_usage
+lazy from daemon.server.server import Server
+lazy from daemon.state.state import State
+lazy from plugins.loops import FAILURES
 
 #: rows that are counted in one turn of the event loop: a few milliseconds.
 _IN_A_TURN = 500
@@ -61,8 +63,6 @@ async def of_server(server: Server, jobs_max: int) -> list[Figure]:
 
 
 async def _of_alerts(server: Server) -> list[Figure]:
-    from daemon.model.alert import KINDS
-
     try:
         alerts = await server.leader.alerts.current()
     except EncampError:  # the leadership has just ended
@@ -76,8 +76,6 @@ async def _of_alerts(server: Server) -> list[Figure]:
 
 
 async def _of_jobs(server: Server, limit: int) -> list[Figure]:
-    from daemon.agent.metrics.jobs import by_importance, of_job
-
     state = server.context.state
     health = await server.context.health_of_jobs() if limit > 0 else {}
     # the launches of a purged parent have a health of their own
@@ -147,11 +145,6 @@ async def _in_turns[T](items: Iterable[T]) -> AsyncIterator[list[T]]:
 
 async def of_node(node: NodeAgent, *, with_tasks: bool) -> list[Figure]:
     """The node role: its allocations, the machine, and each running task."""
-    # a server without the node role does not load these
-    from daemon.node.runner.status import client_status
-    from daemon.node.serve.stats import host_usage
-    from plugins.loops import FAILURES
-
     runners = list(node.runners.values())
     counts = Counter(str(client_status(runner.core)) for runner in runners)
     found = [figure("encamp_node_allocations", count, status) for status, count in sorted(counts.items())]
@@ -200,8 +193,6 @@ def _of_mesh(traffic: Iterable[Traffic]) -> Iterator[Figure]:
 
 
 async def _of_tasks(runner: AllocRunner, turns: asyncio.Semaphore) -> list[Figure]:
-    from daemon.node.serve.stats import task_usage
-
     async with turns:
         used = await task_usage(runner, 0)
     alloc = runner.placed.alloc

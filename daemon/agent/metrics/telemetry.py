@@ -3,7 +3,6 @@
 import logging
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from daemon.agent.loop_lag import LoopLag
 from daemon.agent.metrics import gather
@@ -13,10 +12,9 @@ from daemon.aio.scope import Scope
 from daemon.api.agent import Figure
 from daemon.config.settings import AgentConfig
 from daemon.model.errors import EncampError
-
-if TYPE_CHECKING:
-    from daemon.node.agent import NodeAgent
-    from daemon.server.server import Server
+lazy from daemon.node.agent import NodeAgent
+lazy from daemon.server.server import Server
+lazy from encamp import __version__
 
 log = logging.getLogger("encamp.agent")
 
@@ -58,8 +56,6 @@ class Telemetry:
 
     async def gather(self) -> list[Figure]:
         """The current values of all metrics."""
-        from encamp import __version__
-
         config = self._config
         server, node = self._roles()
         found = [figure("encamp_info", 1, __version__, config.region, config.datacenter)]

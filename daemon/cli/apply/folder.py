@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -39,11 +39,12 @@ from daemon.jobspec.read import decode_text
 from daemon.model.acl import Policy
 from daemon.model.errors import InvalidInput, PermissionDenied
 from daemon.model.volume import FOLDER_SUFFIX, DynamicVolume
-
-if TYPE_CHECKING:
-    from daemon.compose.edition import Deployed
-    from daemon.compose.project import Options
-    from daemon.compose.read import ComposeResult
+lazy from daemon.cli.compose.local_engine import warn_of_docker_volumes
+lazy from daemon.cli.compose.updates import deployed
+lazy from daemon.compose.edition import Deployed
+lazy from daemon.compose.project import Options
+lazy from daemon.compose.read import ComposeResult, mounted_paths, read_compose
+lazy from daemon.jobspec import policy_file, quota_file, scope_file, volume_file
 
 _SPEC = re.compile(rf"(.+)\.({'|'.join(NAMED)}|volume)\.(?:hcl|json)")
 _COMPOSE = re.compile(r"(?:(.+)\.)?(?:docker-)?compose\.ya?ml")
@@ -182,8 +183,6 @@ class Folder:
 
     def _note_mounts(self, file: Path) -> None:
         """Whoever can upload a file to a service must not declare jobs. No service writes to a watcher's checkout."""
-        from daemon.compose.read import mounted_paths
-
         if not self.root:
             with suppress(InvalidInput, OSError):
                 paths = mounted_paths(self._data(file), str(file), self._compose_options(file, ""))
@@ -301,14 +300,10 @@ class Folder:
         return frozenset()
 
     def _read_compose(self, file: Path, name: str) -> ComposeResult:
-        from daemon.compose.read import read_compose
-
         options = self._compose_options(file, name)
         return read_compose(self._data(file), str(file), options, self._deployed if self.session else None)
 
     def _compose_options(self, file: Path, name: str) -> Options:
-        from daemon.compose.project import Options
-
         override = file.with_suffix(f".override{file.suffix}")
         overrides = [str(override)] if os.path.lexists(override) else []
         # one name for all projects of the folder would merge them
@@ -318,8 +313,6 @@ class Folder:
         )
 
     def _deployed(self, namespace: str, name: str) -> Deployed:
-        from daemon.cli.compose.updates import deployed
-
         assert self.session is not None
         return deployed(self.session, namespace or self._namespace, name)
 
@@ -355,8 +348,6 @@ class Folder:
                 ]
             )
         elif self.session is not None:
-            from daemon.cli.compose.local_engine import warn_of_docker_volumes
-
             declared.may_build = True
             warn_of_docker_volumes(self.session, result.needs)
         for volume in result.needs.generated_names:
@@ -370,8 +361,6 @@ class Folder:
         yield declared
 
     def _spec(self, file: Path, stem: str, kind: str) -> Resource:
-        from daemon.jobspec import policy_file, quota_file, scope_file, volume_file
-
         data, name = self._data(file), str(file)
         spec: Any
         if kind == "volume":

@@ -32,6 +32,14 @@ from daemon.model.rollout import for_region
 from daemon.model.seeds import SEEDED_SUFFIX, writable_copies
 from daemon.model.shared_volumes import HAS_DOCKER, circle_of, volume_constraints, without_volumes
 from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume, anonymous_name, node_changes
+lazy from daemon.cli.compose.local_engine import Nodes, require_not_in_compose, require_settings
+lazy from daemon.cli.compose.mount_data import archive_of, check_edits
+lazy from daemon.cli.compose.updates import has_new_images
+lazy from daemon.cli.images.shipment import ask_hosts
+lazy from daemon.cli.volume_archives import upload
+lazy from daemon.compose.abandoned import mounted_at
+lazy from daemon.compose.folders import Filling
+lazy from daemon.compose.hidden import hidden_in_plan
 
 if TYPE_CHECKING:
     from daemon.cli.images.shipment import Shipment
@@ -339,9 +347,6 @@ class HostVolume(Resource):
                 needs_known_node=self.needs_known_node,
             )
         if self.upload and (found is None or found.is_unfilled):
-            from daemon.cli.compose.mount_data import archive_of
-            from daemon.cli.volume_archives import upload
-
             upload(session, spec.id, archive_of(self.upload), namespace=self.key.namespace)
         return 0
 
@@ -415,8 +420,6 @@ class DeclaredJob(Resource):
     def build(self, session: Session, cleanup: ExitStack) -> None:
         """Raises: EncampError."""
         if self.may_build and self.project is not None:
-            from daemon.cli.compose.local_engine import require_not_in_compose
-
             require_not_in_compose(session, self.job, self.project)
             shipment = cleanup.enter_context(self._shipment(session))
             shipment.build()
@@ -427,10 +430,6 @@ class DeclaredJob(Resource):
     def pull(self, session: Session, meanwhile: Callable[[], None]) -> None:
         """Pin and get the images of a Compose project, before an update writes anything. Raises: InvalidInput."""
         if self.project is not None:
-            from daemon.cli.compose.local_engine import require_settings
-            from daemon.cli.compose.mount_data import check_edits
-            from daemon.cli.compose.updates import has_new_images
-
             require_settings(session, self.job, self.project)
             check_edits(session, self.job, self.project)
             marked = self._shipment(session).pin(meanwhile)
@@ -496,8 +495,6 @@ class DeclaredJob(Resource):
     def _printable(self, diff: JobDiff) -> JobDiff:
         if self.project is None:
             return diff
-        from daemon.compose.hidden import hidden_in_plan
-
         return hidden_in_plan(diff, self.project.deployed_job, self.project.private_names)
 
     def _create_volumes_of_images(self, session: Session) -> None:
@@ -557,8 +554,6 @@ def _own_volume(job: Job, needs: Needs, name: str) -> DynamicVolume:
         project_volume(job, name), backup=needs.backup, node_id=needs.place.node_id or needs.node_id
     )
     if needs.is_current:
-        from daemon.compose.abandoned import mounted_at
-
         volume = replace(volume, mounted_at=mounted_at(job, name))
     if name == needs.place.volume:
         path = os.path.normpath(needs.place.directory)
@@ -575,9 +570,6 @@ def _own_volume(job: Job, needs: Needs, name: str) -> DynamicVolume:
 
 
 def _only_node(job: Job, session: Session) -> str:
-    from daemon.cli.compose.local_engine import Nodes
-    from daemon.cli.images.shipment import ask_hosts
-
     try:
         node_ids = {node.id for node in Nodes(session, job).all}
     except PermissionDenied:
@@ -614,8 +606,6 @@ def _backs_up_anonymous(job: Job, group: TaskGroup, needs: Needs, *, is_pinned_l
 
 def needed(job: Job, needs: Needs, region: str = "", *, is_pinned_later: bool = False) -> Iterator[Resource]:
     """The volumes and variables of a Compose project. `is_pinned_later`: without those that only a pin can call for."""
-    from daemon.compose.folders import Filling
-
     job = _with_deployed_pins(job, needs.deployed_job)
     names = dict(needs.volumes)
     if needs.backup is not None:

@@ -12,6 +12,9 @@ from daemon.cli.views import acl as view
 from daemon.cli.with_session import with_session
 from daemon.model.acl import AclRole, Link, Policy, Workload
 from daemon.model.errors import InvalidInput
+lazy from daemon.cli.job_file import read_file
+lazy from daemon.jobspec.policy_file import read_policy
+lazy from daemon.jobspec.read import decode_text
 
 _USERS_MAX = 10
 _description_option = option("-description", metavar="TEXT", help="A human-readable description.")
@@ -40,10 +43,6 @@ def apply(
     With -namespace and no -job, the policy is attached to all jobs of that namespace. Requests without a token have the
     policy named `anonymous`.
     """
-    from daemon.cli.job_file import read_file
-    from daemon.jobspec.policy_file import read_policy
-    from daemon.jobspec.read import decode_text
-
     shown_name, data = read_file(file)
     # the servers check it too, but do not know the name of the file
     read_policy(data, shown_name)

@@ -21,6 +21,7 @@ from daemon.cli.with_session import with_session
 from daemon.model.acl import MANAGEMENT, Link, Token
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
+lazy from daemon.cli.token_descendants import descendants, revoke_all
 
 TokenType = Literal["client", "management"]
 
@@ -154,8 +155,6 @@ def delete(session: Session, accessor: str, cascade: bool) -> None:
     Its streams, such as followed logs and shells, are closed immediately. With the accessor, -cascade also
     works after the deletion.
     """
-    from daemon.cli.token_descendants import descendants, revoke_all
-
     accessor, own = _accessor_of(session, accessor), _own_accessor(session)
     was_management = _is_management(session, accessor)
     # first, so that it creates nothing more; but the command needs its own token to the end

@@ -7,16 +7,18 @@ import os
 import signal
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
 from daemon.cli.console import Console
 from daemon.cli.framework import command, meta_of, option, settings_of
 from daemon.cli.text import Cell, Report, pairs
-
-if TYPE_CHECKING:
-    from daemon.config.settings import AgentConfig
+lazy from daemon.agent.run import run_agent
+lazy from daemon.config.load import load_config
+lazy from daemon.config.settings import AgentConfig
+lazy from daemon.model.addresses import host_port
+lazy from encamp import __version__
 
 #: flag -> key in the configuration, for values that are copied unchanged.
 KEYS = {
@@ -138,8 +140,6 @@ def agent(ctx: click.Context, /, dev: bool, config: tuple[str, ...], **flags: An
     signal.signal(signal.SIGHUP, lambda number, frame: None)
     settings = settings_of(ctx)
     console = Console(settings.color)
-    from daemon.config.load import load_config
-
     said = overrides(settings.region, flags.pop("meta"), flags.pop("servers"), **flags)
     if settings.key_file:
         said["key_file"] = str(Path(settings.key_file).absolute())
@@ -161,14 +161,10 @@ def _leave(number: int, frame: object) -> None:
 
 def start(config: AgentConfig, read_again: Callable[[], AgentConfig]) -> int:
     """Run the agent. Returns its exit code."""
-    from daemon.agent import run
-
-    return run(config, read_again)
+    return run_agent(config, read_again)
 
 
 def _web_ui(config: AgentConfig) -> str:
-    from daemon.model.addresses import host_port
-
     if not (config.http.enabled and config.http.serves_ui):
         return "off"
     url = f"{'https' if config.tls.http else 'http'}://{host_port(config.http_address, config.ports.http)}/ui"
@@ -177,8 +173,6 @@ def _web_ui(config: AgentConfig) -> str:
 
 def banner(config: AgentConfig, files: Sequence[str]) -> Report:
     """A summary of the configuration, printed before the start."""
-    from encamp import __version__
-
     items: list[tuple[str, Cell]] = [
         ("Version", __version__),
         ("Name", config.name),

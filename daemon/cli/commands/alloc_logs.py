@@ -27,6 +27,8 @@ from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job
+lazy from daemon.cli.commands import job_logs
+lazy from daemon.cli.logs.merged import Output, merge
 
 tail_option = option(
     "-tail", is_flag=True, help="Print only the end: the last 10 lines, or the amount set by -n or -c."
@@ -105,8 +107,6 @@ def logs(
     elif count_bytes is not None:
         raise InvalidInput("-c is for the log of one allocation; for a job, use -n")
     else:
-        from daemon.cli.commands import job_logs
-
         job_logs.show(session, alloc or "", **wishes)
 
 
@@ -158,8 +158,6 @@ def _of_allocation(
     at = {"id": chosen.id, "namespace": chosen.namespace, "task": name}
     kinds = ["stderr"] if stderr else ["stdout", "stderr"] if follow and not stdout else ["stdout"]
     if timestamps or since_ns:
-        from daemon.cli.logs.merged import Output, merge
-
         wishes: dict[str, Any] = {
             "timestamps": timestamps,
             "since_ns": since_ns,

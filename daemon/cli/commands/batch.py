@@ -29,6 +29,12 @@ from daemon.model.batch import FOLDER_META, folder_label
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job
 from daemon.model.wording import many
+lazy from daemon.cli.job_file import placed_by_flags
+lazy from daemon.cli.uploads.folder_upload import FolderUpload
+lazy from daemon.cli.uploads.folders import upload_folders
+lazy from daemon.folders.selection import DECLARING, ignored_files, lines_of, matching_files, project_files
+lazy from daemon.jobspec.parse import parse_job
+lazy from daemon.node.workspaces.python_project import source_of
 
 _SUBMIT_S = 60.0
 #: longer than a task has between SIGTERM and SIGKILL.
@@ -191,8 +197,6 @@ def _relative(output: str) -> str:
 
 def _inputs(pattern: str | None, list_file: str | None, output: str) -> list[str]:
     """Raises: InvalidInput, OSError."""
-    from daemon.folders.selection import lines_of, matching_files
-
     if pattern is not None and list_file is not None:
         raise InvalidInput("-each and -each-line cannot be combined")
     try:
@@ -213,8 +217,6 @@ def _inputs(pattern: str | None, list_file: str | None, output: str) -> list[str
 
 def _name_ignored_files(session: Session, inputs: list[str], output: str, include: tuple[str, ...]) -> None:
     """A program that looks for them may succeed without any. Raises: InvalidInput."""
-    from daemon.folders.selection import ignored_files
-
     try:
         paths = [path for path in ignored_files(".", inputs, output, include) if not path.startswith(".")]
     except FolderError as error:
@@ -229,9 +231,6 @@ def _name_ignored_files(session: Session, inputs: list[str], output: str, includ
 
 def _name_environment(session: Session) -> None:
     """Without one, an import fails, or finds another version on the node. Raises: OSError."""
-    from daemon.folders.selection import DECLARING
-    from daemon.node.workspaces.python_project import source_of
-
     source = source_of({path.name: path.read_bytes() for path in map(Path, DECLARING) if path.is_file()})
     if source:
         session.console.note(f"The Python environment comes from {source}.")
@@ -243,10 +242,6 @@ def _name_environment(session: Session) -> None:
 
 def _submit(session: Session, text: str) -> None:
     """Raises: EncampError."""
-    from daemon.cli.job_file import placed_by_flags
-    from daemon.cli.uploads.folders import upload_folders
-    from daemon.jobspec.parse import parse_job
-
     parsed = parse_job(text, filename="the job of `batch run -print`", allow_files=False)
     if parsed.job is None:
         raise InvalidInput("\n".join(map(str, parsed.errors)))
@@ -337,9 +332,6 @@ def retry(
 
 def _upload_again(session: Session, job: Job) -> str:
     """Returns the id of the upload. Raises: EncampError."""
-    from daemon.cli.uploads.folder_upload import FolderUpload
-    from daemon.folders.selection import project_files
-
     folders = {(task.workspace.source, task.workspace.output) for task in job.tasks if task.workspace}
     sources = {source for source, _ in folders}
     if len(sources) != 1:

@@ -29,6 +29,7 @@ from daemon.model.errors import EncampError, InvalidInput, NotFound, PermissionD
 from daemon.model.join_token import PREFIX, JoinTicket
 from daemon.model.route import CLUSTER, Route
 from daemon.rpc.address import parse_address
+lazy from daemon.jobspec.policy_file import read_policy
 
 
 @command(
@@ -246,8 +247,6 @@ def _only_namespace(session: Session, policies: list[Policy]) -> str:
     """The one namespace in which these policies grant anything; "" for several, for none, and for the default one."""
     if not policies:
         return ""
-    from daemon.jobspec.policy_file import read_policy
-
     try:
         parsed = [
             ParsedPolicy(name=policy.name, parsed=read_policy(policy.rules, policy.name))

@@ -3,6 +3,7 @@
 import sys
 
 import click
+lazy from click.shell_completion import get_completion_class
 
 from daemon.cli.framework import command
 
@@ -17,8 +18,6 @@ VARIABLE = "_ENCAMP_COMPLETE"
 @click.pass_context
 def completion(ctx: click.Context, shell: str) -> None:
     """Print the completion script for a shell: commands, options, and the ids of jobs, allocations and nodes."""
-    from click.shell_completion import get_completion_class
-
     found = get_completion_class(shell)
     assert found is not None
     made = found(ctx.find_root().command, {}, "encamp", VARIABLE)

@@ -6,6 +6,7 @@ import click
 
 from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of
+lazy from daemon.config.load import load_config
 
 
 @command("validate", example="encamp config validate /etc/encamp.d")
@@ -17,8 +18,6 @@ def validate(ctx: click.Context, /, paths: tuple[Path, ...], dev: bool) -> None:
 
     It prints all errors, or the warnings about keys without effect. It does not open the key file.
     """
-    from daemon.config.load import load_config
-
     console = Console(settings_of(ctx).color)
     for warning in load_config(list(paths), dev=dev).warnings:
         console.warn(warning)

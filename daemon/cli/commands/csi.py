@@ -4,7 +4,6 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING
 
 import click
 
@@ -19,9 +18,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.csi import AttachmentState
 from daemon.model.errors import Conflict, DeadlineExceeded, NotFound
 from daemon.model.volume import DELETING, PENDING, READY
-
-if TYPE_CHECKING:
-    from daemon.jobspec.csi_volume_file import CSIVolumeFile
+lazy from daemon.jobspec.csi_volume_file import CSIVolumeFile
 
 #: a plugin has two minutes for a call.
 _WAIT_S = 180.0

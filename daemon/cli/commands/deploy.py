@@ -24,6 +24,9 @@ from daemon.model.editions import RELEASES_EDITION
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job
 from plugins.images import UPLOAD_SCHEME
+lazy from daemon.cli.commands.volume_backups import back_up_job
+lazy from daemon.cli.compose.rights import require_rights
+lazy from daemon.cli.compose.updates import require_admission
 
 _JOB_FILES = ("*.nomad.hcl", "*.nomad", "*.hcl")
 
@@ -78,9 +81,6 @@ def deploy(ctx: click.Context, /, file: str, pull: bool, yes: bool, prefer: str 
         if needs is None:
             job = _prepare_job(session, upload_folders(session, job, file), file, options)
         else:
-            from daemon.cli.compose.rights import require_rights
-            from daemon.cli.compose.updates import require_admission
-
             require_rights(session, job, needs, follows=not wishes["detach"])
             diff = require_admission(session, job)
             if diff is not None:
@@ -96,8 +96,6 @@ def deploy(ctx: click.Context, /, file: str, pull: bool, yes: bool, prefer: str 
 
 def _back_up(session: Session, job: Job) -> None:
     """A first deployment has no data. Raises Conflict if there is no backup, so that nothing is released."""
-    from daemon.cli.commands.volume_backups import back_up_job
-
     namespace = job.namespace or session.namespace
     try:
         session.call(JOB_GET, id=job.id, namespace=namespace)

@@ -25,6 +25,7 @@ from daemon.cli.views import deployments as view
 from daemon.cli.with_session import with_session
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import InvalidInput
+lazy from daemon.api.rollouts import DEPLOYMENT_UNBLOCK
 
 
 @command("list", example="encamp deployment list\nencamp deployment list -status running")
@@ -166,8 +167,6 @@ def fail(session: Session, deployment: str, as_json: bool) -> None:
 @with_session
 def unblock(session: Session, deployment: str, as_json: bool) -> None:
     """Mark the blocked deployment of a multiregion job as successful, in every region in which it is blocked."""
-    from daemon.api.rollouts import DEPLOYMENT_UNBLOCK
-
     _steered(session, deployment, as_json, DEPLOYMENT_UNBLOCK, "is unblocked")
 
 

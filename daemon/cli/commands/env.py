@@ -4,7 +4,7 @@ import shlex
 import sys
 from collections.abc import Container, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -21,10 +21,21 @@ from daemon.model.enums import JobType
 from daemon.model.env_overrides import check_name
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.model.wording import some_names
-
-if TYPE_CHECKING:
-    from daemon.cli.following.follow import Follower
-    from daemon.model.job import Job
+lazy from daemon.api.consequences import fate_of_values
+lazy from daemon.api.deployments import JOB_DEPLOYMENTS
+lazy from daemon.cli.following.follow import Follower
+lazy from daemon.cli.submission import (
+    FOLLOW_S,
+    REGISTER_S,
+    follow_revert,
+    follow_submission,
+    follower_for,
+    noting_interruption,
+)
+lazy from daemon.compose.variables import read_env_file
+lazy from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError
+lazy from daemon.jobspec.source import Source
+lazy from daemon.model.job import Job
 
 _target_argument = click.argument("target", metavar="JOB[/GROUP]", shell_complete=complete.jobs)
 _detach_option = option("-detach", is_flag=True, help="Do not follow the rollout.")
@@ -114,15 +125,6 @@ def _exists(session: Session, job_id: str) -> bool:
 def _change(
     session: Session, typed: str, what: str, change: dict[str, Any], *, detach: bool, verbose: bool
 ) -> int:
-    from daemon.cli.submission import (
-        FOLLOW_S,
-        REGISTER_S,
-        follow_revert,
-        follow_submission,
-        follower_for,
-        noting_interruption,
-    )
-
     session, job_id, group = _place(session, typed)
     console = session.console
     try:
@@ -167,9 +169,6 @@ def _change(
 
 
 def _fate(follower: Follower, job_id: str, version: int, names: Container[str]) -> str:
-    from daemon.api.consequences import fate_of_values
-    from daemon.api.deployments import JOB_DEPLOYMENTS
-
     deployments = follower.fetch(JOB_DEPLOYMENTS, id=job_id).deployments
     versions = follower.fetch(JOB_VERSIONS, id=job_id).versions
     return fate_of_values(deployments, versions, version, names)
@@ -227,10 +226,6 @@ def _read_value(name: str) -> str:
 
 def _read_file(path: str) -> dict[str, str]:
     """A file in the format of Compose's `env_file`."""
-    from daemon.compose.variables import read_env_file
-    from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError
-    from daemon.jobspec.source import Source
-
     problems: list[Diagnostic] = []
     text = _read_text(path).removeprefix("\ufeff").replace("\r\n", "\n")
     try:

@@ -16,6 +16,8 @@ from daemon.cli.with_session import with_session
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import NotFound, Unavailable
 from daemon.model.job import Job
+lazy from daemon.cli.views.plan import diff_lines
+lazy from daemon.compose.hidden import hidden_in_history
 
 
 @command("inspect", example="encamp job inspect -hcl web")
@@ -110,9 +112,6 @@ def history(
                 items.append(("Tag Description", each.version_tag.description))
         session.console.lines(pairs(items))
         if with_diff and at < len(answer.diffs):
-            from daemon.cli.views.plan import diff_lines
-            from daemon.compose.hidden import hidden_in_history
-
             label = Pairs([("Diff", Styled("", ""))], width=len("Submit Date"))
             diff = hidden_in_history(answer.diffs[at], answer.versions[at + 1], each)
             session.console.lines([label, *diff_lines(diff)])

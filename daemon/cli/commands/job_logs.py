@@ -43,6 +43,7 @@ from daemon.model.errors import (
 from daemon.model.job_kinds import is_parent
 from daemon.model.launch import Run
 from daemon.model.log_lines import LineFilter, only_colours
+lazy from daemon.cli.logs import searched
 
 #: streams that are open at the same time; a connection over HTTP allows 256 calls. More outputs take turns.
 STREAMS_MAX = 200
@@ -175,8 +176,6 @@ class _Logs:
 
     def _search_on_nodes(self, pattern: re.Pattern[bytes]) -> bool:
         """False: the logs must be fetched, for servers or an expression that do not allow it, or to say why none is."""
-        from daemon.cli.logs import searched
-
         wanted = LineFilter(text=pattern.pattern.decode(), is_exact=True, since_ns=self._wishes["since_ns"])
         frames = searched.frames(
             self._session,

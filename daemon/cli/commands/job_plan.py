@@ -5,7 +5,7 @@ import shlex
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 from msgspec.structs import replace
@@ -21,10 +21,19 @@ from daemon.cli.views import plan as view
 from daemon.model.errors import Conflict, DeadlineExceeded, PermissionDenied, Unavailable
 from daemon.model.job import Job
 from daemon.model.shared_volumes import without_volumes
-
-if TYPE_CHECKING:
-    from daemon.cli.apply.resources import Key
-    from daemon.compose.storage import Needs
+lazy from daemon.cli.apply.resources import Key, needed
+lazy from daemon.cli.compose.local_engine import (
+    require_not_in_compose,
+    require_settings,
+    warn_of_docker_volumes,
+)
+lazy from daemon.cli.compose.mount_data import check_edits
+lazy from daemon.cli.compose.own_node import choose_node
+lazy from daemon.cli.compose.rights import require_rights
+lazy from daemon.cli.compose.updates import require_admission
+lazy from daemon.cli.ports import features
+lazy from daemon.compose.hidden import hidden_in_plan
+lazy from daemon.compose.storage import Needs
 
 PLAN_S = 60.0
 CHANGES = 1
@@ -82,8 +91,6 @@ def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbos
                 console.json(answer)
                 continue
             if needs is not None and answer.diff is not None:
-                from daemon.compose.hidden import hidden_in_plan
-
                 answer = replace(
                     answer, diff=hidden_in_plan(answer.diff, needs.deployed_job, needs.private_names)
                 )
@@ -104,8 +111,6 @@ def _with_new_volumes(
     session: Session, ask: Callable[..., JobPlanResponse], job: Job, needs: Needs, names: set[str]
 ) -> JobPlanResponse:
     """The plan of a project whose volumes with these names `job run` would write first."""
-    from daemon.cli.ports import features
-
     new_volumes = tuple(sorted(names))
     if job.uses_private_network:
         return ask(job=job, new_volumes=new_volumes)
@@ -126,11 +131,6 @@ def _with_new_volumes(
 
 def _would_fail(session: Session, job: Job, needs: Needs) -> bool:
     """Make the checks with which `job run` begins, and print the refusal."""
-    from daemon.cli.compose.local_engine import require_not_in_compose, require_settings
-    from daemon.cli.compose.mount_data import check_edits
-    from daemon.cli.compose.own_node import choose_node
-    from daemon.cli.compose.updates import require_admission
-
     try:
         _require_rights_of_submitter(session, job, needs)
         # the plan may lack the volumes that do not exist yet
@@ -149,9 +149,6 @@ def _would_fail(session: Session, job: Job, needs: Needs) -> bool:
 
 def _missing(session: Session, job: Job, needs: Needs) -> list[tuple[Key, str]]:
     """What `job run` would write before it submits a Compose file, each with the action."""
-    from daemon.cli.apply.resources import needed
-    from daemon.cli.compose.local_engine import warn_of_docker_volumes
-
     warn_of_docker_volumes(session, needs)
     resources = needed(job, needs, is_pinned_later=True)
     return [(each.key, action) for each in resources if (action := each.compare(session).action)]
@@ -159,8 +156,6 @@ def _missing(session: Session, job: Job, needs: Needs) -> list[tuple[Key, str]]:
 
 def _require_rights_of_submitter(session: Session, job: Job, needs: Needs) -> None:
     """If this token may not submit the job at all, another one will. Raises: PermissionDenied."""
-    from daemon.cli.compose.rights import require_rights
-
     try:
         require_rights(session, job, needs)
     except PermissionDenied as refusal:

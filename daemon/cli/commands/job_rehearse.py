@@ -20,6 +20,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, DeadlineExceeded, InvalidInput, NotFound, NotLeader, Unavailable
 from daemon.model.job import Job
 from daemon.model.rehearsal import DEFAULT_TIMEOUT_NS, Rehearsal, Result, Stage
+lazy from daemon.cli.rehearsed_upgrade import prepare_upgrade
 
 _BEGIN_S = 30.0
 _WAIT_NS = 5 * NS_PER_S
@@ -80,8 +81,6 @@ def rehearse(
         session, job_id = resolve.in_namespace(connected, job_id)
         upgrade = None
         if loaded is not None:
-            from daemon.cli.rehearsed_upgrade import prepare_upgrade
-
             job, _, needs = loaded
             if job.id != job_id:
                 raise InvalidInput(

@@ -1,7 +1,7 @@
 """`encamp job run`: submits a job file, then follows the job until it is healthy, placed or complete."""
 
 import os
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -12,9 +12,10 @@ from daemon.cli.framework import command, eval_priority_option, option, settings
 from daemon.cli.submission import FOLLOW_S, prepare_project, submit, with_commit
 from daemon.cli.uploads.folders import upload_folders
 from daemon.model.errors import InvalidInput
-
-if TYPE_CHECKING:
-    pass
+lazy from daemon.cli.compose.adoption import Adoption
+lazy from daemon.cli.compose.rights import require_rights
+lazy from daemon.cli.compose.updates import require_admission
+lazy from daemon.cli.images.shipment import ImageOptions, Shipment
 
 
 @command(
@@ -102,22 +103,15 @@ def run(
         job = upload_folders(session, job, file)
         if needs is None and not (pin or pull):
             return submit(session, job, source, **wishes)
-        from daemon.cli.images.shipment import ImageOptions, Shipment
-
         options = ImageOptions(builds=build, pulls=pull)
         if build or pin:
             job = with_commit(job, file)
         if needs is None:
             return submit(session, Shipment(session, job, None, options).pin(), source, **wishes)
         if adopt:
-            from daemon.cli.compose.adoption import Adoption
-
             adoption = Adoption(session, job, needs)
             adoption.confirm(yes=yes)
             return adoption.run(source, lambda each: submit(session, each, source, **wishes), options)
-        from daemon.cli.compose.rights import require_rights
-        from daemon.cli.compose.updates import require_admission
-
         require_rights(session, job, needs, follows=not wishes["detach"])
         require_admission(session, job, wishes["check_index"])
         job, source = prepare_project(session, job, source, needs, options, prefer or "")

@@ -15,6 +15,7 @@ from daemon.cli.with_session import with_session
 from daemon.model.errors import EncampError, InvalidInput, NotFound
 from daemon.model.summary import LAUNCH_OUTCOMES
 from daemon.model.wording import some_names
+lazy from daemon.cli.commands import any_status, job_launches, one_job
 
 
 @command(
@@ -60,8 +61,6 @@ def status(
     elif job is None:
         _list(session, as_json)
     else:
-        from daemon.cli.commands import one_job
-
         try:
             one_job.show(session, job, with_evals, all_allocs, verbose, as_json, is_short=is_short)
         except NotFound:
@@ -70,8 +69,6 @@ def status(
             ctx = click.get_current_context()
             if ctx.parent is not ctx.find_root():
                 raise
-            from daemon.cli.commands import any_status
-
             if not any_status.show(session, job, is_short=is_short, verbose=verbose, as_json=as_json):
                 raise
 
@@ -85,8 +82,6 @@ def _list(session: Session, as_json: bool) -> None:
 
 
 def _list_launches(session: Session, job: str | None, outcome: str, as_json: bool) -> None:
-    from daemon.cli.commands import job_launches
-
     if job is None:
         raise InvalidInput("name the job whose launches to list; `encamp job status` lists the jobs")
     job_launches.show(session, job, outcome, as_json=as_json)

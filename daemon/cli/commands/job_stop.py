@@ -19,6 +19,8 @@ from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobStatus, TaskStateName
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import Job
+lazy from daemon.api.csi import CSI_LIST
+lazy from daemon.cli import job_volumes
 
 
 @command(
@@ -59,8 +61,6 @@ def stop(session: Session, /, job: str, volumes: bool, dry_run: bool, **wishes: 
         raise InvalidInput("-dry-run needs -purge and -volumes")
     if not volumes:
         return _stop(session, job, **wishes)
-    from daemon.cli import job_volumes
-
     if not wishes["purge"] or wishes["detach"] or wishes["everywhere"]:
         raise InvalidInput("-volumes needs -purge, and cannot be combined with -detach or -global")
     doomed, job_exists = job_volumes.confirm_deletion(session, job, yes=wishes["yes"] or dry_run)
@@ -239,8 +239,6 @@ def _may_still_run(alloc: Allocation) -> bool:
 
 def _warn_of_volumes(session: Session, job: Job) -> None:
     for plugin_id in sorted({each for group in job.task_groups for each in group.csi_plugin_ids}):
-        from daemon.api.csi import CSI_LIST
-
         with suppress(PermissionDenied):
             pages = session.pages(CSI_LIST, namespace="*", plugin_id=plugin_id)
             if used := [each.id for page in pages for each in page.volumes if each.attachments]:

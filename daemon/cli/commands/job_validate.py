@@ -9,6 +9,7 @@ from daemon.cli import job_file
 from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of
 from daemon.cli.text import many
+lazy from daemon.jobspec.diagnostics import to_json as findings
 
 
 @command("validate", example="encamp job validate -var count=3 web.hcl")
@@ -27,8 +28,6 @@ def validate(ctx: click.Context, /, file: str, json_output: bool, **given: Any) 
     job_file.warn_of_overrides(console, settings, result)
     good = result.job is not None and not any(each.is_error for each in result.diagnostics)
     if json_output:
-        from daemon.jobspec.diagnostics import to_json as findings
-
         console.json({"Valid": good, "Diagnostics": findings(result.diagnostics)})
         return 0 if good else 1
     if result.diagnostics:

@@ -18,6 +18,9 @@ from daemon.cli.views import deployments as view
 from daemon.cli.with_session import with_session
 from daemon.model.enums import JobType
 from daemon.model.errors import EncampError, InvalidInput, NotFound, PermissionDenied
+lazy from daemon.cli.commands.deployments import promoted
+lazy from daemon.cli.images.shipment import fetch_for_revert
+lazy from daemon.state.job_versions import version_to_start
 
 REVERT_S = 24 * 3600.0
 
@@ -36,8 +39,6 @@ def promote(
 
     Follows the deployment to its end; exits 1 when it fails.
     """
-    from daemon.cli.commands.deployments import promoted
-
     stub = resolve.job(session, job)
     row = session.call(JOB_LATEST_DEPLOYMENT, id=stub.id, namespace=stub.namespace).deployment
     if row is None:
@@ -132,8 +133,6 @@ def start(session: Session, job: str, detach: bool, verbose: bool, as_json: bool
             f'job "{stub.id}" is not stopped; `encamp job restart {shlex.quote(stub.id)}` restarts its tasks'
         )
     versions = session.call(JOB_VERSIONS, id=stub.id, namespace=stub.namespace).versions
-    from daemon.state.job_versions import version_to_start
-
     last = version_to_start(versions)
     return _bring_back(session, stub, last, stub.version, detach=detach, verbose=verbose, as_json=as_json)
 
@@ -143,8 +142,6 @@ def _fetch_images(session: Session, stub: JobStub, version: int) -> None:
     with suppress(PermissionDenied):
         for earlier in session.call(JOB_VERSIONS, id=stub.id, namespace=stub.namespace).versions:
             if earlier.version == version and earlier.has_pins:
-                from daemon.cli.images.shipment import fetch_for_revert
-
                 fetch_for_revert(session, earlier)
 
 

@@ -9,6 +9,7 @@ from daemon.cli.framework import command, json_option, option, settings_of
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.scopes import BUILT_IN_POOLS, POOL_NAME
 from daemon.rpc.keys import Kind, key_text, read_keys, write_private
+lazy from daemon.rpc.cluster_key import derive, new_cluster_key, pool_joins
 
 CLUSTER, NODE, OPERATOR = "cluster.key", "node.key", "operator.key"
 _FOR = {
@@ -69,8 +70,6 @@ def key_files(source: Path | None, *, add: bool, pool: str | None = None) -> dic
 
     Raises: InvalidInput when `source` holds no cluster key; OSError.
     """
-    from daemon.rpc.cluster_key import derive, new_cluster_key, pool_joins
-
     cluster = read_keys(source).cluster if source is not None else ()
     if source is not None and not cluster:
         raise InvalidInput(f"{source} holds no cluster key; give the servers' cluster.key")

@@ -17,6 +17,7 @@ from daemon.cli.views.acl import token_lines
 from daemon.model.acl import Token
 from daemon.model.errors import NotFound, PermissionDenied
 from daemon.model.login import AuthMethodStub
+lazy from daemon.cli.oidc_callback import Callback, open_browser
 
 #: the servers may have to ask the provider several times.
 _CALL_S = 30.0
@@ -91,8 +92,6 @@ def _method(session: Session, name: str) -> AuthMethodStub:
 
 
 def _with_browser(session: Session, name: str, address: str) -> Token:
-    from daemon.cli.oidc_callback import Callback, open_browser
-
     with Callback(address) as callback:
         same = {
             "auth_method_name": name,

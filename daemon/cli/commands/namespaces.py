@@ -16,6 +16,7 @@ from daemon.cli.views import scopes as view
 from daemon.cli.with_session import with_session
 from daemon.model.errors import NotFound
 from daemon.model.scopes import Namespace
+lazy from daemon.jobspec.scope_file import read_namespace
 
 _HCL = """\
 name        = "example"
@@ -74,8 +75,6 @@ def apply(session: Session, source: str, description: str | None, quota: str | N
     """
     # no name has a dot or a slash, so a misspelt path is reported as a missing file
     if is_json or source == "-" or "." in source or "/" in source or Path(source).is_file():
-        from daemon.jobspec.scope_file import read_namespace
-
         spec = spec_file.load(session.console, source, read_namespace, is_json=is_json)
     else:
         try:

@@ -11,6 +11,9 @@ from daemon.cli.session import Session
 from daemon.cli.views import scopes as view
 from daemon.cli.with_session import with_session
 from daemon.model.scopes import NodePool
+lazy from daemon.cli.views.jobs import job_list
+lazy from daemon.cli.views.nodes import node_list
+lazy from daemon.jobspec.scope_file import read_pool
 
 _HCL = """\
 node_pool "example" {
@@ -49,8 +52,6 @@ _name_argument = resources.name_argument(api.NODE_POOLS)
 @with_session
 def apply(session: Session, file: str, is_json: bool, force: bool) -> None:
     """Create a node pool, or replace all its settings. `-` is stdin."""
-    from daemon.jobspec.scope_file import read_pool
-
     pool = spec_file.load(session.console, file, read_pool, is_json=is_json)
     session.call(api.NODE_POOL_PUT, pool=pool, force=force)
     session.console.line(f'Applied node pool "{pool.name}".')
@@ -85,8 +86,6 @@ def info(session: Session, name: str, as_json: bool) -> None:
 @with_session
 def jobs(session: Session, name: str, as_json: bool) -> None:
     """List the jobs that use a node pool."""
-    from daemon.cli.views.jobs import job_list
-
     rows = [
         row for page in session.pages(api.NODE_POOL_JOBS, name=_find(session, name).name) for row in page.jobs
     ]
@@ -101,8 +100,6 @@ def jobs(session: Session, name: str, as_json: bool) -> None:
 @with_session
 def nodes(session: Session, name: str, verbose: bool, as_json: bool) -> None:
     """List the nodes of a node pool."""
-    from daemon.cli.views.nodes import node_list
-
     rows = [
         row
         for page in session.pages(api.NODE_POOL_NODES, name=_find(session, name).name)

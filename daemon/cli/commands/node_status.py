@@ -12,6 +12,8 @@ from daemon.cli.shaping import filtered
 from daemon.cli.views import nodes as view
 from daemon.cli.with_session import with_session
 from daemon.model.errors import InvalidInput
+lazy from daemon.cli import resolve
+lazy from daemon.cli.commands import one_node
 
 
 @command("status", example="encamp node status\nencamp node status -stats -self")
@@ -34,9 +36,6 @@ def status(
         if not node:
             raise InvalidInput("this agent is not a node; specify a node (`encamp node status` lists them)")
     if node is not None:
-        from daemon.cli import resolve
-        from daemon.cli.commands import one_node
-
         one_node.print_node(session, resolve.node(session, node).id, stats, verbose, as_json)
         return
     stubs = filtered(stub for page in session.pages(NODE_LIST) for stub in page.nodes)

@@ -27,6 +27,7 @@ from daemon.model.enums import EvalStatus
 from daemon.model.errors import EncampError, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.model.one_off import CLIENT_GRACE_NS
 from daemon.model.volume import ANONYMOUS_SUFFIX
+lazy from daemon.cli.views.metrics import failures
 
 _NO_ROOM = 2
 #: how long one query waits for a change, and how often a slow start is explained.
@@ -205,8 +206,6 @@ def _placement(session: Session, run: RunOnceResponse, namespace: str) -> Alloca
         if evaluation.next_eval and not evaluation.failed_tg_allocs:
             eval_id, index = evaluation.next_eval, 0
             continue
-        from daemon.cli.views.metrics import failures
-
         session.console.error("nothing was run, because no node can take the run now")
         reasons = render(failures(evaluation.failed_tg_allocs, answer.explanations))
         for line in reasons or [f"its evaluation is {evaluation.status}: {evaluation.status_description}"]:

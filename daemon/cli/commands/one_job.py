@@ -22,6 +22,9 @@ from daemon.cli.views.failures import recent
 from daemon.cli.views.metrics import failures
 from daemon.model.errors import EncampError
 from daemon.model.job import Job
+lazy from daemon.api.rollouts import ROLLOUT_GET
+lazy from daemon.cli.following import rollout
+lazy from daemon.jobspec.cron import changed_meanings
 
 
 def show(
@@ -96,24 +99,18 @@ def show(
 
 def _warn_of_schedule(session: Session, job: Job) -> None:
     if job.periodic is not None and not job.stop:
-        from daemon.jobspec.cron import changed_meanings
-
         for warning in changed_meanings(job.periodic):
             session.console.warn(warning)
 
 
 def show_regions(session: Session, namespace: str, job_id: str, regions: list[str], verbose: bool) -> None:
     """Print how far each region of a multiregion job is."""
-    from daemon.cli.following import rollout
-
     found = rollout.parts(session, namespace, job_id, regions)
     session.console.section("Multiregion Deployment", rollout.lines(found, verbose=verbose))
 
 
 def show_unregistered(session: Session, job_id: str, verbose: bool) -> bool:
     """Print the rollout of a job that this region has accepted but not registered. False if there is none."""
-    from daemon.api.rollouts import ROLLOUT_GET
-
     try:
         row = session.call(ROLLOUT_GET, id=job_id).rollout
     except EncampError:

@@ -16,6 +16,7 @@ from daemon.cli.with_session import with_session
 from daemon.model.errors import Conflict
 from daemon.model.key import EnrolledKey
 from daemon.rpc.keys import KEY_BYTES, Kind, key_text, write_private
+lazy from daemon.rpc.transport.curve import public_key
 
 
 @command("list", example="encamp operator keys list")
@@ -87,8 +88,6 @@ def create(session: Session, name: str, file: Path, read_only: bool, token_only:
     With -read-only, the key can read task logs and list task files, but cannot read those files or run commands in
     tasks. With -token-only, the key only encrypts the connection, so a whole team can share it.
     """
-    from daemon.rpc.transport.curve import public_key
-
     if file.exists():
         raise Conflict(f"{file} already exists, and keys are never overwritten: choose another file")
     secret = secrets.token_bytes(KEY_BYTES)

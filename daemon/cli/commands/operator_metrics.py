@@ -7,6 +7,7 @@ from daemon.api.agent import AGENT_METRICS
 from daemon.cli.framework import command, option
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
+lazy from daemon.agent.metrics.exporter import text_of
 
 
 @command("metrics", example="encamp operator metrics\nencamp operator metrics -format prometheus")
@@ -21,8 +22,6 @@ def metrics(session: Session, format_: str) -> None:
     """
     answer = session.call(AGENT_METRICS)
     if format_ == "prometheus":
-        from daemon.agent.metrics.exporter import text_of
-
         session.console.lines(text_of(answer.figures).splitlines())
         return
     found = {

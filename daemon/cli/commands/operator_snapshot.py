@@ -6,6 +6,9 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
+lazy import asyncio
+lazy import os
+lazy import tempfile
 
 import click
 
@@ -20,6 +23,14 @@ from daemon.consensus.snapshot_file import FileWriter
 from daemon.model.base import decode
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.state.snapshots.summary import Contents
+lazy from daemon.cli.console import Console
+lazy from daemon.cli.framework import settings_of
+lazy from daemon.consensus.snapshot_file import read_pieces
+lazy from daemon.model.backup import RepositoryAccess, location_of, state_folder
+lazy from daemon.model.snapshots import of_one_cluster
+lazy from daemon.restic.client import STATE_FILE, Restic, WrongPassword, state_password
+lazy from daemon.rpc.cluster_key import derive
+lazy from daemon.rpc.keys import read_keys
 
 _FILE = click.Path(path_type=Path, dir_okay=False)
 
@@ -64,9 +75,6 @@ def _frames(stream: StreamPort) -> Iterator[bytes]:
 @click.pass_context
 def inspect(ctx: click.Context, file: Path, as_json: bool) -> None:
     """Verify a snapshot, and show its contents. Needs no agent."""
-    from daemon.cli.console import Console
-    from daemon.cli.framework import settings_of
-
     console = Console(settings_of(ctx).color)
     facts = _facts(file, _checked(file))
     if as_json:
@@ -97,19 +105,6 @@ def fetch(
 
     restic reads the storage's credentials from the environment. For a region other than `global`, use -region.
     """
-    import asyncio
-    import os
-    import tempfile
-
-    from daemon.cli.console import Console
-    from daemon.cli.framework import settings_of
-    from daemon.consensus.snapshot_file import read_pieces
-    from daemon.model.backup import RepositoryAccess, location_of, state_folder
-    from daemon.model.snapshots import of_one_cluster
-    from daemon.restic.client import STATE_FILE, Restic, WrongPassword, state_password
-    from daemon.rpc.cluster_key import derive
-    from daemon.rpc.keys import read_keys
-
     settings, keys = settings_of(ctx), read_keys(key_path).cluster
     location = location_of(repository, state_folder(settings.region or "global"))
     environment = {

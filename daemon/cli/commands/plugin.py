@@ -9,6 +9,12 @@ from daemon.cli.console import Console
 from daemon.cli.framework import command, json_option, option, settings_of
 from daemon.cli.text import Cell, Spans, Styled, clean, table
 from daemon.model.errors import Conflict, InvalidInput, NotFound
+lazy from daemon.cli import plugin_packages
+lazy from daemon.cli.new_plugin import package
+lazy from plugins.damage import REMEDY, damage
+lazy from plugins.hosts.calls import Finding
+lazy from plugins.hosts.descriptions import descriptions, findings
+lazy from plugins.manager import BUILT_IN, PluginManager, installed_points, usurpers
 
 _RESTART = "Now restart the agent: `systemctl restart encamp`."
 
@@ -18,9 +24,6 @@ _RESTART = "Now restart the agent: `systemctl restart encamp`."
 @click.pass_context
 def list_(ctx: click.Context, as_json: bool) -> None:
     """List the plugins that are installed on this machine, and what they provide. Needs no agent."""
-    from plugins.hosts.descriptions import descriptions
-    from plugins.manager import BUILT_IN, PluginManager, usurpers
-
     console = Console(settings_of(ctx).color)
     manager = PluginManager()
     others = descriptions(manager.foreign())
@@ -83,8 +86,6 @@ def install(ctx: click.Context, package: str, wheels: tuple[Path, ...]) -> None:
 
     PACKAGE is a folder, a wheel, or anything else that `pip install` takes.
     """
-    from daemon.cli import plugin_packages
-
     name, manifest = plugin_packages.install(package, wheels)
     text = f"Installed {name} {manifest.version}, with: {', '.join(manifest.points)}. {_RESTART}"
     console = Console(settings_of(ctx).color)
@@ -99,8 +100,6 @@ def install(ctx: click.Context, package: str, wheels: tuple[Path, ...]) -> None:
 @click.pass_context
 def remove(ctx: click.Context, name: str, force: bool) -> None:
     """Remove a plugin's package from this machine, with its libraries. Its tasks keep running, but cannot restart."""
-    from daemon.cli import plugin_packages
-
     manifest = plugin_packages.remove(name, force=force)
     if command_lines := plugin_packages.pip_removals(manifest.points):
         raise Conflict(f"a copy that was installed with pip is left; remove it with `{command_lines[0]}`")
@@ -113,11 +112,6 @@ def remove(ctx: click.Context, name: str, force: bool) -> None:
 def doctor(ctx: click.Context, names: tuple[str, ...]) -> None:
     """Check plugins as an agent on this machine would load them, by default all third-party plugins. Exits 1 when
     one has a problem, or has damaged encamp's installation."""
-    from plugins.damage import REMEDY, damage
-    from plugins.hosts.calls import Finding
-    from plugins.hosts.descriptions import findings
-    from plugins.manager import PluginManager, installed_points, usurpers
-
     console = Console(settings_of(ctx).color)
     if problem := damage():
         console.warn(f"{problem}. {REMEDY}")
@@ -151,9 +145,6 @@ def doctor(ctx: click.Context, names: tuple[str, ...]) -> None:
 @click.pass_context
 def new(ctx: click.Context, name: str) -> None:
     """Write a package with a task driver, its tests and a job file into the new directory NAME."""
-    from daemon.cli.new_plugin import package
-    from plugins.manager import BUILT_IN
-
     if not name.replace("-", "_").isidentifier() or not name.isascii() or name != name.lower():
         raise InvalidInput(f"{name!r} is not a valid driver name: use lower case letters, digits and dashes")
     if name in BUILT_IN:

@@ -15,6 +15,8 @@ from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
 from daemon.model.errors import EncampError
 from daemon.model.quota import QuotaSpec, QuotaUsage
+lazy from daemon.cli.job_file import read_file
+lazy from daemon.jobspec.quota_file import read_quota
 
 _HCL = """\
 name        = "default-quota"
@@ -45,8 +47,6 @@ _name_argument = resources.name_argument(QUOTAS)
 @option("-json", "as_json", is_flag=True, help="Write the JSON of the HTTP API instead of HCL.")
 def init(file: str, as_json: bool) -> None:
     """Write an example quota specification, spec.hcl by default."""
-    from daemon.jobspec.quota_file import read_quota
-
     path = Path(file or ("spec.json" if as_json else "spec.hcl"))
     text = to_json(read_quota(_HCL, "example"), indent=2).decode() + "\n" if as_json else _HCL
     spec_file.write_example(str(path), text, "quota", quiet=False)
@@ -63,9 +63,6 @@ def apply(session: Session, file: str) -> None:
 
     `encamp namespace apply -quota NAME` attaches it to a namespace. `encamp help quotas` explains the file.
     """
-    from daemon.cli.job_file import read_file
-    from daemon.jobspec.quota_file import read_quota
-
     name, data = read_file(file)
     quota = read_quota(data, name)
     known = [each.name for each in session.call(REGION_LIST).regions]

@@ -29,6 +29,7 @@ from daemon.compose.hidden import hidden_in_history
 from daemon.model.enums import JobType, Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job
+lazy from daemon.cli.following.volume_follow import follow
 
 
 @command(
@@ -141,8 +142,6 @@ def _show_data_plan(session: Session, data: DataRevertPlan) -> None:
 
 def _revert_with_data(session: Session, data: DataRevertPlan, fields: dict[str, Any]) -> JobRegisterResponse:
     """Follows the restore, whose switch registers the version."""
-    from daemon.cli.following.volume_follow import follow
-
     where: dict[str, Any] = {"namespace": fields["namespace"], "allow_stale": False}
     session.call(JOB_REVERT_WITH_DATA, snapshot=data.snapshot.id, **fields)
     follow(session, data.volume_id[:8], detach=False, namespace=fields["namespace"])

@@ -4,7 +4,6 @@ import os
 import sys
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -15,11 +14,16 @@ from daemon.cli.settings import Settings
 from daemon.cli.text import many
 from daemon.model.errors import InvalidInput
 from daemon.model.rebalance import GOALS
-
-if TYPE_CHECKING:
-    from daemon.model.job import Job
-    from daemon.simulate.kinds import Kind
-    from daemon.simulate.world import World
+lazy from daemon.cli.live_cluster import read_cluster
+lazy from daemon.cli.views import simulation as view
+lazy from daemon.jobspec.diagnostics import render
+lazy from daemon.model.job import Job
+lazy from daemon.simulate.fleet_file import read_fleet
+lazy from daemon.simulate.kinds import Kind, kinds_of
+lazy from daemon.simulate.selection import target_of
+lazy from daemon.simulate.simulate import simulate as run
+lazy from daemon.simulate.world import World
+lazy from daemon.state.state import State
 
 MISSING = 1
 FAILED = 255
@@ -89,10 +93,6 @@ def simulate(
 
     Exits 0 when every allocation has a node (also after the loss), 1 when one has none, 255 on an error.
     """
-    from daemon.cli.views import simulation as view
-    from daemon.simulate.selection import target_of
-    from daemon.simulate.simulate import simulate as run
-
     settings = settings_of(ctx)
     settings.merge_environment(os.environ)
     console = Console(settings.color)
@@ -111,11 +111,6 @@ def simulate(
 
 
 def _from_file(console: Console, file: str, seed: int) -> tuple[World, list[Kind]]:
-    from daemon.jobspec.diagnostics import render
-    from daemon.simulate.fleet_file import read_fleet
-    from daemon.simulate.world import World
-    from daemon.state.state import State
-
     name, data = job_file.read_file(file)
     found = read_fleet(data, name)
     if found.diagnostics:
@@ -129,10 +124,6 @@ def _from_file(console: Console, file: str, seed: int) -> tuple[World, list[Kind
 
 
 def _live(console: Console, settings: Settings, seed: int) -> tuple[World, list[Kind]]:
-    from daemon.cli.live_cluster import read_cluster
-    from daemon.simulate.kinds import kinds_of
-    from daemon.simulate.world import World
-
     now_ns = time.time_ns()
     with connect.session(settings, console) as session:
         state = read_cluster(session, now_ns)

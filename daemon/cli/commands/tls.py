@@ -2,16 +2,14 @@
 
 import re
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
 from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of
 from daemon.model.errors import Conflict, InvalidInput
-
-if TYPE_CHECKING:
-    from daemon.cli.certificates import Pair
+lazy from daemon.cli.certificates import Pair, describe, new_ca, new_certificate, read_ca
+lazy from daemon.rpc.keys import write_private
 
 _DAYS = click.IntRange(1, 36_500)
 _NAME = re.compile(r"(\*\.)?[A-Za-z0-9_][A-Za-z0-9_.-]*")
@@ -45,8 +43,6 @@ def create_ca(domain: str, days: int, is_constrained: bool, domains: tuple[str, 
     Writes DOMAIN-agent-ca.pem and DOMAIN-agent-ca-key.pem to the current directory. Whoever has the key can create
     certificates, so keep it away from the agents. Existing files are never overwritten.
     """
-    from daemon.cli.certificates import new_ca
-
     _check_names(domain, *domains)
     if domains and not is_constrained:
         raise InvalidInput(
@@ -88,8 +84,6 @@ def create_certificate(
     Writes REGION-ROLE-DOMAIN.pem and REGION-ROLE-DOMAIN-key.pem to the current directory. The certificate is valid for
     ROLE.REGION.DOMAIN; -region defaults to global. Existing files are never overwritten.
     """
-    from daemon.cli.certificates import new_certificate, read_ca
-
     chosen = [role for role, is_set in roles.items() if is_set]
     if len(chosen) != 1:
         raise click.UsageError(
@@ -118,8 +112,6 @@ def create_certificate(
 @click.argument("file", type=click.Path(path_type=Path))
 def info(file: Path) -> None:
     """Show the subject, the issuer, the validity and the names of a certificate."""
-    from daemon.cli.certificates import describe
-
     try:
         facts = describe(file.read_bytes())
     except ValueError:
@@ -140,8 +132,6 @@ def _check_names(*names: str) -> None:
 
 
 def _write(stem: str, pair: Pair) -> None:
-    from daemon.rpc.keys import write_private
-
     certificate, key = Path(f"{stem}.pem"), Path(f"{stem}-key.pem")
     for path in (certificate, key):
         if path.exists():

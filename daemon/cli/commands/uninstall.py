@@ -33,6 +33,7 @@ from daemon.rpc.local_agents import answers, live_sockets
 from plugins import memory_files, mounts
 from plugins.cgroups.detect import SLICE
 from plugins.folder import Folder
+lazy from daemon.node.teardown import tear_down
 
 _POLL_S = 0.5
 _KEY_FILES = ("cluster.key", "node.key", "operator.key")
@@ -232,8 +233,6 @@ def _was_node_removed(config: AgentConfig, refusal: EncampError) -> bool:
 
 def _stop(machine: Machine, config: AgentConfig, console: Console, *, is_service: bool) -> None:
     """Raises: Conflict."""
-    from daemon.node.teardown import tear_down
-
     console.progress(["Stopping the tasks and the agent ..."])
     # a running agent knows the order of the tasks, and their signals
     with suppress(EncampError), _session(machine, config, console) as session:

@@ -26,6 +26,8 @@ from daemon.cli.with_session import with_session
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, PermissionDenied
 from daemon.model.private_network import PairState
 from daemon.model.volume import ANONYMOUS_SUFFIX, DELETING, FOLDER_SUFFIX, DynamicVolume
+lazy from daemon.cli import backup_files
+lazy from daemon.cli.pinned_jobs import following_their_data
 
 #: how long a new leader may wait for nodes before it marks them as down.
 _UNHEARD_S = 300.0
@@ -219,8 +221,6 @@ def restore(
 
 
 def _fetch_file(session: Session, volume: str, path: str, folder: Path, options: dict[str, Any]) -> None:
-    from daemon.cli import backup_files
-
     snapshot, cluster = options.pop("snapshot") or "", options.pop("cluster")
     if not (volume and path) or any(options.values()):
         raise InvalidInput("-path takes one volume, and only the options -to, -snapshot and -cluster")
@@ -234,8 +234,6 @@ def _restore_set(
     with ExitStack() as stack:
         node_id = options["node_id"]
         if options["force"]:
-            from daemon.cli.pinned_jobs import following_their_data
-
             keys = _keys_of_set(session, volume)
             of_set = [
                 summary for summary in _summaries(session, volume.namespace) if summary.volume.key in keys

@@ -14,6 +14,8 @@ from daemon.cli.text import clean, size
 from daemon.cli.with_session import with_session
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.volume import READY
+lazy from daemon.cli import volume_archives
+lazy from daemon.cli.compose import user_engine
 
 _volume_argument = click.argument("volume", shell_complete=complete.volumes)
 _detach_option = option("-detach", is_flag=True, help="Do not wait for the result.")
@@ -81,8 +83,6 @@ def release(session: Session, job: str, volume: str, host_paths: bool) -> None:
 @with_session
 def export(session: Session, volume: str, path: str) -> None:
     """Write the files of a volume to stdout as a tar archive, with their owners, modes and extended attributes."""
-    from daemon.cli import volume_archives
-
     if session.console.is_terminal:
         raise InvalidInput(
             f"the archive is not written to a terminal; use `encamp volume export {volume} >FILE.tar`"
@@ -105,11 +105,7 @@ def export(session: Session, volume: str, path: str) -> None:
 @with_session
 def import_(session: Session, volume: str, docker_volume: str) -> None:
     """Fill an empty volume from a tar archive on stdin, which may be compressed. A bad archive changes nothing."""
-    from daemon.cli import volume_archives
-
     if docker_volume:
-        from daemon.cli.compose import user_engine
-
         user_engine.require_unused(docker_volume)
         count = volume_archives.upload(session, volume, user_engine.archive({".": docker_volume}))
     elif sys.stdin.isatty():

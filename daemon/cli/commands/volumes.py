@@ -3,7 +3,7 @@
 import time
 import uuid
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, BinaryIO
+from typing import Any, BinaryIO
 
 import click
 from msgspec.structs import replace
@@ -32,9 +32,12 @@ from daemon.model.errors import (
     PermissionDenied,
 )
 from daemon.model.volume import READY, UNFILLED, DynamicVolume
-
-if TYPE_CHECKING:
-    from daemon.jobspec.csi_volume_file import CSIVolumeFile
+lazy from daemon.cli import volume_archives
+lazy from daemon.cli.job_file import read_file
+lazy from daemon.cli.superseded_volumes import delete_superseded
+lazy from daemon.jobspec.csi_volume_file import CSIVolumeFile
+lazy from daemon.jobspec.diagnostics import render
+lazy from daemon.jobspec.volume_file import read_volume
 
 #: there is no such CSI volume, the caller may not read it, or the servers are too old to have any.
 _NO_CSI = (NotFound, PermissionDenied, InvalidInput)
@@ -93,8 +96,6 @@ def create(
 
 
 def _fill(session: Session, volume_id: str, namespace: str, snapshot: str, archive: BinaryIO | None) -> None:
-    from daemon.cli import volume_archives
-
     if archive is not None:
         volume_archives.upload(session, volume_id, volume_archives.decompressed(archive), namespace=namespace)
         return
@@ -113,10 +114,6 @@ def register(session: Session, file: str, volume_id: str, detach: bool) -> None:
 
 
 def _read(session: Session, file: str, new_id: str, *, register: bool) -> DynamicVolume | CSIVolumeFile:
-    from daemon.cli.job_file import read_file
-    from daemon.jobspec.diagnostics import render
-    from daemon.jobspec.volume_file import read_volume
-
     name, data = read_file(file)
     wanted, found = read_volume(data, name, new_id=new_id, register=register)
     if wanted is None:
@@ -336,8 +333,6 @@ def delete(
 ) -> None:
     """Remove a volume that no allocation uses, with its data. The directory of a registered volume stays."""
     if superseded:
-        from daemon.cli.superseded_volumes import delete_superseded
-
         session, job = resolve.in_namespace(session, job)
         delete_superseded(session, volume, job, force=force, yes=yes)
         return

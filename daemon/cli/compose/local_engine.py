@@ -25,6 +25,7 @@ from daemon.scheduler.fit.node_values import value_on
 from daemon.scheduler.fit.operators import holds
 from plugins.docker_driver.grants import GRANTS_ATTRIBUTE, missing_settings
 from plugins.docker_driver.settings import DockerSettings
+lazy from plugins.docker_driver.facts import ENGINE_ATTRIBUTE, engine_id
 
 
 class Nodes:
@@ -55,8 +56,6 @@ class Nodes:
     @cached_property
     def local(self) -> list[Node]:
         """Those with the user's engine."""
-        from plugins.docker_driver.facts import ENGINE_ATTRIBUTE, engine_id
-
         ours = engine_id(json.loads(docker("info", "--format", "{{json .}}")))
         return [each for each in self.all if each.attributes.get(ENGINE_ATTRIBUTE) == ours]
 

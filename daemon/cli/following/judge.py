@@ -25,6 +25,7 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.migrations import has_healthy_deadline
 from daemon.model.policies import UpdateStrategy
 from daemon.model.wording import some_names
+lazy from daemon.model.completion import did_its_work
 
 #: extra seconds for a node to report the health of tasks that have been seen running for min_healthy_time.
 GRACE_S = 5.0
@@ -390,8 +391,6 @@ def with_abandoned(job: Job, verdict: Verdict, groups: Iterable[GroupWhy]) -> Ve
 
 def _cut_short(alloc: Allocation) -> bool:
     """True when the servers stopped the allocation before its work was done."""
-    from daemon.model.completion import did_its_work
-
     return alloc.server_terminal and not did_its_work(alloc)
 
 

@@ -4,7 +4,6 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import cached_property
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -18,10 +17,11 @@ from daemon.model.errors import InvalidInput, PermissionDenied, Unavailable
 from daemon.model.job import Job
 from daemon.model.pins import ImagePin
 from plugins.images import UPLOAD_SCHEME
-
-if TYPE_CHECKING:
-    from daemon.cli.images.building import Built, UserEngine
-    from daemon.compose.storage import Needs
+lazy from daemon.cli.compose.local_engine import provide_images
+lazy from daemon.cli.compose.updates import pull_first, with_migration_basis
+lazy from daemon.cli.images.building import Builder, Built, UserEngine, push, push_lasting_tag
+lazy from daemon.cli.images.upload import ImageUploader
+lazy from daemon.compose.storage import Needs
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -65,16 +65,12 @@ class Shipment:
 
     @cached_property
     def _engine(self) -> UserEngine:
-        from daemon.cli.images.building import UserEngine
-
         return UserEngine()
 
     def build(self, *, near: Job | None = None) -> None:
         """`near`: the job with a constraint for the node on which it will start. Raises: Conflict."""
         if not self._builds:
             return
-        from daemon.cli.images.building import Builder
-
         hosts = ask_hosts(self._session, near or self._job, "" if self._engine.problem else self._engine.id)
         if not hosts.can_pin:
             self._build_without_pins(is_local=near is not None)
@@ -88,8 +84,6 @@ class Shipment:
         self._unpublished = builder.build(self._builds, always=self._options.builds)
 
     def _build_without_pins(self, *, is_local: bool) -> None:
-        from daemon.cli.compose.local_engine import provide_images
-
         if self._needs is None:
             raise self._no_pins()
         self._changed = provide_images(
@@ -98,8 +92,6 @@ class Shipment:
 
     def publish(self, meanwhile: Callable[[], None] = lambda: None) -> None:
         """Push or upload what was built. Raises: EncampError."""
-        from daemon.cli.images.building import push, push_lasting_tag
-
         while self._unpublished:
             built = self._unpublished[0]
             is_shipped = self._options.is_deploy or edition_of(self._job) >= RELEASES_EDITION
@@ -116,8 +108,6 @@ class Shipment:
             del self._unpublished[0]
 
     def _upload(self, built: Built, name: str, meanwhile: Callable[[], None]) -> str:
-        from daemon.cli.images.upload import ImageUploader
-
         uploader = ImageUploader(self._session, meanwhile)
         contents = built.pin(name).contents
         for pin in (task.pin for task in built.tasks):
@@ -155,8 +145,6 @@ class Shipment:
         if needs is None:
             self._warn_of_unpinnable()
             return pinned
-        from daemon.cli.compose.updates import with_migration_basis
-
         return with_migration_basis(self._session, pinned, needs.deployed_job)
 
     def _free_uploaded_groups(self, job: Job) -> Job:
@@ -172,8 +160,6 @@ class Shipment:
         return replace(job, task_groups=tuple(groups))
 
     def _without_pins(self, meanwhile: Callable[[], None]) -> Job:
-        from daemon.cli.compose.updates import pull_first
-
         if self._options.pulls or self._built or (self._needs is None and not self._options.is_deploy):
             raise self._no_pins()
         if self._options.is_deploy and any(task.pinnable_image for task in self._job.tasks):

@@ -13,6 +13,7 @@ from daemon.jobspec import support
 from daemon.jobspec.schema.tables import JOB
 from daemon.node.env.variables import VARIABLES
 from plugins.fingerprint.attributes import ATTRIBUTES
+lazy from daemon.http.routes import all_routes
 
 
 def _grouped(table: Mapping[str, Mapping[str, str]], path: str) -> Iterator[Section]:
@@ -21,8 +22,6 @@ def _grouped(table: Mapping[str, Mapping[str, str]], path: str) -> Iterator[Sect
 
 
 def _routes() -> Iterator[Section]:
-    from daemon.http.routes import all_routes
-
     subjects: dict[str, list[Entry]] = {}
     for route in sorted(all_routes(), key=lambda each: (each.path, each.method, each.flag)):
         name = f"{route.method} {route.path}{'?' if route.flag else ''}{route.flag}"

@@ -11,6 +11,8 @@ from daemon.model.artifact import Artifact
 from daemon.model.batch import Workspace
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, Task, TaskGroup
+lazy from daemon.folders.parts import all_files
+lazy from daemon.folders.selection import project_files
 
 if TYPE_CHECKING:
     from daemon.cli.uploads.folder_upload import FolderUpload
@@ -49,7 +51,6 @@ def read_folders(job: Job, file: str, root: str = "") -> Folders:
         if not artifact.is_folder or artifact.upload:
             return artifact
         from daemon.cli.uploads.folder_upload import FolderUpload
-        from daemon.folders.parts import all_files
 
         key = (artifact.source,)
         if key not in uploads:
@@ -60,7 +61,6 @@ def read_folders(job: Job, file: str, root: str = "") -> Folders:
         if workspace is None or workspace.upload:
             return workspace
         from daemon.cli.uploads.folder_upload import FolderUpload
-        from daemon.folders.selection import project_files
 
         path = _path(workspace.source, file, root, "workspace")
         upload = FolderUpload(

@@ -2,15 +2,12 @@
 
 import shlex
 from collections import deque
-from typing import TYPE_CHECKING
 
 from daemon.api.batch import BatchStatus, InputFailure, RunningInput
 from daemon.cli.text import clean, span
 from daemon.model.base import NS_PER_S
 from daemon.model.wording import many
-
-if TYPE_CHECKING:
-    from daemon.folders.results import OutputFolder
+lazy from daemon.folders.results import OutputFolder
 
 _BAR_CHARS = 24
 #: the pace is that of so many of the latest changes.

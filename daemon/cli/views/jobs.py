@@ -2,17 +2,14 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import tzinfo
-from typing import TYPE_CHECKING
 
 from daemon.cli.text import Cell, Report, age, boolean, iso, job_name, pairs, short, status, table
 from daemon.model.enums import ClientStatus, JobHealth
 from daemon.model.summary import GroupSummary
-
-if TYPE_CHECKING:
-    from daemon.api.job_list import JobStub
-    from daemon.api.jobs import JobResponse
-    from daemon.model.alloc import Allocation
-    from daemon.model.evaluation import Evaluation
+lazy from daemon.api.job_list import JobStub
+lazy from daemon.api.jobs import JobResponse
+lazy from daemon.model.alloc import Allocation
+lazy from daemon.model.evaluation import Evaluation
 
 
 def status_word(word: str, stop: bool, health: str, groups: Mapping[str, GroupSummary]) -> Cell:

@@ -1,7 +1,7 @@
 """Nodes: the list, and one node with drivers, resources and events. Pure."""
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING
+lazy from datetime import tzinfo
 
 from daemon.api.node_list import NodeStub
 from daemon.cli.text import Cell, Report, clean, iso, pairs, short, size, span, status, table
@@ -13,11 +13,8 @@ from daemon.model.node import (
     Node,
     NodeQuarantine,
 )
-
-if TYPE_CHECKING:
-    from datetime import tzinfo
-
-    from daemon.api.nodes import HostStatsResponse, NodeResponse
+lazy from daemon.api.nodes import HostStatsResponse, NodeResponse
+lazy from daemon.cli.following.drain_watch import deadline_words
 
 
 def node_list(stubs: Sequence[NodeStub], *, verbose: bool = False) -> Report:
@@ -94,8 +91,6 @@ def node_pairs(
     if mark is not None:
         items.append(("Quarantine", clean(_quarantine(mark, zone))))
     if node.drain_strategy is not None:
-        from daemon.cli.following.drain_watch import deadline_words
-
         items.append(("Drain Deadline", deadline_words(node.drain_strategy, time_ns)))
     if node.last_drain is not None:
         items.append(("Last Drain", _last_drain(node.last_drain, zone)))

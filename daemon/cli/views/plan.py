@@ -8,6 +8,7 @@ from daemon.cli.views.metrics import failures
 from daemon.cli.views.outlook import outlook
 from daemon.jobspec.difftypes import JobDiff
 from daemon.model.annotation import GroupAnnotation
+lazy from daemon.jobspec.render import marked_lines
 
 #: the end of a plan. The editor of the terminal UI shows a key instead.
 ADVICE = "To submit the job only if nobody changes it in between, run:"
@@ -85,8 +86,6 @@ _MARK_STYLE = {"+": "green", "-": "red", "+/-": "yellow"}
 
 def diff_lines(diff: JobDiff, *, verbose: bool = False, brief: bool = False) -> Report:
     """The tree of changes."""
-    from daemon.jobspec.render import marked_lines
-
     return [
         Spans(indent, Styled(mark, _MARK_STYLE.get(mark, "")), rest)
         for indent, mark, rest in marked_lines(diff, verbose=verbose, brief=brief)

@@ -15,6 +15,7 @@ from daemon.nomad_json.acl import rules_json
 from daemon.nomad_json.read import member
 from daemon.nomad_json.write import time_text, to_nomad
 from plugins.durations import parse_duration
+lazy from daemon.jobspec.policy_file import read_policy
 
 _NO_TOKEN, _NO_POLICY, _NO_ROLE, _NO_METHOD, _NO_RULE = (
     f"ACL {each} not found" for each in ("token", "policy", "role", "auth-method", "binding rule")
@@ -90,8 +91,6 @@ async def exchange_one_time_token(exchange: Exchange) -> dict[str, Any]:
 @route(acl.POLICY_GET, missing=_NO_POLICY)
 async def policy(exchange: Exchange) -> dict[str, Any]:
     """A policy with its rules."""
-    from daemon.jobspec.policy_file import read_policy
-
     found = (await exchange.ask(acl.POLICY_GET, **exchange.given())).policy
     rules = await asyncio.to_thread(read_policy, found.rules, found.name)
     return {**to_nomad(found), "RulesJSON": rules_json(rules, found.rules)}

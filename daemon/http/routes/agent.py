@@ -16,6 +16,7 @@ from daemon.model.errors import NotFound
 from daemon.model.server import ServerHealth
 from daemon.nomad_json.operator import SERF_VERSIONS, member_json
 from daemon.nomad_json.write import time_text
+lazy from daemon.agent.metrics.exporter import text_of
 
 _NO_SPREAD = {"Rate": 0, "Stddev": 0}
 
@@ -59,8 +60,6 @@ async def metrics(exchange: Exchange) -> Response | dict[str, Any]:
     answer = await exchange.look_up(api.AGENT_METRICS)
     figures = [*answer.figures, *(under_nomad_names(answer.figures) if form else ())]
     if form != "json":
-        from daemon.agent.metrics.exporter import text_of
-
         return Response(text_of(figures), media_type="text/plain; version=0.0.4")
     gauges, counters = [], []
     for each in figures:

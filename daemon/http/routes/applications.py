@@ -18,6 +18,7 @@ from daemon.http.route import route, serve
 from daemon.model.errors import Conflict, DeadlineExceeded, Unavailable
 from daemon.model.suggestions import in_namespace
 from daemon.nomad_json.write import to_nomad
+lazy from daemon.state.job_versions import version_to_start
 
 serve(REHEARSAL_LIST, summary="The rehearsals of the namespace's jobs, or of the job `job_id`.")
 serve(RUN_WITHDRAW, summary="Stop a one-off run, and remove it.", answer=None)
@@ -51,8 +52,6 @@ async def run_once(exchange: Exchange) -> RunOnceResponse:
 @route(deployments.JOB_REVERT, "PUT /v1/encamp/job/{id}/start")
 async def start(exchange: Exchange) -> JobRegisterResponse:
     """Start a stopped job again, as `encamp job start` does."""
-    from daemon.state.job_versions import version_to_start
-
     versions = (await exchange.look_up(JOB_VERSIONS, **exchange.path)).versions
     job = versions[0]
     version = version_to_start(versions)

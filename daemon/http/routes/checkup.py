@@ -11,6 +11,8 @@ from daemon.http.exchange import CALL_S, Exchange
 from daemon.http.route import route
 from daemon.model.private_network import PairState
 from daemon.nomad_json.write import to_nomad
+lazy from daemon.checkup import check_up
+lazy from daemon.health.private_network import pairs_of
 
 _PAIRS_MAX = 200
 
@@ -18,7 +20,6 @@ _PAIRS_MAX = 200
 @route(SERVER_DIAGNOSE, "GET /v1/encamp/cluster/status")
 async def cluster_status(exchange: Exchange) -> Any:
     """The `Findings` of `encamp cluster status`, and their worst `Level`; `all` examines every node."""
-    from daemon.checkup import check_up
 
     async def ask[A](operation: Operation[Any, A], /, **fields: Any) -> A:
         timeout_s = fields.pop("timeout_s", CALL_S)
@@ -37,8 +38,6 @@ async def network(exchange: Exchange) -> dict[str, Any]:
 
 
 def _pairs(nodes: Sequence[NetworkNodeStatus]) -> dict[str, Any]:
-    from daemon.health.private_network import pairs_of
-
     pairs = sorted(pairs_of(nodes), key=lambda pair: pair.state is PairState.CONNECTED)
     rows = [
         {

@@ -8,6 +8,7 @@ from daemon.api.variables import ISSUER_GET, ROOT_KEY_LIST
 from daemon.http.exchange import Exchange
 from daemon.http.route import route
 from daemon.model.errors import NotFound, Unavailable
+lazy from daemon.server.variables.tokens import jwks
 
 JWKS = "/.well-known/jwks.json"
 #: programs may keep the keys for a minute; a key that an operator asks for signs at once.
@@ -17,8 +18,6 @@ _CACHED = {"Cache-Control": "max-age=60"}
 @route(ROOT_KEY_LIST, f"GET {JWKS}")
 async def keys(exchange: Exchange) -> Response:
     """The public keys that verify the identities of tasks."""
-    from daemon.server.variables.tokens import jwks
-
     answer = await exchange.ask(ROOT_KEY_LIST, allow_stale=True)
     if not answer.keys:
         # programs that verify identities fetch the keys when they are set up, before any task needs one

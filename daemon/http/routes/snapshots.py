@@ -21,6 +21,9 @@ from daemon.http.route import route
 from daemon.model.base import decode
 from daemon.model.errors import Unavailable
 from daemon.rpc.stream import Stream
+lazy from daemon.consensus.snapshot_archive import read_backup, write_archive
+lazy from daemon.consensus.snapshot_file import FileWriter
+lazy from daemon.state.snapshots.reader import Pieces
 
 SNAPSHOT_BYTES_MAX = 4 * 2**30
 _CHUNK_BYTES = 2**18
@@ -49,10 +52,6 @@ async def save(exchange: Exchange) -> Response:
 
 async def _download(exchange: Exchange, target: IO[bytes]) -> int:
     """Write the archive, and return the index of its state."""
-    from daemon.consensus.snapshot_archive import write_archive
-    from daemon.consensus.snapshot_file import FileWriter
-    from daemon.state.snapshots.reader import Pieces
-
     pieces = Pieces()
     with tempfile.TemporaryDirectory() as folder, FileWriter(Path(folder, "state")) as writer:
         async with exchange.stream(SNAPSHOT_SAVE) as stream:
@@ -120,8 +119,6 @@ async def _receive(exchange: Exchange, file: IO[bytes]) -> None:
 
 def _pieces(file: IO[bytes]) -> Iterator[bytes]:
     file.seek(0)
-    from daemon.consensus.snapshot_archive import read_backup
-
     return read_backup(file, "the body")
 
 

@@ -12,6 +12,7 @@ from daemon.jobspec.hcl import nodes as n
 from daemon.jobspec.hcl.convert import ConversionError, to_text
 from daemon.jobspec.hcl.evaluate import evaluate, locate, root_of
 from daemon.jobspec.hcl.scope import Scope, fail
+lazy from daemon.jobspec.diagnostics import nearest
 
 #: the most blocks that `dynamic` blocks of one file may create.
 _BLOCKS_MAX = 20_000
@@ -119,8 +120,6 @@ class Expander:
 
 def misplaced(body: n.RawBody, allowed: tuple[str, ...], where: str) -> list[Diagnostic]:
     """Errors for top-level attributes, and for blocks that are not allowed at the top level."""
-    from daemon.jobspec.diagnostics import nearest
-
     result = [
         error(f'{where} has no key "{each.name}"', each.name_range, suggestion=nearest(each.name, allowed))
         for each in body.attributes

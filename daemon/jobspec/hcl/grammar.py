@@ -14,6 +14,14 @@ import stat
 import sys
 import threading
 from typing import Any
+lazy from pathlib import Path
+
+lazy import hcl2
+lazy import hcl2.parser
+lazy import hcl2.version
+lazy import lark
+lazy from hcl2.api import parses_to_tree
+lazy from lark import LarkError, UnexpectedInput
 
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, DiagnosticKind, error
 from daemon.jobspec.hcl.scan import DEPTH_MAX, scan
@@ -31,12 +39,6 @@ _prepared = False
 
 def cache_file() -> str:
     """Path of the grammar's cache file, or "" when there is no safe place for one."""
-    from pathlib import Path
-
-    import hcl2
-    import hcl2.version
-    import lark
-
     base = os.environ.get("XDG_CACHE_HOME") or ""
     home = os.environ.get("HOME") or ""
     root = Path(base) if base.startswith("/") else Path(home) / ".cache" if home.startswith("/") else None
@@ -58,10 +60,6 @@ def cache_file() -> str:
 
 def _tree(text: str) -> Any:
     global _prepared
-    import hcl2
-    import hcl2.parser
-    from hcl2.api import parses_to_tree
-
     with _lock:
         if not _prepared:
             # an empty name means that there is no cache.
@@ -75,8 +73,6 @@ def parse_tree(source: Source, text: str, shift: int = 0) -> Any:
 
     Raises: SyntaxFault with one error.
     """
-    from lark import LarkError, UnexpectedInput
-
     found = scan(text)
     if found.problem == "deep":
         place = source.range(found.offset + shift, found.offset + shift + 1)

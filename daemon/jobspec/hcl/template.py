@@ -18,6 +18,7 @@ from daemon.jobspec.diagnostics import DiagnosticError, error
 from daemon.jobspec.hcl.nodes import Literal, Name, Node, Template, TemplateFor, TemplateIf
 from daemon.jobspec.hcl.scan import DEPTH_MAX, scan
 from daemon.jobspec.source import Range, Source
+lazy from daemon.jobspec.hcl.nodes import GetAttr
 
 #: reads the expression between two offsets of the source.
 ReadExpression = Callable[[int, int], Node]
@@ -244,8 +245,6 @@ _PATH = re.compile(r"\s*([A-Za-z_][\w-]*)((?:\.[A-Za-z_][\w-]*)*)\s*\Z")
 
 def simple_path(source: Source, start: int, end: int) -> Node | None:
     """Read `a.b.c` without the grammar: nearly every interpolation has this form."""
-    from daemon.jobspec.hcl.nodes import GetAttr
-
     found = _PATH.match(source.text[start:end])
     if found is None or found.group(1) in ("true", "false", "null"):
         return None

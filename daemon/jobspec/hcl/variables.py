@@ -20,6 +20,7 @@ from daemon.jobspec.hcl.scope import POISON, Scope, fail
 from daemon.jobspec.hcl.types import ANY, Type, infer, read_type
 from daemon.jobspec.hcl.typing_marks import with_plain_spaces
 from daemon.jobspec.source import Folder, Range, Source
+lazy from daemon.jobspec.jsontext import read_json_values
 
 _PREFIX = "NOMAD_VAR_"
 _KEYS = ("type", "default", "description")
@@ -173,8 +174,6 @@ def _read_file(
     name: str, text: str, declared: dict[str, _Variable], strict: bool, found: list[Diagnostic]
 ) -> bool:
     """Set the values of a variable file. False when it cannot be read."""
-    from daemon.jobspec.jsontext import read_json_values
-
     source = Source(name, text)
     try:
         if text.lstrip().startswith("{"):

@@ -25,6 +25,7 @@ from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup, VolumeRequest
 from daemon.model.resources import Network, Port
 from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MOUNT_FLAGS, anonymous_name
+lazy from daemon.jobspec.rules.csi import check_request
 
 #: characters that an environment variable cannot have in its name; tasks get an underscore instead.
 ALIAS = re.compile(r"(?=.{1,253}\Z)[\w-]{1,63}(\.[\w-]{1,63})*", re.ASCII)
@@ -83,8 +84,6 @@ def _check_volumes(job: Job, group: TaskGroup, report: Report) -> None:
             "a volume needs a source: the name of a host volume or a CSI volume",
         )
         if volume.type == "csi":
-            from daemon.jobspec.rules.csi import check_request
-
             check_request(volume, group, inner)
         else:
             _check_host_volume(volume, inner)

@@ -4,6 +4,7 @@ from daemon.jobspec.rules.problem import Report, step
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import ParameterizedConfig, PeriodicConfig
+lazy from daemon.jobspec.cron import spec_doubt, spec_problem, zone_problem
 
 _BATCH = (JobType.BATCH, JobType.SYSBATCH)
 PAYLOADS = ("optional", "required", "forbidden")
@@ -48,8 +49,6 @@ def check_launches(job: Job, report: Report) -> None:
 def _check_schedule(job: Job, group: TaskGroup, report: Report) -> None:
     if group.schedule is None:
         return
-    from daemon.jobspec.cron import spec_doubt, spec_problem, zone_problem
-
     inner = report.below("schedule")
     if job.type is not JobType.SERVICE or job.multiregion is not None:
         message = "only a group of a service job in one region can have a schedule"
@@ -68,8 +67,6 @@ def _check_schedule(job: Job, group: TaskGroup, report: Report) -> None:
 
 
 def _check_periodic(periodic: PeriodicConfig, report: Report) -> None:
-    from daemon.jobspec.cron import spec_doubt, spec_problem, zone_problem
-
     report.need(
         bool(periodic.specs), "crons", "a periodic job needs at least one cron spec", 'crons = ["@daily"]'
     )

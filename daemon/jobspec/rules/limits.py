@@ -3,6 +3,7 @@
 from daemon.jobspec.rules.problem import Problem, Report, step
 from daemon.model.job import Job, TaskGroup
 from daemon.model.scopes import ALL, Capabilities, Namespace
+lazy from daemon.jobspec.rules.restricted import check_restricted
 
 
 def check_limits(job: Job, space: Namespace, *, is_exempt: bool = False) -> list[Problem]:
@@ -28,8 +29,6 @@ def check_limits(job: Job, space: Namespace, *, is_exempt: bool = False) -> list
         for group in job.task_groups:
             _check_group(group, space.name, space.capabilities, report.below(step("group", group.name)))
     if space.restricted:
-        from daemon.jobspec.rules.restricted import check_restricted
-
         check_restricted(job, space, report, is_exempt=is_exempt)
     return report.problems
 

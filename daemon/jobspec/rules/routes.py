@@ -2,6 +2,7 @@
 
 import re
 from collections import Counter
+lazy from ipaddress import ip_network
 
 from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Report, step
@@ -189,8 +190,6 @@ def _check_limits(route: Route, report: Report) -> None:
 
 
 def _is_network(text: str) -> bool:
-    from ipaddress import ip_network
-
     try:
         ip_network(text)
     except ValueError:

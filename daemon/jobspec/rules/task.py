@@ -17,6 +17,8 @@ from daemon.jobspec.rules.vault import check_vault
 from daemon.model.credentials import Identity
 from daemon.model.job import Task, TaskGroup
 from daemon.model.resources import DeviceRequest, Resources
+lazy from daemon.jobspec.rules.artifacts import check_artifacts
+lazy from daemon.jobspec.rules.csi import check_plugin
 
 #: with a suffix such as `.stdout.12345`, this still fits into a file name.
 NAME_BYTES_MAX = 240
@@ -40,8 +42,6 @@ def check_task(task: Task, group: TaskGroup, report: Report) -> None:
         inner.need(not _has_nul([hook.command, *hook.args]), "", "a command cannot contain a NUL character")
         inner.need(hook.timeout_ns > 0, "timeout", "timeout must be positive")
     if task.artifacts:
-        from daemon.jobspec.rules.artifacts import check_artifacts
-
         check_artifacts(task, report)
     check_templates(task, report)
     check_secrets_and_actions(task, report)
@@ -61,8 +61,6 @@ def check_task(task: Task, group: TaskGroup, report: Report) -> None:
     _check_mounts(task, group, report)
     _check_scaling(task, report)
     if task.csi_plugin_config is not None:
-        from daemon.jobspec.rules.csi import check_plugin
-
         check_plugin(task.csi_plugin_config, task.driver, report.below("csi_plugin"))
     if task.dispatch_payload is not None:
         check_inside(task.dispatch_payload.file, "file", report.below("dispatch_payload"))

@@ -11,6 +11,9 @@ from daemon.jobspec.rules.signals import check_signal
 from daemon.model.credentials import Secret, SecretConfig
 from daemon.model.job import Action, Task
 from daemon.model.template import Template
+lazy from daemon.template.faults import TemplateFault
+lazy from daemon.template.nodes import functions_of
+lazy from daemon.template.render import Options, read
 
 _NAME = re.compile(r"[A-Za-z0-9_-]{1,128}")
 _LETTERS = "use 1 to 128 letters, digits, _ and -"
@@ -123,11 +126,6 @@ def check_path(task: Task, path: str, key: str, report: Report) -> None:
 
 def _check_text(template: Template, report: Report) -> None:
     """Find errors of the template language before a node does."""
-    # most jobs have no template, and this is much code to load
-    from daemon.template.faults import TemplateFault
-    from daemon.template.nodes import functions_of
-    from daemon.template.render import Options, read
-
     try:
         tree = read(template.data, Options(left=template.left_delimiter, right=template.right_delimiter))
     except TemplateFault as fault:

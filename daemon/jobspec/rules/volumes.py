@@ -7,6 +7,8 @@ from daemon.jobspec.rules.constraints import check_constraints
 from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Problem, Report
 from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MKDIR, BackupPolicy, DynamicVolume
+lazy from daemon.jobspec import cron
+lazy from daemon.model.backup import KEEP_KEYS
 
 #: plugins make paths of these two.
 VOLUME_ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
@@ -86,9 +88,6 @@ def _check_created(volume: DynamicVolume, report: Report) -> None:
 
 
 def _check_backup(policy: BackupPolicy, report: Report) -> None:
-    from daemon.jobspec import cron
-    from daemon.model.backup import KEEP_KEYS
-
     report.need(
         bool(policy.target), "target", "a backup needs a target", "`encamp backup-target list` lists them"
     )

@@ -8,6 +8,8 @@ from daemon.api import task_access as api
 from daemon.model.errors import NotFound, PermissionDenied, Unavailable
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.rpc.dispatch import Call, handles
+lazy from daemon.node.access.copy import copy
+lazy from daemon.node.access.forward import forward
 
 
 class Slots:
@@ -53,8 +55,6 @@ class AccessEndpoints:
     @handles(api.ALLOC_FORWARD)
     async def forward(self, request: api.ForwardRequest, call: Call) -> None:
         """Allocations.Forward: a ForwardAccepted, then the bytes of the connection."""
-        from daemon.node.access.forward import forward
-
         runner = self._runner(request.id)
         of_others = {
             port.value
@@ -68,8 +68,6 @@ class AccessEndpoints:
     @handles(api.ALLOC_COPY)
     async def copy(self, request: api.CopyRequest, call: Call) -> None:
         """Allocations.Copy."""
-        from daemon.node.access.copy import copy
-
         runner = self._runner(request.id)
         with self._copies.take(request.id):
             await copy(runner, request, call.stream)

@@ -17,6 +17,7 @@ from typing import Any
 
 import msgspec
 from msgspec.structs import replace
+lazy from cryptography import x509
 
 from daemon.aio.futures import first
 from daemon.aio.retry import backoff_s
@@ -59,6 +60,7 @@ from daemon.rpc.timeouts import NODE_WATCH_CALL_S, NODE_WATCH_S
 from plugins.helpers.kinds import PROXY
 from plugins.loops import note_failure, note_success
 from plugins.private import replace_private_file
+lazy from daemon import pki
 
 log = logging.getLogger("encamp.connect")
 
@@ -359,17 +361,11 @@ async def _repeat(name: str, step: Callable[[], Awaitable[None]], errors: dict[s
 
 
 def _is_valid_at(chain: str, now_ns: int) -> bool:
-    from cryptography import x509
-
     leaf = x509.load_pem_x509_certificate(chain.encode())
     return leaf.not_valid_before_utc.timestamp() <= now_ns / 1e9 < leaf.not_valid_after_utc.timestamp()
 
 
 def _new_key() -> tuple[str, str]:
     """A private key and its public key, in PEM."""
-    import cryptography  # noqa: F401 - the package first, as other threads may import it too
-
-    from daemon import pki
-
     key = pki.new_key()
     return pki.private_pem(key), pki.public_pem(key)

@@ -9,7 +9,7 @@ import logging
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from weakref import WeakValueDictionary
 
 from msgspec.structs import replace
@@ -25,11 +25,9 @@ from daemon.node.machine import Machine
 from daemon.node.ports import ServerPort
 from daemon.rpc.timeouts import NODE_REPORT_CALL_S
 from plugins.loops import keep_running
-
-if TYPE_CHECKING:
-    from daemon.node.csi.host import CSIHost
-    from daemon.node.csi.mounter import Mounter
-    from daemon.node.csi.plugin import Plugin
+lazy from daemon.node.csi.host import CSIHost
+lazy from daemon.node.csi.mounter import Mounter
+lazy from daemon.node.csi.plugin import Plugin
 
 log = logging.getLogger("encamp.csi")
 
@@ -104,8 +102,6 @@ class CSIManager:
     def mounter(self, key: VolumeKey, record: NodeMounts | None = None) -> Mounter:
         """The mounter of a volume. A new one ends at once, unless it is given something to do."""
         if key not in self._mounters:
-            from daemon.node.csi.mounter import Mounter
-
             self._mounters[key] = Mounter(self, key, record)
             self._scope.spawn(self._follow(key), key[1])
         return self._mounters[key]

@@ -11,7 +11,6 @@ Not here: which addresses an alias has in the private network (daemon/node/netwo
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -19,12 +18,10 @@ from daemon.model.base import Wire
 from daemon.node.dns.lookup import Lookup
 from daemon.node.network.etc import forwarders
 from daemon.node.services.loopback import substituted
-
-if TYPE_CHECKING:
-    from daemon.model.job import Job, TaskGroup
-    from daemon.model.resources import Segment
-    from daemon.node.runner.alloc_runner import AllocRunner
-    from daemon.node.runner.taskconfig import Placed
+lazy from daemon.model.job import Job, TaskGroup
+lazy from daemon.model.resources import Segment
+lazy from daemon.node.runner.alloc_runner import AllocRunner
+lazy from daemon.node.runner.taskconfig import Placed
 
 #: the addresses of each alias that an allocation resolves in the private network.
 PrivateAliases = Callable[["Placed"], dict[str, tuple[str, ...]]]

@@ -3,16 +3,13 @@
 import asyncio
 import socket
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
 from daemon.model.consul import OF_MEMBERS, LocalAgent, by_name, own_services
 from daemon.model.service import ServiceInstance
 from daemon.node.dns.lookup import Expiry, Lookup
-
-if TYPE_CHECKING:
-    from daemon.node.dns.zone import Question
+lazy from daemon.node.dns.zone import Question
 
 Instances = tuple[ServiceInstance, ...]
 _RESOLVE_S = 2.0

@@ -16,7 +16,7 @@ from collections.abc import Callable, Container, Coroutine, Hashable, Mapping, S
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from daemon.aio.scope import Scope
 from daemon.model.service import ServiceInstance
@@ -26,12 +26,9 @@ from daemon.node.dns.upstream import Upstream, read_message, write_message
 from daemon.node.network.sockets import bound
 from daemon.node.services.loopback import substituted, substitutes
 from daemon.rpc.transport.preauth_limit import files_for_others
-
-if TYPE_CHECKING:
-    from daemon.model.service import ServiceInstance
-    from daemon.node.dns.consul import ConsulNames
-    from daemon.node.dns.zone import Question
-    from daemon.node.network.kinds import AllNetworks
+lazy from daemon.node.dns.consul import ConsulNames
+lazy from daemon.node.dns.zone import BadQuery, Question
+lazy from daemon.node.network.kinds import AllNetworks
 
 log = logging.getLogger("encamp.dns")
 
@@ -224,8 +221,6 @@ class Responder:
             # the library needs a tenth of a second to load, and many nodes are never asked
             await asyncio.to_thread(importlib.import_module, "daemon.node.dns.zone")
             self._is_loaded = True
-        from daemon.node.dns.zone import BadQuery, Question
-
         try:
             question = Question(query, is_stream=is_stream, with_consul=self.consul is not None)
         except BadQuery as bad:

@@ -11,7 +11,6 @@ import socket
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import psutil
 
@@ -28,9 +27,7 @@ from plugins.helpers.pings import Pings
 from plugins.helpers.spawn import spawn_detached
 from plugins.helpers.watchdog import Watchdog
 from plugins.syscalls import P_PIDFD, pidfd_open, pidfd_send_signal
-
-if TYPE_CHECKING:
-    from daemon.node.runner.alloc_runner import AllocRunner
+lazy from daemon.node.runner.alloc_runner import AllocRunner
 
 log = logging.getLogger("encamp.dns")
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Coroutine, Iterable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 
@@ -27,9 +27,7 @@ from daemon.node.drivers.starts import Starts
 from daemon.node.machine import Machine
 from plugins.driver import Driver, DriverContext, DriverError, DriverEvent, Fingerprint
 from plugins.hosts.driver import HostedDriver
-
-if TYPE_CHECKING:
-    from plugins.supervisor.client import SupervisorClient
+lazy from plugins.supervisor.client import SupervisorClient
 
 log = logging.getLogger("encamp.node")
 

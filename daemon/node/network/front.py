@@ -1,7 +1,6 @@
 """What the rest of the node sees of the private network. Nothing more is loaded until that is turned on."""
 
 from collections.abc import Callable, Collection, Mapping
-from typing import TYPE_CHECKING
 
 from daemon.aio.threads import in_thread
 from daemon.api.base import IdQuery
@@ -19,11 +18,11 @@ from daemon.node.network.detours import Detours
 from daemon.node.network.networks import AllocNetwork
 from daemon.node.ports import ServerPort
 from daemon.rpc.dispatch import Call, handles
-
-if TYPE_CHECKING:
-    from daemon.node.network.private.local import Runner
-    from daemon.node.network.private.member import PrivateNetwork
-    from daemon.node.runner.taskconfig import Placed
+lazy from daemon.node.network.private.feed import Feed
+lazy from daemon.node.network.private.files import why_unable
+lazy from daemon.node.network.private.local import Runner
+lazy from daemon.node.network.private.member import PrivateNetwork, Surroundings
+lazy from daemon.node.runner.taskconfig import Placed
 
 
 class PrivateNetworkFront:
@@ -64,9 +63,6 @@ class PrivateNetworkFront:
 
     def _started(self, alloc_ids: Collection[str]) -> PrivateNetwork:
         if self._member is None:
-            from daemon.node.network.private.feed import Feed
-            from daemon.node.network.private.member import PrivateNetwork, Surroundings
-
             self._member = PrivateNetwork(
                 Surroundings(
                     config=self._config,
@@ -108,8 +104,6 @@ class PrivateNetworkFront:
 
     @handles(NODE_NETWORK_CHECK)
     async def check(self, request: NodeNetworkCheckRequest, call: Call) -> NodeNetworkResponse:
-        from daemon.node.network.private.files import why_unable
-
         problem = self._bridge_problem() or await in_thread(why_unable, self._config, request.settings)
         return NodeNetworkResponse(problem=problem)
 

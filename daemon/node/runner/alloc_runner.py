@@ -51,6 +51,7 @@ from daemon.node.runner.taskconfig import Placed
 from daemon.node.services.checks import Checks
 from plugins.driver import IMAGE_PORT, DriverError
 from plugins.loops import keep_running
+lazy from daemon.node.runner.rehearsed_action import run_action
 
 log = logging.getLogger("encamp.node")
 
@@ -569,8 +570,6 @@ class AllocRunner:
 
     def rehearse_action(self) -> ActionProgress:
         """Start the action of its rehearsal, unless that has happened, and say how far it is. Raises: Conflict."""
-        from daemon.node.runner.rehearsed_action import run_action
-
         copy_of = self.placed.job.rehearsal
         if copy_of is None or not copy_of.action:
             raise Conflict(f"allocation {self.alloc_id} belongs to no rehearsal with an action")

@@ -30,6 +30,7 @@ from daemon.node.serve.stats import host_usage, task_usage, with_devices
 from daemon.node.services.checks import Checks
 from daemon.rpc.dispatch import Call, handles
 from plugins.driver import ConfigError, DriverError
+lazy from daemon.node.serve.attach import attach
 
 #: how long the client of a run waits for the node to get its allocation.
 _ARRIVAL_S = 30.0
@@ -248,8 +249,6 @@ class NodeEndpoints:
     @handles(api.ALLOC_ATTACH)
     async def attach(self, request: api.AttachRequest, call: Call) -> None:
         """Allocations.Attach. The client may know of the allocation before this node does."""
-        from daemon.node.serve.attach import attach
-
         with suppress(TimeoutError):
             async with asyncio.timeout(_ARRIVAL_S):
                 while request.id not in self._runners:  # noqa: ASYNC110 - it takes milliseconds

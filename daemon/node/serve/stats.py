@@ -7,6 +7,7 @@ import time
 from pathlib import Path
 
 import msgspec
+lazy import psutil
 
 from daemon.api.allocs import TaskUsage
 from daemon.api.nodes import CoreUsage, HostStatsResponse
@@ -62,8 +63,6 @@ async def host_usage(data_dir: Path) -> HostStatsResponse:
 
 
 def _host_usage(data_dir: Path) -> HostStatsResponse:
-    import psutil
-
     memory = psutil.virtual_memory()
     disk = os.statvfs(data_dir)
     total = disk.f_blocks * disk.f_frsize

@@ -12,6 +12,11 @@ from daemon.model.seeds import ABSENT
 from daemon.node.volumes.manager import VolumeManager
 from daemon.rpc.dispatch import Call, handles
 from daemon.rpc.stream import Stream
+lazy from daemon.fetch.compression import Damaged
+lazy from daemon.fetch.tar_streams import gathered
+lazy from daemon.node.volumes import seeded
+lazy from daemon.node.volumes.archives import export, import_
+lazy from daemon.node.volumes.mirror import answer
 
 #: how long an import waits for the next part of its archive.
 _SILENCE_S = 600.0
@@ -26,8 +31,6 @@ class VolumeEndpoints:
     @handles(api.READ_FILES)
     async def read(self, request: api.NodeVolumeRequest, call: Call) -> api.FilePage:
         """ClientVolume.Read."""
-        from daemon.node.volumes.mirror import answer
-
         if request.query.lists_images:
             return api.FilePage(images=await self._manager().images(request.storage_id))
         path = await self._manager().path(request.storage_id)
@@ -39,7 +42,6 @@ class VolumeEndpoints:
     @handles(api.CHECK_SEED)
     async def check_seed(self, request: api.NodeVolumeRequest, call: Call) -> api.SeedResponse:
         """ClientVolume.CheckSeed: the files in which a job's seed conflicts with the volume's data."""
-        from daemon.node.volumes import seeded
 
         def compare(path: str) -> list[str]:
             # without a seed, the conflicts are the non-empty folders that new mounts would hide
@@ -62,9 +64,6 @@ class VolumeEndpoints:
     @handles(api.READ_ARCHIVE)
     async def export(self, request: api.NodeVolumeRequest, call: Call) -> None:
         """ClientVolume.Export: frames of raw bytes."""
-        from daemon.fetch.tar_streams import gathered
-        from daemon.node.volumes.archives import export
-
         async with self._manager().kept(request.storage_id) as path:
             with _explained("the volume cannot be exported"), closing(export(path, request.path)) as pieces:
                 frames = gathered(pieces)
@@ -74,8 +73,6 @@ class VolumeEndpoints:
     @handles(api.WRITE_ARCHIVE)
     async def import_(self, request: api.NodeVolumeRequest, call: Call) -> None:
         """ClientVolume.Import: unpack the stream's frames in a thread, and respond with the warnings."""
-        from daemon.node.volumes.archives import import_
-
         loop = asyncio.get_running_loop()
 
         def next_frame() -> bytes:
@@ -115,8 +112,6 @@ async def _frame(stream: Stream) -> bytes:
 
 @contextmanager
 def _explained(what: str) -> Iterator[None]:
-    from daemon.fetch.compression import Damaged
-
     try:
         yield
     except Damaged as error:

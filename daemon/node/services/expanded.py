@@ -14,6 +14,10 @@ from daemon.model.job import Task
 from daemon.model.service import Check, Service
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.runner.taskconfig import Placed
+lazy from daemon.jobspec.rules.connect import check_connect
+lazy from daemon.jobspec.rules.problem import Report
+lazy from daemon.jobspec.rules.restricted import check_service_name
+lazy from daemon.jobspec.rules.services import check_service
 
 _Expand = Callable[[str], str]
 _CHARS_MAX = 300
@@ -23,11 +27,6 @@ def fault_of(placed: Placed, task: Task | None, service: Service, names: Interpo
     """The first rule that the expanded service breaks; "": none. `task`: None for a service of the group."""
     if b"${" not in encode(service):
         return ""
-    from daemon.jobspec.rules.connect import check_connect
-    from daemon.jobspec.rules.problem import Report
-    from daemon.jobspec.rules.restricted import check_service_name
-    from daemon.jobspec.rules.services import check_service
-
     before, after = Report(), Report(is_expanded=True)
     for each, report in ((service, before), (_expanded(service, names.text), after)):
         check_service(placed.group, task, each, report)

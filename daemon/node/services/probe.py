@@ -21,6 +21,7 @@ from daemon.aio.http_client import read_response
 from daemon.node.services.probes import Probe, Result
 from plugins.syscalls import CLONE_NEWNET, setns
 from plugins.tls import client_context
+lazy from daemon.node.services.grpc_health import check_health
 
 #: bytes of an answer that are kept.
 OUTPUT_MAX = 3072
@@ -73,8 +74,6 @@ async def _tcp(probe: Probe) -> Result:
 
 
 async def _grpc(probe: Probe) -> Result:
-    from daemon.node.services.grpc_health import check_health  # loads grpclib
-
     return await check_health(probe, _tls(probe.verifies, "h2") if probe.protocol == "https" else None)
 
 

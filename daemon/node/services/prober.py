@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from daemon.node.services import connections
 from daemon.node.services.probes import Probe, Result
+lazy from daemon.node.services.probe import run
 
 #: called in the agent's loop with the id of a check and its result.
 OnResult = Callable[[str, Result], None]
@@ -112,8 +113,6 @@ class Prober:
             due_s = now_s() + (probe.start_interval_s if starting_s > 0 else probe.interval_s)
 
     async def _run(self, probe: Probe, run_script: RunScript) -> Result:
-        from daemon.node.services.probe import run  # a node without checks needs no HTTP client
-
         assert self._agent_loop is not None
         try:
             if probe.type == "script":

@@ -16,6 +16,7 @@ from daemon.model.variable import Variable, item_of_key
 from daemon.node.templates.secrets import Secrets, VaultView
 from daemon.node.templates.watcher import Key
 from daemon.template.sources import Interface, Machine, Service
+lazy from daemon.node.templates.keys import remembered
 
 _STATUSES = {Health.FAILING: "critical", Health.PENDING: "critical", Health.WARNING: "warning"}
 
@@ -169,8 +170,6 @@ class Data:
 
     def private_key(self, kind: str, name: str) -> str:
         """A key that stays the same for this template and name."""
-        from daemon.node.templates.keys import remembered  # few templates need it
-
         return remembered(self._keys, hashlib.sha256(self.seed + ascii(name).encode()).hexdigest(), kind)
 
     def interfaces(self) -> Sequence[Interface]:

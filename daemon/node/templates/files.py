@@ -17,6 +17,7 @@ from daemon.model.template import Template
 from daemon.model.text import NotText, read_text
 from daemon.node.disk.layout import AllocLayout
 from plugins.folder import Folder
+lazy from daemon.template.constants import bytes_of
 
 #: ids of a user and its group.
 Owner = tuple[int, int]
@@ -63,8 +64,6 @@ def write_file(
 
     Raises: InvalidInput, OSError.
     """
-    from daemon.template.constants import bytes_of
-
     parts = parts_of(layout, task, path)
     mine = (os.geteuid(), os.getegid())
     uid, gid = owner or mine
@@ -95,8 +94,6 @@ def exists(layout: AllocLayout, task: str, path: str) -> bool:
 
 def digest(text: str) -> str:
     """Identifies a text without revealing it."""
-    from daemon.template.constants import bytes_of
-
     return hashlib.sha256(bytes_of(text)).hexdigest()
 
 

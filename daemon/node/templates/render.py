@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
@@ -39,9 +39,8 @@ from daemon.template.faults import TemplateFault, Waits
 from daemon.template.render import Options, read, render
 from daemon.template.sources import Interface
 from plugins.driver import Capabilities
-
-if TYPE_CHECKING:
-    from daemon.node.vault.session import Session
+lazy from daemon.node.vault import session
+lazy from daemon.node.vault.session import Session
 
 
 def interfaces(host_ip: str) -> list[Interface]:
@@ -130,8 +129,6 @@ class Renderer:
         self._asked: dict[str, frozenset[Key]] = {}
         self._vault: Session | None = None
         if context.task.vault is not None:
-            from daemon.node.vault import session
-
             self._vault = context.shared(session.Session)
             self._vault.on_change = self.changed.notify
 

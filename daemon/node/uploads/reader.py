@@ -28,6 +28,7 @@ from daemon.model.errors import (
 from daemon.model.upload import Blob, Upload, short_id
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
+lazy from daemon.rpc.pieces import READ_BYTES, unpack
 
 #: how long one piece is asked for, and one call for it.
 PATIENCE_S = 120.0
@@ -67,8 +68,6 @@ class UploadReader:
 
         A caller that may stop early uses `contextlib.aclosing`. Raises: UploadUnreadable.
         """
-        from daemon.rpc.pieces import READ_BYTES
-
         hasher = hashlib.sha256()
         offsets = range(0, blob.size, READ_BYTES)
         fields = asdict(self._request(alloc, upload_id))
@@ -111,8 +110,6 @@ class UploadReader:
         )
 
     async def _content(self, request: api.NodeBlobRequest, count: int) -> bytes:
-        from daemon.rpc.pieces import unpack
-
         answer = await self._ask(api.NODE_READ_BLOB, request)
         try:
             return await asyncio.to_thread(unpack, answer.data, count)

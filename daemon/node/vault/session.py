@@ -9,7 +9,6 @@ import logging
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from math import inf
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -22,9 +21,9 @@ from daemon.node.runner.hooks.base import TaskContext
 from daemon.node.templates.files import read_file
 from daemon.node.vault import answers
 from daemon.node.vault.core import Action, Answer, Call, Core, Entry, Failure, Fetched, Record, Step
-
-if TYPE_CHECKING:
-    from daemon.node.vault.remote import Remote
+lazy from daemon.node.vault import remote
+lazy from daemon.node.vault.certificates import found_in, issue
+lazy from daemon.node.vault.remote import Remote
 
 log = logging.getLogger("encamp.vault")
 
@@ -42,8 +41,6 @@ class Session:
         #: None: the cluster has no Vault.
         self.remote: Remote | None = None
         if context.deps.vaults.settings or placement(vault) in context.placed().group.constraints:
-            from daemon.node.vault import remote
-
             self.remote = remote.Remote(context, vault)
         self.core = Core(self._load(), may_expire=vault.allow_token_expiration)
         #: notified after each step.
@@ -185,14 +182,10 @@ class Session:
                 return found
         if self.remote is not None:
             return answers.fetched(await self.remote.fetch(token, call), wall_s)
-        from daemon.node.vault.certificates import issue
-
         return answers.fetched(await issue(self._context, call), wall_s)
 
     def _rendered_certificate(self, files: list[str], call: Call, wall_s: float) -> Fetched | None:
         """The certificate that the templates have written before a reboot, or to a disk that has moved. Blocking."""
-        from daemon.node.vault.certificates import found_in
-
         try:
             texts = [read_file(self._context.layout, self._context.name, each) for each in files]
         except OSError, EncampError:

@@ -10,7 +10,6 @@ import re
 import sqlite3
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING
 
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
@@ -18,9 +17,9 @@ from daemon.model.errors import Unavailable
 from daemon.model.node import PLUGIN_PROBLEM
 from daemon.model.vault import VaultSettings, version_attribute
 from daemon.node.store import NodeStore
-
-if TYPE_CHECKING:
-    from daemon.node.vault.client import Client
+lazy from daemon.node.vault.answers import parse
+lazy from daemon.node.vault.client import Client
+lazy from daemon.node.vault.core import Failure
 
 log = logging.getLogger("encamp.vault")
 
@@ -50,8 +49,6 @@ class Vaults:
 
     def client(self, cluster: str) -> Client:
         """The client of a cluster. If the node has no such block, its requests fail and say so."""
-        from daemon.node.vault.client import Client
-
         if cluster not in self.settings:
             return Client(VaultSettings())
         return self._clients.setdefault(cluster, Client(self.settings[cluster]))
@@ -79,9 +76,6 @@ class Vaults:
             self._doubts.notify()
 
     async def _watch(self, cluster: str) -> None:
-        from daemon.node.vault.answers import parse
-        from daemon.node.vault.core import Failure
-
         was_away = False
         while True:
             seen, is_away = self._doubts.value, True

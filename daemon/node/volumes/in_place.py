@@ -8,6 +8,7 @@ from daemon.aio.threads import in_thread
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.volume import FOLDER_SUFFIX, DynamicVolume
 from daemon.node.volumes.plugins import VolumePlugins
+lazy from daemon.node.volumes import swap
 
 log = logging.getLogger("encamp.volumes")
 
@@ -22,8 +23,6 @@ class InPlace:
         self, volume: DynamicVolume, copy: str, written: Collection[str], *, is_trial: bool
     ) -> tuple[str, ...]:
         """Swap the files, or only check that this is possible. Returns warnings. Raises: Conflict, OSError."""
-        from daemon.node.volumes import swap
-
         assert volume.operation is not None
         file = self._plugins.journal_of(volume)
         journal = await in_thread(swap.read, file)
@@ -47,8 +46,6 @@ class InPlace:
         file = self._plugins.journal_of(volume)
         if not await in_thread(os.path.exists, file):
             return ""
-        from daemon.node.volumes import swap
-
         try:
             journal = await in_thread(swap.read, file)
             if journal is None or journal.operation_id == ongoing_id:
@@ -68,8 +65,6 @@ class InPlace:
         files = await in_thread(self._plugins.journals)
         if not files:
             return False
-        from daemon.node.volumes import swap
-
         try:
             return await in_thread(swap.is_needed, copy, files)
         except InvalidInput:

@@ -69,6 +69,7 @@ from daemon.node.volumes.plugins import VolumePlugins, VolumeProblem
 from daemon.node.volumes.site import Site
 from daemon.rpc.timeouts import NODE_REPORT_CALL_S
 from plugins.driver import DriverError
+lazy from daemon.node.volumes.directories import has_only_folders
 
 if TYPE_CHECKING:
     from daemon.node.volumes.steps import Steps
@@ -435,8 +436,6 @@ class VolumeManager:
 
     async def is_vacant(self, storage_id: str) -> bool:
         """Whether a volume for anonymous volumes has no data, and gets none. Raises: Unavailable, Conflict."""
-        from daemon.node.volumes.directories import has_only_folders
-
         record = self.record(storage_id)
         if not record.name.endswith(ANONYMOUS_SUFFIX) or record.is_unfilled or record.step:
             return False

@@ -36,6 +36,11 @@ from daemon.node.disk.probe import DiskProbe
 from plugins import mounts
 from plugins.folder import Folder
 from plugins.python_command import find_program
+lazy from daemon.node.volumes import files
+lazy from daemon.node.volumes.directories import look_at
+lazy from daemon.node.volumes.files import RESTORING
+lazy from plugins import configblock
+lazy from plugins.docker_driver.settings import DockerSettings
 
 log = logging.getLogger("encamp.volumes")
 
@@ -91,8 +96,6 @@ class VolumePlugins:
 
     async def create(self, volume: DynamicVolume) -> tuple[str, int]:
         """Make what is missing of a volume. Returns its path and capacity. Raises: VolumeProblem, OSError."""
-        from daemon.node.volumes import files
-
         await in_thread(self._check_superseded, volume)
         path, capacity = await self._create(volume)
         await in_thread(files.settle_import, path)
@@ -123,8 +126,6 @@ class VolumePlugins:
 
     async def look_at(self, volume: DynamicVolume, path: str) -> Directory:
         """The identity of the volume's directory, and whether it is empty. Raises: OSError."""
-        from daemon.node.volumes.directories import look_at
-
         if volume.adoption is Adoption.ACCEPTED:
             self._probe.forget(path)
         return await asyncio.to_thread(look_at, path)
@@ -191,9 +192,6 @@ class VolumePlugins:
         path = volume.host_path
         roots = list(self._roots)
         if (volume.copy_of or volume.name).endswith(FOLDER_SUFFIX):
-            from plugins import configblock
-            from plugins.docker_driver.settings import DockerSettings
-
             roots += configblock.decode(DockerSettings, self._docker).volumes.allowed_paths
         if not any(Path(path).is_relative_to(os.path.realpath(root)) for root in roots):
             known = ", ".join(self._roots) or "none"
@@ -296,8 +294,6 @@ class VolumePlugins:
 
 def _remove_unfinished_restore(path: str) -> None:
     """The rest of a registered directory is the user's."""
-    from daemon.node.volumes.files import RESTORING
-
     if os.path.lexists(f"{path}/{RESTORING}"):
         with Folder.at(path) as root:
             root.remove(RESTORING)

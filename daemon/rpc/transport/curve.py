@@ -30,6 +30,7 @@ from zmq.utils import z85
 from daemon.model.errors import InvalidInput
 from daemon.rpc.keys import read_keys
 from daemon.rpc.transport.pump import read_parts
+lazy from daemon.rpc.transport.pump import Pump
 
 log = logging.getLogger("encamp.security")
 
@@ -94,8 +95,6 @@ class Authenticator:
         credentials: Credentials,
         admit: Callable[[str], bool] | None = None,
     ) -> None:
-        from daemon.rpc.transport.pump import Pump  # imported here: the command line connects without asyncio
-
         self._credentials = credentials
         self._admit = admit or (lambda key: key in credentials.servers)
         self._serials = itertools.count(1)

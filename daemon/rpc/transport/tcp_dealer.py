@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 import zmq
 
@@ -11,9 +10,7 @@ from daemon.rpc.address import Address
 from daemon.rpc.frames import MESSAGE_BYTES_MAX
 from daemon.rpc.transport.endpoint import endpoint
 from daemon.rpc.transport.handshake import EVENTS, failure, is_unconfirmed, read_event
-
-if TYPE_CHECKING:
-    from daemon.rpc.transport.curve import Credentials
+lazy from daemon.rpc.transport.curve import Credentials, connect
 
 #: before each round of handshakes. A server that is dying still accepts connections for a moment.
 _HANDSHAKE_PAUSES_S = (0.0, 0.05, 0.25)
@@ -44,8 +41,6 @@ class TcpDealer:
                 socket.setsockopt(zmq.MAXMSGSIZE, MESSAGE_BYTES_MAX)
                 socket.setsockopt(zmq.SNDTIMEO, 10_000)
                 if credentials is not None:
-                    from daemon.rpc.transport.curve import connect
-
                     connect(socket, credentials, attempt)
                 error = _failure(socket, address, timeout_s, has_keys=credentials is not None)
                 if error is None:

@@ -6,7 +6,6 @@ state, which is the same on every server. An unknown key gets the role of a stra
 
 import hmac
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from daemon.api.access import Principal, Role
 from daemon.model.errors import Unavailable
@@ -14,9 +13,7 @@ from daemon.model.key import EnrolledKey, KeyRole
 from daemon.rpc.keys import join_proof
 from daemon.state.changes import Changes
 from daemon.state.state import State
-
-if TYPE_CHECKING:
-    from daemon.rpc.cluster_key import ClusterSecrets
+lazy from daemon.rpc.cluster_key import ClusterSecrets, pool_joins
 
 #: limit of proofs checked in one request; a node has one for each join key in its key file.
 _PROOFS_MAX = 8
@@ -62,8 +59,6 @@ class Keyring:
 
         "": only the general join key was proved; None: no join key was. Among several pools, the first proof counts.
         """
-        from daemon.rpc.cluster_key import pool_joins
-
         if self._secrets is None:
             return None
         proofs = proofs[:_PROOFS_MAX]

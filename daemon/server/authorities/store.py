@@ -10,7 +10,6 @@ Blocking queries follow an authority with the topic `("authorities", name)`.
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -20,9 +19,8 @@ from daemon.model.errors import Conflict, NotFound
 from daemon.server.context import ServerContext
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.commands.keys import AuthorityPut
-
-if TYPE_CHECKING:
-    from daemon.server.authorities.signing import Names, Signed, Signer
+lazy from daemon.server.authorities import signing
+lazy from daemon.server.authorities.signing import Names, Signed, Signer
 
 ROOT_TTL_NS = 10 * 365 * 24 * 3600 * NS_PER_S
 _TABLE = "authorities"
@@ -52,8 +50,6 @@ class Authorities:
 
     def sign(self, name: str, public_key: str, names: Names, ttl_ns: int) -> Signed:
         """A certificate from the signing root. The caller has checked the names. Raises: NotFound, InvalidInput."""
-        from daemon.server.authorities import signing
-
         signer = self._signer(self._existing(name))
         serial, now_ns = self._context.ids.secret(signing.SERIAL_BYTES), self._context.clock.wall_ns()
         return signing.sign(signer, public_key, names, serial=serial, now_ns=now_ns, ttl_ns=ttl_ns)
@@ -65,8 +61,6 @@ class Authorities:
 
     async def rotate(self, name: str, *, overlap_ns: int) -> Root:
         """Sign with a new root. The earlier ones stay trusted for `overlap_ns` at most. Raises: NotFound, Conflict."""
-        from daemon.server.authorities import signing
-
         before, now_ns = self._existing(name), self._context.clock.wall_ns()
         kept = [
             replace(each, retires_ns=each.retires_ns or now_ns + overlap_ns)
@@ -94,8 +88,6 @@ class Authorities:
             await self._put(name, (root,), key, 0)
 
     def _new_root(self, name: str, uris: Sequence[str]) -> tuple[Root, str]:
-        from daemon.server.authorities import signing
-
         ids, now_ns = self._context.ids, self._context.clock.wall_ns()
         root_id = ids.new()
         # verifiers look a root up by its subject, so each has its own
@@ -118,8 +110,6 @@ class Authorities:
         await self._context.propose(AuthorityPut(time_ns=self._context.clock.now_ns(), authority=authority))
 
     def _signer(self, authority: Authority) -> Signer:
-        from daemon.server.authorities.signing import Signer
-
         key = self._encrypter.open_secret(_TABLE, authority.name, authority.secret)
         return Signer(authority.signing_root.certificate, key)
 

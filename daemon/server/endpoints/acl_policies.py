@@ -18,6 +18,7 @@ from daemon.server.auth.authorize import deciding_capability
 from daemon.server.endpoints.resource import ResourceEndpoints
 from daemon.server.queries import blocking, namespace_of
 from daemon.state.commands import PolicyPut, RolePut
+lazy from daemon.jobspec.policy_file import read_policy
 
 
 class PolicyEndpoints(ResourceEndpoints):
@@ -47,8 +48,6 @@ class PolicyEndpoints(ResourceEndpoints):
 
     async def put(self, request: api.PolicyPutRequest, call: Call) -> api.Empty:
         """Create or replace a policy. Raises: InvalidInput, with the lines of its mistakes."""
-        from daemon.jobspec.policy_file import read_policy
-
         self._context.need_acls()
         policy = request.policy
         attached = request.policy.job_acl

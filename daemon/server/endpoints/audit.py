@@ -14,6 +14,7 @@ from daemon.model.server import ServerRecord
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.cluster.peers import Peers
 from daemon.server.context import ServerContext
+lazy from daemon.server.audit.files import read
 
 #: how long another server may take.
 READ_S = 3.0
@@ -61,8 +62,6 @@ class AuditEndpoints:
             return api.AuditLines(
                 problem="its audit log is off; set `audit { enabled = true }`, and restart it"
             )
-        from daemon.server.audit.files import read
-
         try:
             return await in_thread(
                 read, Path(self._settings.path), request.count, request.after.get(self._me().id)

@@ -26,6 +26,8 @@ from daemon.server.context import ServerContext
 from daemon.server.endpoints.resource import ResourceEndpoints
 from daemon.state.commands import BindingRulePut
 from plugins.durations import format_duration
+lazy from daemon.server.login.bindings import check_format, check_rule
+lazy from daemon.server.login.verify import check_config
 
 
 class AuthMethodEndpoints(ResourceEndpoints):
@@ -94,8 +96,6 @@ class BindingRuleEndpoints(ResourceEndpoints):
 
     async def put(self, request: api.BindingRulePutRequest, call: Call) -> Any:
         """Create or replace a binding rule. The role or policy that it names need not exist yet."""
-        from daemon.server.login.bindings import check_rule
-
         rule = request.binding_rule
         now_ns = self._context.clock.wall_ns()
         await in_thread(check_rule, rule, self._methods.find(rule.auth_method))
@@ -114,9 +114,6 @@ class BindingRuleEndpoints(ResourceEndpoints):
 
 
 def _check_method(method: AuthMethod, acl: AclSettings) -> None:
-    from daemon.server.login.bindings import check_format
-    from daemon.server.login.verify import check_config
-
     check_name("auth method", method.name)
     low = round(acl.token_min_expiration_ttl_s * NS_PER_S)
     high = round(acl.token_max_expiration_ttl_s * NS_PER_S)

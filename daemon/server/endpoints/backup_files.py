@@ -3,7 +3,6 @@
 import asyncio
 import os
 import posixpath
-from typing import TYPE_CHECKING
 
 from daemon.aio.futures import all_or_cancel
 from daemon.aio.threads import in_thread
@@ -17,9 +16,7 @@ from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
 from daemon.server.controllers.volumes.placement import find_volume
 from daemon.server.controllers.volumes.repositories import Repositories, choose_snapshot, repositories_of
-
-if TYPE_CHECKING:
-    from daemon.restic.client import Restic
+lazy from daemon.restic.client import Restic
 
 _AT_ONCE = 2
 #: without a named snapshot, so many of the newest ones are searched.
@@ -38,8 +35,6 @@ class BackupFileEndpoints:
     @handles(api.VOLUME_FETCH_FILE)
     async def fetch(self, request: api.FetchFileRequest, call: Call) -> None:
         """Send a `BackedUpFile`, and then the file's contents or the folder's tar archive. Raises: EncampError."""
-        from daemon.restic.client import Restic
-
         state = self._context.state
         volume = find_volume(state, request.namespace, request.id)
         subpath = _subpath(volume, request.path)

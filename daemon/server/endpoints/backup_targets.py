@@ -15,6 +15,7 @@ from daemon.server.context import ServerContext
 from daemon.server.controllers.volumes.repositories import Repositories, find_target
 from daemon.server.endpoints.resource import PlainEndpoints
 from daemon.state.commands import BackupRepositoryUpdate, BackupTargetTakeOver
+lazy from daemon.restic.client import Restic
 
 #: the folder and the password of a repository that stays empty. It has no dot, unlike all others.
 _TEST = "encamp-test"
@@ -60,8 +61,6 @@ class BackupTargetEndpoints(PlainEndpoints):
     @handles(api.TARGET_TEST)
     async def test(self, request: api.NameWrite, call: Call) -> Empty:
         """Write to the storage from this server. Raises: InvalidInput, Conflict."""
-        from daemon.restic.client import Restic
-
         state = self._context.state
         state.volumes.writer.require_real("writes to no backup target")
         target = find_target(state, request.name)

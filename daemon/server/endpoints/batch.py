@@ -28,6 +28,9 @@ from daemon.server.uploads.on_demand import Blobs
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobRetry, ResultPut, UploadsCollect
 from daemon.state.levels import check_level
+lazy from daemon.server.batch import retries
+lazy from daemon.server.batch.job_file import job_file, job_id_for
+lazy from daemon.server.batch.status import batch_status
 
 #: one command retries no more launches, so that it ends within its deadline.
 RETRIED_MAX = 500
@@ -44,8 +47,6 @@ class BatchEndpoints(AdmittingEndpoints):
 
     @handles(api.BATCH_JOB)
     async def job_file(self, request: api.BatchJobRequest, call: Call) -> api.BatchJobResponse:
-        from daemon.server.batch.job_file import job_file, job_id_for
-
         state = self._context.state
         check_level(state, UploadsCollect(time_ns=0), "batch work from a folder")
         name = namespace_of(request.namespace)
@@ -66,8 +67,6 @@ class BatchEndpoints(AdmittingEndpoints):
 
     @handles(api.BATCH_STATUS)
     async def status(self, request: api.BatchStatusRequest, call: Call) -> api.BatchStatus:
-        from daemon.server.batch.status import batch_status
-
         job: Job = call.target
         if job.type is not JobType.BATCH or is_parent(job):
             kind = "only launches other jobs" if is_parent(job) else f"is a {job.type} job"
@@ -81,8 +80,6 @@ class BatchEndpoints(AdmittingEndpoints):
     @handles(api.JOB_RETRY)
     async def retry(self, request: api.JobRetryRequest, call: Call) -> api.JobRetryResponse:
         """Each job gets a new version. All of them are admitted before the first is stored."""
-        from daemon.server.batch import retries
-
         context = self._context
         context.admit("the retry")
         context.check_open("the retry")

@@ -19,6 +19,7 @@ from daemon.server.authorities.store import Authorities
 from daemon.server.context import ServerContext
 from daemon.server.queries import blocking, check_namespace, list_in_namespaces, listed, namespace_of
 from daemon.state.commands.intentions import IntentionDelete, IntentionUpsert
+lazy from daemon.server.authorities.signing import Names
 
 #: nodes renew after half of it, so the mesh survives 36 hours without servers.
 CERTIFICATE_TTL_NS = 72 * 3600 * NS_PER_S
@@ -135,8 +136,6 @@ class ConnectEndpoints:
     @handles(api.NODE_MESH_SIGN)
     async def sign(self, request: api.MeshSignRequest, call: Call) -> api.MeshSignResponse:
         """The certificate of a service that the node runs. Raises: PermissionDenied, InvalidInput."""
-        from daemon.server.authorities.signing import Names
-
         state = self._context.state
         alloc = own_alloc(state, request.node_id, request.secret_id, request.alloc_id)
         group = self._group(alloc)

@@ -21,6 +21,8 @@ from daemon.server.leader import Leader
 from daemon.state.apply.jobs import resubmitted
 from daemon.state.job_versions import as_launched, same_spec
 from daemon.state.kept_work import kept, moved
+lazy from daemon.server.endpoints.outlook import at_once, outlook
+lazy from daemon.server.why.job import explained
 
 
 class DryRunner:
@@ -32,8 +34,6 @@ class DryRunner:
 
     async def outlook(self, job: Job, new_volumes: tuple[DynamicVolume, ...]) -> tuple[GroupOutlook, ...]:
         """Where the job's groups would be after its whole deployment."""
-        from daemon.server.endpoints.outlook import at_once, outlook
-
         attempt, _ = await self.run(at_once(job), new_volumes)
         fleet = self._leader().evaluation.tracker.fleet
         return outlook(self._context.state, fleet, job, attempt.plan, new_volumes)
@@ -45,8 +45,6 @@ class DryRunner:
 
         For a periodic or parameterized job, it is the attempt of one launch. `new_volumes` count as existing.
         """
-        from daemon.server.why.job import explained
-
         state = self._context.state
         if is_parent(job):
             launch = fresh(job, f"{job.id}/launch-{self._context.ids.new()[:8]}", job.submit_time_ns)

@@ -10,6 +10,7 @@ from daemon.model.evaluation import Evaluation
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page_by_age
+lazy from daemon.server.why.job import explanations
 
 
 class EvalEndpoints(Endpoints):
@@ -59,8 +60,6 @@ class EvalEndpoints(Endpoints):
     @handles(api.EVAL_GET)
     async def get(self, request: api.IdQuery, call: Call) -> api.EvalResponse:
         """One evaluation, those related to it, and why its groups were not placed."""
-        from daemon.server.why.job import explanations
-
         state = self._context.state
         id_ = call.target.id
 

@@ -14,6 +14,7 @@ from daemon.rpc.dispatch import Call, handles
 from daemon.server.authorities.store import Authorities
 from daemon.server.context import ServerContext
 from daemon.server.queries import blocking
+lazy from daemon.server.authorities.signing import Names
 
 
 class HttpsEndpoints:
@@ -26,8 +27,6 @@ class HttpsEndpoints:
     @handles(api.HTTPS_SIGN)
     async def sign(self, request: api.HttpsSignRequest, call: Call) -> api.HttpsSignResponse:
         """Certify the key of an agent."""
-        from daemon.server.authorities.signing import Names
-
         names = Names(api.NODE_NAME, [api.NODE_NAME])
         if call.caller.role in (Role.LOCAL, Role.SERVER):
             hosts = [each for each in request.names if not parse_ip(each)]

@@ -16,6 +16,8 @@ from daemon.model.wording import some_names
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
 from daemon.server.endpoints.job_admission import JobAdmission
+lazy from daemon.jobspec.diff import diff_jobs
+lazy from daemon.jobspec.parse import parse_job
 
 _NOT_EVALUATED = (
     "The job differs from its source, which needs files or values that only its submitter has. "
@@ -33,8 +35,6 @@ class JobSourceEndpoints:
     @handles(api.JOB_COMPARE_SOURCE)
     async def compare(self, request: api.IdQuery, call: Call) -> api.SourceComparison:
         """What running the newest kept text unchanged would do to the job."""
-        from daemon.jobspec.diff import diff_jobs
-
         job: Job = call.target
         source = self._newest_source(job)
         async with self._comparing:
@@ -59,8 +59,6 @@ class JobSourceEndpoints:
 
 
 def _evaluated(source: JobSource) -> Job | None:
-    from daemon.jobspec.parse import parse_job
-
     return parse_job(
         source.source,
         variables=source.variables,

@@ -46,6 +46,11 @@ from daemon.state.commands import (
     WaitingEnvPut,
 )
 from daemon.state.job_versions import same_spec
+lazy from daemon.jobspec.diff import annotate, diff_jobs
+lazy from daemon.server.endpoints.outlook import colocated_on, planned_volumes
+lazy from daemon.server.why.job import why, with_namespace_in_commands
+lazy from daemon.server.why.overtaking import with_overtakers
+lazy from daemon.server.why.traffic import with_proxies, with_routes
 
 SOURCE_BYTES_MAX = 1_000_000
 
@@ -158,9 +163,6 @@ class JobEndpoints:
     @handles(api.JOB_PLAN)
     async def plan(self, request: api.JobPlanRequest, call: Call) -> api.JobPlanResponse:
         """What Register would do: the diff, and the scheduler's plan, nothing written."""
-        from daemon.jobspec.diff import annotate, diff_jobs
-        from daemon.server.endpoints.outlook import colocated_on, planned_volumes
-
         purpose = Purpose.DIFF if request.only_diff else Purpose.PLAN
         admitted = self._admission.admit(purpose, request, call)
         job = admitted.job
@@ -304,8 +306,6 @@ class JobEndpoints:
     @handles(api.JOB_VERSIONS)
     async def versions(self, request: api.IdQuery, call: Call) -> api.JobVersionsResponse:
         """All versions kept, newest first, with what each changed."""
-        from daemon.jobspec.diff import diff_jobs
-
         job: Job = call.target
         versions = tuple(self._context.state.job_versions(job.namespace, job.id))
         diffs = tuple(diff_jobs(older, newer) for newer, older in pairwise(versions))
@@ -326,10 +326,6 @@ class JobEndpoints:
     @handles(api.JOB_WHY)
     async def why(self, request: api.IdQuery, call: Call) -> api.JobWhyResponse:
         """Say in plain words why the job does not run as it should."""
-        from daemon.server.why.job import why, with_namespace_in_commands
-        from daemon.server.why.overtaking import with_overtakers
-        from daemon.server.why.traffic import with_proxies, with_routes
-
         quotes = call.rights.has("read-logs", call.target.namespace)
         current = None
         with suppress(NotLeader):

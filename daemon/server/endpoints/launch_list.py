@@ -15,6 +15,7 @@ from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import PAGE_MAX, blocking_in_turns, find_job
 from daemon.state.state import State
+lazy from daemon.server.why.job import cause_of_failure
 
 
 class LaunchListEndpoints(Endpoints):
@@ -105,8 +106,6 @@ def _dispatch_meta(launch: Job, parent: Job, keys: Set[str]) -> dict[str, str]:
 
 
 def _stub(state: State, launch: Job, outcome: str, meta: dict[str, str]) -> api.LaunchStub:
-    from daemon.server.why.job import cause_of_failure
-
     has_ended = launch.status is JobStatus.DEAD
     return api.LaunchStub(
         id=launch.id,

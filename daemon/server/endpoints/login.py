@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -17,10 +17,9 @@ from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.methods import MethodStore
 from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext
-
-if TYPE_CHECKING:
-    from daemon.server.login.oidc import Oidc
-    from daemon.server.login.providers import Providers
+lazy from daemon.server.login.bindings import identity_of, token_for
+lazy from daemon.server.login.oidc import Oidc
+lazy from daemon.server.login.providers import Providers
 
 log = logging.getLogger("encamp.login")
 
@@ -83,16 +82,11 @@ class LoginEndpoints:
     async def _load(self) -> tuple[Providers, Oidc]:
         # importing the libraries would block the event loop
         await in_thread(import_module, "daemon.server.login.oidc")
-        from daemon.server.login.oidc import Oidc
-        from daemon.server.login.providers import Providers
-
         providers = Providers(self._context.clock)
         self._parts = self._parts or (providers, Oidc(self._context, self._tokens.encrypter, providers))
         return self._parts
 
     async def _token(self, method: SealedAuthMethod, claims: dict[str, Any]) -> api.TokenResponse:
-        from daemon.server.login.bindings import identity_of, token_for
-
         acl = self._context.state.acl
         if self._methods.find(method.name).modify_index != method.modify_index:
             raise Unavailable(f"the auth method {method.name!r} has changed during the login; try again")

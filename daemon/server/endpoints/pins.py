@@ -1,7 +1,6 @@
 """Image.* and Node.KeptImages: the servers choose a node, and that node's engine says what a name stands for."""
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -22,9 +21,7 @@ from daemon.server.routing.to_node import NodeRouter
 from daemon.server.variables.registry_logins import RegistryLogins
 from daemon.state.job_versions import versions_to_return_to
 from plugins.images import KeptImage
-
-if TYPE_CHECKING:
-    from daemon.server.pins.hosts import Hosts
+lazy from daemon.server.pins.hosts import Hosts
 
 
 class PinEndpoints:
@@ -43,8 +40,6 @@ class PinEndpoints:
         self._to_node = to_node
 
     def _hosts(self, job: Job) -> Hosts:
-        from daemon.server.pins.hosts import Hosts
-
         return Hosts(self._context.state, self._leader().evaluation.tracker.fleet, job)
 
     def _admitted(self, job: Job, namespace: str) -> Job:

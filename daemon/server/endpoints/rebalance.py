@@ -11,6 +11,7 @@ from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import blocking, listed
 from daemon.state.commands import RebalanceAutoSet, RebalanceCancel, RebalanceStart
+lazy from daemon.server.controllers.rebalance.rules import pause, setting
 
 #: the longest time that one request looks for unmet spreads.
 _SURVEY_S = 2.0
@@ -64,8 +65,6 @@ class RebalanceEndpoints(Endpoints):
     @handles(api.REBALANCE_GET)
     async def get(self, request: api.Query, call: Call) -> api.RebalanceResponse:
         """The progress, and the automatic setting."""
-        from daemon.server.controllers.rebalance.rules import pause, setting
-
         state = self._context.state
 
         def read() -> api.RebalanceResponse:

@@ -18,6 +18,7 @@ from daemon.server.leader import Leader
 from daemon.server.nodes import evals
 from daemon.server.uploads.on_demand import Blobs
 from daemon.state.commands import NodePurge, VolumesForget
+lazy from daemon.server.cluster import removal
 
 log = logging.getLogger("encamp.server")
 
@@ -40,9 +41,6 @@ class RemovalEndpoints:
         self._blobs = blobs
 
     def _plan(self, text: str) -> api.RemovalPlan:
-        # it needs the scheduler, which an idle server does not load
-        from daemon.server.cluster import removal
-
         state = self._context.state
         servers = self._servers.seen()
         if state.feature_level < NodePurge.newer["removed"]:
@@ -95,8 +93,6 @@ class RemovalEndpoints:
 
     async def _lock_out(self, plan: api.RemovalPlan) -> None:
         """Forget its node, and record the removal. A machine without a node is recorded by the id of its server."""
-        from daemon.server.cluster import removal
-
         context = self._context
         id_ = plan.node_id or plan.server_id
         if not id_:

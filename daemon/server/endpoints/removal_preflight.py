@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from daemon.api import catalog as api
 from daemon.model.errors import EncampError
@@ -12,9 +11,7 @@ from daemon.server.controllers.volumes.replacements import tasks_to_check
 from daemon.server.leader import Leader
 from daemon.server.routing.to_node import NodeRouter
 from daemon.server.variables.registry_logins import RegistryLogins
-
-if TYPE_CHECKING:
-    from daemon.server.cluster.other_places import LastInstances
+lazy from daemon.server.cluster.other_places import LastInstances, last_instances
 
 #: a missing image is refused at once. A pull that takes longer is left to the start.
 _LIMIT_S = 20.0
@@ -53,8 +50,6 @@ class RemovalPreflightEndpoints:
     async def _check(
         self, node_id: str, call: Call, is_checked: Callable[[LastInstances], bool]
     ) -> api.PreflightResponse:
-        from daemon.server.cluster.other_places import last_instances
-
         fleet = self._leader().volumes.planner().fleet
         gate = asyncio.Semaphore(_AT_ONCE)
         deadline_s = asyncio.get_running_loop().time() + _LIMIT_S

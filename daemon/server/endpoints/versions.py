@@ -25,6 +25,7 @@ from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobRegister, JobStable, JobTag
 from daemon.state.job_versions import same_release, same_spec, with_current_counts
 from daemon.state.state import State
+lazy from daemon.jobspec.diff import diff_jobs
 
 TAG_CHARS_MAX = 128
 
@@ -96,8 +97,6 @@ def revert_entry(
 
 
 async def _plan(current: Job, version: Job, restored: Job, kept_values: list[str]) -> api.RollbackPlan:
-    from daemon.jobspec.diff import diff_jobs
-
     return api.RollbackPlan(
         job=restored,
         submit_time_ns=version.submit_time_ns,

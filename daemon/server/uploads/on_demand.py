@@ -2,7 +2,6 @@
 
 import tempfile
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from daemon.aio.scope import Scope
 from daemon.consensus.log import Log
@@ -12,9 +11,7 @@ from daemon.server.cluster.peers import Peers
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
 from daemon.state.changes import Changes
-
-if TYPE_CHECKING:
-    from daemon.server.uploads.service import BlobService
+lazy from daemon.server.uploads.service import BlobService
 
 _DIRECTORY = "uploads"
 
@@ -45,8 +42,6 @@ class Blobs:
         if self._is_closed:
             raise Unavailable("this server is stopping", retry_after_s=1)
         if self.running is None:
-            from daemon.server.uploads.service import BlobService
-
             self.running = BlobService(
                 self._context,
                 self._log,

@@ -12,6 +12,8 @@ from daemon.model.variable import JOBS, former_path_of_secret, item_of_key, path
 from daemon.model.vault import grants_for, may_read, placement
 from daemon.server.submission import Submission
 from daemon.state.state import State
+lazy from daemon.template.nodes import calls
+lazy from daemon.template.render import Options, read
 
 #: functions that read one variable -> whether a task waits for it.
 _READERS = {
@@ -112,10 +114,6 @@ def _paths(job: Job, group: TaskGroup, task: Task, state: State) -> Iterator[tup
 @lru_cache(maxsize=8)
 def _paths_in(text: str, left: str, right: str) -> tuple[tuple[str, str, str], ...]:
     """The paths that a validated template names. Cached, as the groups of a job often share a template."""
-    # most jobs have no template, and this is much code to load
-    from daemon.template.nodes import calls
-    from daemon.template.render import Options, read
-
     found = []
     for _, function, arguments in calls(read(text, Options(left=left, right=right))):
         name, _, place = (arguments[0] or "" if arguments else "").partition("@")

@@ -6,6 +6,14 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from cryptography.hazmat.primitives.hashes import SHA256
+lazy import jwt
+lazy from cryptography.hazmat.primitives.asymmetric import padding, rsa
+lazy from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    load_der_private_key,
+)
 
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
@@ -17,18 +25,12 @@ _BITS, _EXPONENT = 2048, 65537
 
 def new_signing_key() -> tuple[bytes, str]:
     """A new key, and its public half for `jwks`. Takes a tenth of a second or more."""
-    from cryptography.hazmat.primitives.asymmetric import rsa
-    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-
     key = rsa.generate_private_key(public_exponent=_EXPONENT, key_size=_BITS)
     number = key.public_key().public_numbers().n
     return key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption()), _number(number)
 
 
 def sign(key: bytes, key_id: str, claims: Mapping[str, Any]) -> str:
-    from cryptography.hazmat.primitives.asymmetric import padding, rsa
-    from cryptography.hazmat.primitives.serialization import load_der_private_key
-
     # the key is our own and was encrypted with authentication; to validate it takes 50 ms, and signing less than 2
     private = load_der_private_key(key, None, unsafe_skip_rsa_key_validation=True)
     assert isinstance(private, rsa.RSAPrivateKey)
@@ -39,8 +41,6 @@ def sign(key: bytes, key_id: str, claims: Mapping[str, Any]) -> str:
 
 def verify(token: str, keys: Iterable[RootKey]) -> tuple[str, dict[str, Any]] | None:
     """The id of the key that has signed a token, and its claims; None: none of these has. Times are not checked."""
-    import jwt
-
     try:
         key_id = jwt.get_unverified_header(token).get("kid")
         for each in jwks(key for key in keys if key.id == key_id)["keys"]:

@@ -9,7 +9,6 @@ import re
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
 from itertools import islice
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -29,9 +28,9 @@ from daemon.server.submission import Submission
 from daemon.server.vault.grants import check_arguments
 from daemon.server.vault.identity import identity_of
 from daemon.state.state import State
-
-if TYPE_CHECKING:
-    from daemon.template.nodes import Called
+lazy from daemon.template.faults import TemplateFault
+lazy from daemon.template.nodes import Called, calls
+lazy from daemon.template.render import Options, read
 
 _LINES_MAX = 20
 _LEASED = re.compile(r"[^/]+(?!/data/)(?:/[^/]+)*/(?:static-)?creds/[^/]+")
@@ -154,11 +153,6 @@ def _calls(task: Task) -> Iterator[tuple[str, Called]]:
 
 @lru_cache(maxsize=8)
 def _calls_in(text: str, left: str, right: str) -> tuple[Called, ...]:
-    # most jobs have no template, and this is much code to load
-    from daemon.template.faults import TemplateFault
-    from daemon.template.nodes import calls
-    from daemon.template.render import Options, read
-
     try:
         found = calls(read(text, Options(left=left, right=right)))
     except TemplateFault:

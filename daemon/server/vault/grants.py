@@ -3,7 +3,6 @@
 import re
 from contextlib import suppress
 from ipaddress import ip_network
-from typing import TYPE_CHECKING
 
 from daemon.api.vault import VaultGrantRequest
 from daemon.model.base import NS_PER_S
@@ -11,9 +10,7 @@ from daemon.model.errors import InvalidInput
 from daemon.model.variable import check_path, path_of_secret
 from daemon.model.vault import ISSUE_ARGUMENTS, VaultGrant, is_address, is_host_name, listed, mount_of_issue
 from plugins.durations import parse_duration
-
-if TYPE_CHECKING:
-    from daemon.server.authorities.signing import Names
+lazy from daemon.server.authorities.signing import Names
 
 _DAY_NS = 24 * 3600 * NS_PER_S
 #: Vault's default, and a limit: certificates cannot be revoked, and nodes replace them in time.
@@ -115,8 +112,6 @@ def lifetime_ns(arguments: dict[str, str]) -> int:
 
 def certified_names(arguments: dict[str, str]) -> Names:
     """The names of the certificate that these arguments ask for. Raises: InvalidInput."""
-    from daemon.server.authorities.signing import Names
-
     check_arguments(arguments)
     common = arguments.get("common_name", "")
     own = [] if arguments.get("exclude_cn_from_sans") == "true" else [common]

@@ -7,7 +7,6 @@ rows are read, and each block is returned as columns without them.
 
 from collections.abc import Iterator
 from itertools import chain
-from typing import TYPE_CHECKING
 
 import numpy as np
 from msgspec.structs import replace
@@ -16,9 +15,7 @@ from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.enums import ClientStatus
 from daemon.state.allocs.block_columns import only_rows
 from daemon.state.allocs.rows import COLLECTED, NO_SLOT, ROW_BITS, ROW_MASK, Patch, Row, StoredBlock
-
-if TYPE_CHECKING:
-    from daemon.state.allocs.table import AllocTable
+lazy from daemon.state.allocs.table import AllocTable
 
 
 def holdings(table: AllocTable) -> tuple[Iterator[AllocBlock], Iterator[Allocation]]:

@@ -13,6 +13,7 @@ from daemon.template.constants import text_of
 from daemon.template.functions.sprig_random import Draws
 from daemon.template.sources import KEY_KINDS, Sources
 from daemon.template.values import Object, type_name
+lazy from daemon.template.functions.crypto import alternative_names, belong_together, issue
 
 _TYPE = "sprig.certificate"
 
@@ -68,8 +69,6 @@ class Certificates:
         ca: tuple[str, str] | None = None,
         is_ca: bool = False,
     ) -> Object:
-        from daemon.template.functions.crypto import alternative_names, issue
-
         now, names = self._sources.now, alternative_names(ips, hosts)
         # clients refuse two different certificates with one issuer and serial number
         serial = 1 + int.from_bytes(
@@ -80,8 +79,6 @@ class Certificates:
 
 
 def build_custom_cert(certificate_base64: str, key_base64: str) -> Object:
-    from daemon.template.functions.crypto import belong_together
-
     certificate, key = (text_of(base64.b64decode(each)) for each in (certificate_base64, key_base64))
     if not belong_together(certificate, key):
         raise ValueError("the key does not belong to the certificate")

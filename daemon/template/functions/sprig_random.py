@@ -13,9 +13,12 @@ import string
 from collections import Counter
 from collections.abc import Iterator
 
+lazy import bcrypt
+
 from daemon.template.budget import bounded
 from daemon.template.calls import Functions
 from daemon.template.constants import bytes_of, text_of
+lazy from daemon.template.functions.crypto import aes_cbc
 
 _BASE64 = string.ascii_uppercase + string.ascii_lowercase + string.digits
 _TO_BCRYPT = bytes.maketrans(f"{_BASE64}+/".encode(), f"./{_BASE64}".encode())
@@ -79,8 +82,6 @@ class Draws:
         return "-".join(data[start:end].hex() for start, end in ((0, 4), (4, 6), (6, 8), (8, 10), (10, 16)))
 
     def bcrypt(self, password: str) -> str:
-        import bcrypt
-
         if len(bytes_of(password)) > _BCRYPT_BYTES_MAX:
             raise ValueError(f"bcrypt accepts passwords of at most {_BCRYPT_BYTES_MAX} bytes")
         salt = base64.b64encode(self.draw(16, "bcrypt", password)).rstrip(b"=").translate(_TO_BCRYPT)
@@ -93,8 +94,6 @@ class Draws:
 
     def encrypt_aes(self, password: str, text: str) -> str:
         """AES-256 in CBC mode with PKCS #7 padding; the IV comes first."""
-        from daemon.template.functions.crypto import aes_cbc
-
         if not text:
             return ""
         iv, data = self.draw(_AES_BLOCK, "aes", password, text), bytes_of(text)
@@ -105,8 +104,6 @@ class Draws:
 
 
 def decrypt_aes(password: str, text: str) -> str:
-    from daemon.template.functions.crypto import aes_cbc
-
     if not text:
         return ""
     data = base64.b64decode(text)

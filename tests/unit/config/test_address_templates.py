@@ -31,7 +31,7 @@ def load(tmp_path, monkeypatch):
         overrides = {"key_file": "/etc/encamp/cluster.key", **overrides}
         return load_config([tmp_path / "agent.hcl"], dev=True, overrides=overrides, check_plugin=None)
 
-    monkeypatch.setattr(interfaces, "machine_interfaces", lambda: MACHINE)
+    monkeypatch.setattr("daemon.config.address_templates.machine_interfaces", lambda: MACHINE)
     return load
 
 

@@ -10,13 +10,14 @@ import re
 import urllib.parse
 import uuid
 from functools import cache
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy import bcrypt as library
+lazy import yaml
+lazy from yaml import SafeLoader
 
 from daemon.jobspec.hcl.convert import to_text
 from daemon.jobspec.hcl.functions.registry import function
-
-if TYPE_CHECKING:
-    from yaml import SafeLoader
 
 #: the most values in a decoded document; each use of an alias counts.
 _NODES_MAX = 100_000
@@ -71,16 +72,12 @@ def jsondecode(text: str) -> Any:
 @function("yamlencode", "any")
 def yamlencode(value: Any) -> str:
     """YAML in block style with sorted keys."""
-    import yaml
-
     return str(yaml.safe_dump(value, sort_keys=True, allow_unicode=True, default_flow_style=False))
 
 
 @function("yamldecode", "string")
 def yamldecode(text: str) -> Any:
     """The value of a YAML document."""
-    import yaml
-
     try:
         return _plain(yaml.load(text, _loader()))  # noqa: S506 - made from the safe one
     except yaml.YAMLError as failure:
@@ -91,7 +88,6 @@ def yamldecode(text: str) -> Any:
 def _loader() -> type[SafeLoader]:
     """A loader that reads plain words as in YAML 1.2. In YAML 1.1, `22:22` is a number, `no` is false, and dates are
     not strings."""
-    import yaml
 
     class Loader(yaml.SafeLoader):
         yaml_implicit_resolvers = {}
@@ -164,8 +160,6 @@ def sha512(text: str) -> str:
 @function("bcrypt", "string", "int", least=1)
 def bcrypt(text: str, cost: int = 10) -> str:
     """Bcrypt hash of a password."""
-    import bcrypt as library
-
     if not 4 <= cost <= 14:
         raise ValueError("the cost must be between 4 and 14")
     return library.hashpw(text.encode()[:72], library.gensalt(cost)).decode()

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -36,9 +36,7 @@ from daemon.node.network.private.rules import alloc_rules, router_rules
 from daemon.node.network.private.tunnel import KeyPair, own_key
 from daemon.node.network.programs import NetworkProblem
 from plugins.fingerprint.network import machine_addresses
-
-if TYPE_CHECKING:
-    from daemon.node.runner.taskconfig import Placed
+lazy from daemon.node.runner.taskconfig import Placed
 
 log = logging.getLogger("encamp.node")
 

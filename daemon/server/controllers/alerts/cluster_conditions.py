@@ -20,6 +20,7 @@ from daemon.model.server import ServerHealth
 from daemon.model.volume import UNAVAILABLE, DynamicVolume, Role, Step
 from daemon.model.wording import iso, span
 from daemon.state.state import State
+lazy from daemon.server.login.bindings import may_have_issued
 
 _HOUR_NS = 3600 * NS_PER_S
 _FLAPPING_NS = PERIOD_MINUTES * 60 * NS_PER_S
@@ -265,8 +266,6 @@ def of_tokens(state: State, used_ns: Mapping[str, int], day_ns: int) -> Iterator
 
 
 def _is_from_login(state: State, token: TokenStub) -> bool:
-    from daemon.server.login.bindings import may_have_issued  # most servers never need it
-
     return any(may_have_issued(method, token) for method in state.table(AUTH_METHODS.table).values())
 
 

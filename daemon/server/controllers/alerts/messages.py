@@ -14,6 +14,7 @@ from daemon.model.alert import PAGING_SINCE, Alert, Message, StoredNotifier
 from daemon.model.job import Job
 from daemon.model.wording import iso, many
 from daemon.state.state import State
+lazy from daemon.server.why.job import why
 
 #: alerts of one kind and status that a message lists, and jobs that it explains in more than a few lines.
 _LISTED, _EXPLAINED = 20, 5
@@ -69,8 +70,6 @@ def _urgent_first(alerts: Sequence[Alert]) -> list[Alert]:
 
 def _explanation(state: State, job: Job, alert: Alert, now_ns: int, *, is_brief: bool) -> tuple[str, ...]:
     """What `job why` says, as the details of an alert."""
-    from daemon.server.why.job import why
-
     answer = why(state, job, now_ns, quotes=False)
     lines = tuple(line for group in answer.groups for line in group.lines)
     if answer.headline.removesuffix(".") not in alert.summary:

@@ -30,6 +30,8 @@ from daemon.server.controllers.ingress.routes import CLIENT_ID, DEFAULT_ID, Rout
 from daemon.state.commands import CertificatesUpdate, IngressAcmePut
 from daemon.state.table import Table
 from plugins.loops import keep_running
+lazy from daemon.server.authorities.signing import Names
+lazy from daemon.server.controllers.ingress.pem import checked, new_key
 
 #: the request and the result of daemon/acme_client.py.
 AskAcme = Callable[[dict[str, Any]], Awaitable[dict[str, Any]]]
@@ -222,8 +224,6 @@ class CertificateController(Controller):
         await self._context.propose(CertificatesUpdate(time_ns=self._context.clock.now_ns(), **fields))
 
     def _new_key(self) -> tuple[str, str]:
-        from daemon.server.controllers.ingress.pem import new_key
-
         return new_key(self._context.ids.secret(31))
 
     def _row(self, id_: str, chain: str, key: str, issuer: str, expires_ns: int) -> HostCertificate:
@@ -234,8 +234,6 @@ class CertificateController(Controller):
         )
 
     def _sign(self, id_: str, authority: str, root_id: str) -> HostCertificate:
-        from daemon.server.authorities.signing import Names
-
         context = self._context
         host = id_.partition("/")[2]
         key, public = self._new_key()
@@ -288,8 +286,6 @@ class CertificateController(Controller):
 
     async def _order(self, id_: str, acme: AcmeSettings) -> Attempts | None:
         """Store a new certificate, or return why there is none. Raises: EncampError."""
-        from daemon.server.controllers.ingress.pem import checked
-
         view = self._context.state.routes
         now_ns = self._context.clock.wall_ns
         old = view.certificates.get(id_) or HostCertificate(id=id_)

@@ -50,6 +50,7 @@ from daemon.server.controllers.subscriptions import Changed, Subscription, on_ev
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.changes import Changes
 from plugins.loops import keep_running
+lazy from daemon.server.controllers.ingress.pem import checked
 
 CLIENT_ID = f"{MESH}/"
 DEFAULT_ID = f"{CLUSTER}/{DEFAULT_HOST}"
@@ -330,8 +331,6 @@ class RouteController(Controller):
 
     def _from_variable(self, claim: Claim) -> Served:
         """The certificate in the variable that `tls` names or, if that is wrong, the copy of the last good one."""
-        from daemon.server.controllers.ingress.pem import checked
-
         host = claim.route.host
         path = claim.route.tls
         copy_id = f"variable/{claim.namespace}/{host}"

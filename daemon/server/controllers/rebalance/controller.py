@@ -15,6 +15,9 @@ from daemon.server.controllers.subscriptions import Subscription, on_keys
 from daemon.state.commands import RebalanceStart, RebalanceStep
 from daemon.state.state import State
 from plugins.loops import keep_running
+lazy from daemon.scheduler.rebalance.planner import plan_rebalance
+lazy from daemon.scheduler.rebalance.spreads import unmet_spreads
+lazy from daemon.server.controllers.rebalance.rules import budget, pause, step
 
 #: the time between two steps of a rebalance, and between two automatic plans.
 STEP_S, AUTO_S = 0.5, 300.0
@@ -47,8 +50,6 @@ class RebalanceController(Controller):
         self, goals: Collection[str], max_moves: int, *, is_automatic: bool = False
     ) -> RebalancePlan:
         """Plan on a copy of the state. Raises: Unavailable while another plan is made, which bounds the memory."""
-        from daemon.scheduler.rebalance.planner import plan_rebalance
-
         if self._planning is not None and not self._planning.done():
             raise Unavailable("the leader is planning another rebalance", busy=True, retry_after_s=2)
         snapshot = self._context.state.snapshot()
@@ -66,8 +67,6 @@ class RebalanceController(Controller):
         """The groups of a job whose `spread` a rebalance would improve."""
         if job.stop or not job.has_spreads:
             return []
-        from daemon.scheduler.rebalance.spreads import unmet_spreads
-
         return unmet_spreads(self._context.state, fleet, job, self._context.clock.now_ns())
 
     async def run(self) -> None:
@@ -91,8 +90,6 @@ class RebalanceController(Controller):
         return max(0.0, self._due_s - clock.mono_s())
 
     async def _start(self) -> None:
-        from daemon.server.controllers.rebalance.rules import budget, pause
-
         state = self._context.state
         clock = self._context.clock
         if pause(state, clock.now_ns()):
@@ -105,8 +102,6 @@ class RebalanceController(Controller):
             self.log.info("automatic rebalance started: %d moves", len(moves))
 
     async def _step(self, row: Rebalance) -> None:
-        from daemon.server.controllers.rebalance.rules import step
-
         context = self._context
         decided = step(context.state, row, context.clock.now_ns())
         if not (decided.begin or decided.ended):

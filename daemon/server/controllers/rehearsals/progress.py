@@ -16,6 +16,7 @@ from daemon.model.tasks import EventType
 from daemon.model.volume import DynamicVolume, anonymous_name
 from daemon.model.wording import span
 from daemon.state.state import State
+lazy from daemon.server.why.job import explanations
 
 #: how long all services must stay ready. A program that reads damaged data often dies soon after its start.
 SETTLE_NS = 10 * NS_PER_S
@@ -148,8 +149,6 @@ def _is_ready(alloc: Allocation) -> bool:
 
 def _failure(state: State, copy: Job) -> tuple[str, str] | None:
     """Why the copy will not become ready, and the last lines of the task that has failed."""
-    from daemon.server.why.job import explanations
-
     for alloc in sorted(state.allocs_by_job(*copy.key), key=lambda alloc: alloc.create_index):
         group = copy.group(alloc.task_group)
         assert group is not None

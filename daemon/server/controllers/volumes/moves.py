@@ -4,7 +4,6 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 import numpy as np
 from msgspec.structs import replace
@@ -50,9 +49,9 @@ from daemon.server.controllers.volumes.placement import (
     why_not,
 )
 from daemon.state.state import State
-
-if TYPE_CHECKING:
-    from daemon.scheduler.explain.nearest import Shortfall
+lazy from daemon.scheduler.explain.nearest import Shortfall
+lazy from daemon.scheduler.place import Placer
+lazy from daemon.scheduler.usage import group_usage
 
 NO_RESTIC = "restic is not installed there; install it, and restart the agent"
 
@@ -171,8 +170,6 @@ def _wanted(slots: Sequence[Slot]) -> list[Slot]:
 
 def _needs(slots: Sequence[Slot]) -> tuple[int, ...]:
     """The sum of each resource over the slots."""
-    from daemon.scheduler.usage import group_usage
-
     per_slot = [amounts(group_usage(slot.group)) for slot in slots]
     return tuple(sum(resource) for resource in zip(*per_slot, strict=True))
 
@@ -460,9 +457,6 @@ class Planner:
 
     def _shortfall(self, slot: Slot) -> Shortfall:
         """Ask the scheduler what nodes lack for a slot's group, ignoring its bindings and its dynamic volumes."""
-        from daemon.scheduler.explain.nearest import Shortfall
-        from daemon.scheduler.place import Placer  # only workers need it otherwise
-
         job = slot.job
         # nothing is placed, so the evaluation, the seed and the ids are placeholders
         evaluation = Evaluation(

@@ -10,7 +10,7 @@ import logging
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, NamedTuple
+from typing import IO, NamedTuple
 
 from msgspec.structs import replace
 
@@ -30,9 +30,8 @@ from daemon.server.uploads.on_demand import Blobs
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.commands import BackupRepositoryUpdate
 from daemon.state.snapshots.snapshot import StateSnapshot
-
-if TYPE_CHECKING:
-    from daemon.restic.client import Restic
+lazy from daemon.restic.client import STATE_FILE, Restic, WrongPassword, state_password
+lazy from daemon.server.uploads.files import PARTIAL
 
 log = logging.getLogger("encamp.backup")
 
@@ -147,8 +146,6 @@ class StateBackups(Controller):
 
     async def _store(self, target: BackupTarget, row: BackupRepository) -> BackupRepositoryUpdate:
         """Upload a snapshot of the state. Returns the command that records it."""
-        from daemon.restic.client import STATE_FILE, Restic, WrongPassword, state_password
-
         restic = Restic(self._repositories.access(row))
         passwords = [state_password(each) for each in self._encrypter.wrapping_keys]
         try:
@@ -180,8 +177,6 @@ class StateBackups(Controller):
         service = self._blobs.running
         if service is None or not await in_thread(service.store.files.directory.is_dir):
             return ""
-        from daemon.server.uploads.files import PARTIAL
-
         writer = self._context.state.volumes.writer
         folder = str(service.store.files.directory.absolute())
         restic = uploads_repository(self._context, self._repositories, target, row)

@@ -9,7 +9,6 @@ import logging
 import shutil
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -21,11 +20,9 @@ from daemon.server.controllers.base import Controller
 from daemon.server.controllers.subscriptions import Subscription, on_topic
 from daemon.server.controllers.volumes.repositories import Repositories
 from daemon.server.uploads.on_demand import Blobs
-
-if TYPE_CHECKING:
-    from daemon.restic.client import Restic
-    from daemon.server.uploads.files import BlobKey
-    from daemon.server.uploads.service import BlobService
+lazy from daemon.restic.client import Restic
+lazy from daemon.server.uploads.files import BlobKey
+lazy from daemon.server.uploads.service import BlobService
 
 log = logging.getLogger("encamp.backup")
 
@@ -41,8 +38,6 @@ def uploads_repository(
     context: ServerContext, repositories: Repositories, target: BackupTarget, of_state: BackupRepository
 ) -> Restic:
     """Raises: InvalidInput."""
-    from daemon.restic.client import Restic
-
     location = location_of(target.repository, uploads_folder(context.region))
     return Restic(replace(repositories.access(of_state), location=location))
 

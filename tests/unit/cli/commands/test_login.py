@@ -41,7 +41,7 @@ def test_an_oidc_login_waits_for_the_redirect_with_its_state(agent, encamp, monk
                 connection.request("GET", f"/oidc/callback?{each}")
                 connection.getresponse().read()
 
-    monkeypatch.setattr("daemon.cli.oidc_callback.open_browser", browser)
+    monkeypatch.setattr("daemon.cli.commands.login.open_browser", browser)
     # a socket that is bound and does not listen reserves the port
     with socket.socket() as reserved:
         reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

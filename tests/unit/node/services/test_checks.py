@@ -181,7 +181,7 @@ async def test_a_check_runs_after_half_its_interval_and_an_eager_one_only_passes
     loop = SimpleNamespace(time=lambda: sum(waits), call_soon_threadsafe=lambda call, *given: call(*given))
     made = prober.Prober()
     made._agent_loop = loop
-    monkeypatch.setattr("daemon.node.services.probe.run", run)
+    monkeypatch.setattr("daemon.node.services.prober.run", run)
     monkeypatch.setattr(prober, "asyncio", SimpleNamespace(sleep=sleep, get_running_loop=lambda: loop))
     with pytest.raises(asyncio.CancelledError):
         await made._repeat(

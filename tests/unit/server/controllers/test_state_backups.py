@@ -42,7 +42,7 @@ def storage(monkeypatch):
     restic = create_autospec(client.Restic)
     restic.return_value.back_up_file.side_effect = storage.upload
     restic.return_value.snapshots.return_value = []
-    monkeypatch.setattr(client, "Restic", restic)
+    monkeypatch.setattr("daemon.server.controllers.volumes.state_backups.Restic", restic)
     return storage
 
 
