@@ -57,12 +57,15 @@ class _Chances:
     #: describes the failure that has used up the last chance; "": there are some left.
     exhausted: str = ""
 
+    def renew(self) -> None:
+        self.failures = 0
+        self.exhausted = ""
+
     def record(self, check: Check, result: Result, description: str, now_ns: int) -> None:
         passes = _is_good(check, result.status) or check.may_fail
         self.has_passed |= passes
         if passes or result.blames_driver:
-            self.failures = 0
-            self.exhausted = ""
+            self.renew()
             return
         is_starting = result.is_premature or now_ns < self.began_ns + check.start_period_ns
         if is_starting and not self.has_passed:
@@ -141,7 +144,7 @@ class Checks:
             return None
         same = state.result is not None and state.result.status == status
         state.result, state.at_ns, state.streak = result, now_ns, state.streak + 1 if same else 1
-        state.chances.record(check, result, _describe(state), now_ns)
+        self._count_chance(state, result, now_ns)
         needed = check.failures_before_critical if status == Health.FAILING else check.success_before_passing
         if status != state.status and state.streak >= needed:
             is_first = state.status in (Health.PENDING, Health.UNCHECKED)
@@ -159,6 +162,15 @@ class Checks:
         if not result.blames_driver and state.restarts.should_restart(check.check_restart, status, now_ns):
             return CheckFailed(task=state.spec.task, reason=_describe(state))
         return None
+
+    def _count_chance(self, state: _CheckState, result: Result, now_ns: int) -> None:
+        """A check's first pass shows that a start has just ended. The others may not have run since."""
+        had_passed = state.chances.has_passed
+        state.chances.record(state.spec.check, result, _describe(state), now_ns)
+        if state.chances.has_passed and not had_passed:
+            for other in self._states.values():
+                if not other.chances.has_passed:
+                    other.chances.renew()
 
     @property
     def statuses(self) -> dict[str, str]:

@@ -265,4 +265,13 @@ def test_a_start_may_take_as_long_as_its_most_patient_check_allows():
         checks.record(check_id, BAD, 100 * SECOND)
     assert not checks.exhausted
     checks.record("script", GOOD, 200 * SECOND)
+    checks.record("port", BAD, 201 * SECOND)
+    checks.record("script", GOOD, 202 * SECOND)
     assert 'check "port"' in checks.exhausted
+
+
+def test_failures_from_before_the_end_of_a_slow_start_do_not_count():
+    checks = made(watched("port"), watched("script", start_period_ns=300 * SECOND))
+    checks.record("port", BAD, 199 * SECOND)
+    checks.record("script", GOOD, 200 * SECOND)
+    assert not checks.exhausted
