@@ -10,6 +10,7 @@ SIMULATION = ROOT / "tests" / "sim"
 #: these run the production code, or replace a part of it. Any other module may be a checker.
 NOT_CHECKERS = {
     "bugs.py",
+    "compose/project.py",
     "disks.py",
     "nodes.py",
     "rpc.py",

@@ -28,6 +28,7 @@ QUICKLY_CAUGHT = (
     "stay with a server that hangs",
     "take the first page for all of the data",
     "move without the last copy",
+    "read the name of an outline",
 )
 
 

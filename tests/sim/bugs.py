@@ -40,6 +40,7 @@ from daemon.server.auth.acl import Acl
 from daemon.server.clock import Clock
 from daemon.server.cluster.gossip_pool import GossipPool
 from daemon.server.controllers.alerts import cluster_conditions, conditions
+from daemon.server.controllers.deployments import controller as deployment_controller
 from daemon.server.controllers.heartbeats import controller as node_controller
 from daemon.server.controllers.heartbeats.grace import GracePeriod
 from daemon.server.controllers.ingress import routes
@@ -237,6 +238,12 @@ def _without_alerts_of(kind):
     return lie
 
 
+def _read_names_of_outlines(state, deployment):
+    for outline in state.alloc_outlines(deployment.namespace, deployment.job_id):
+        outline.name.rindex("[")
+    return deployment
+
+
 BUGS = {
     "spare one instance too many": Bug(
         Budget,
@@ -417,6 +424,14 @@ BUGS = {
         node_controller.HeartbeatController, "is_unverified", _drop, "old record", 3, "late_returns"
     ),
     "keep the rights of a changed policy": Bug(Acl, "observe", _drop, "was revoked", 1, "tokens_short"),
+    "read the name of an outline": Bug(
+        deployment_controller,
+        "with_deadlines_after_outages",
+        lambda real: _read_names_of_outlines,
+        "has hit a bug",
+        1,
+        "compose_alone",
+    ),
     "read without asking the others": Bug(
         Log, "read_barrier", lambda real: _read_at_once, "no order of the answers", 5, "forgotten_leaders"
     ),

@@ -120,10 +120,13 @@ class SimProber:
         tasks = [task for task in running if task.config.alloc_id == alloc_id]
         if probe.type == "tcp" and any(task.config.env.get("OPENS_PORT") for task in tasks):
             return Result(good=True)
+        if probe.type == "script" and not probe.argv:
+            return Result(good=True)  # no image has a HEALTHCHECK
         if any(task.hangs for task in tasks):
             return Result(good=False, output="timed out", is_inconclusive=True)
         if not any(task.responds for task in tasks):
-            return Result(good=False, output="connection refused", warns=probe.path == ONLY_WARNS)
+            warns = probe.type == "script" or probe.path == ONLY_WARNS
+            return Result(good=False, output="connection refused", warns=warns)
         if probe.path in self._machine.world.broken_paths:
             return Result(good=False, code=503)
         return Result(good=True, code=200)

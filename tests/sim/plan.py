@@ -23,6 +23,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 _MIXED = Plan(scenario="mixed", nodes=3, virtual_s=330.0, faults=0, operations=0, users=1, recovery_s=400.0)
+_COMPOSE = Plan(scenario="compose", nodes=3, virtual_s=10.0, faults=0, operations=0, users=1)
 #: scenarios that CI runs with fewer users and operations, as the plan NAME_light.
 LIGHT = ("lost_quorum", "rolling_restart", "clock_jumps", "late_copies", "data_on_the_move")
 #: a whole cluster is at least 120 virtual seconds, 3 servers, 5 nodes, 20 faults and 200 operations.
@@ -36,6 +37,8 @@ PLANS = {
     "mixed": _MIXED,
     # the same schedules at a fraction of the cost, without consensus and gossip
     "mixed_alone": msgspec.structs.replace(_MIXED, servers=1),
+    "compose": _COMPOSE,
+    "compose_alone": msgspec.structs.replace(_COMPOSE, servers=1, nodes=2),
     "catalog": Plan(scenario="catalog", faults=0, operations=0),
     "dependencies": Plan(scenario="dependencies", nodes=3, virtual_s=50.0, faults=6, operations=0),
     "multiregion": Plan(scenario="multiregion", nodes=2, virtual_s=60.0, faults=6, operations=0),

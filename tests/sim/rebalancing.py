@@ -77,7 +77,7 @@ def check_moves(world, state, changes):
 def _has_proved_itself(world, state, alloc):
     """Whether a process of the allocation began to respond at least `min_healthy_time` ago."""
     group = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version).group(alloc.task_group)
-    needed_s = min(group.update.min_healthy_time_ns, group.migrate.min_healthy_time_ns) / SECOND
+    needed_s = min(rules.min_healthy_time_ns for rules in (group.update, group.migrate) if rules) / SECOND
     tasks = [task for task in world.started[alloc.job_id] if task.config.alloc_id == alloc.id]
     return any(task.first_response_s + needed_s <= world.loop.time() for task in tasks)
 

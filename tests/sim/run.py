@@ -131,6 +131,8 @@ class Cluster:
         self.abroad = []
         #: state -> what a scenario still waits for, in words.
         self.unsettled = lambda state: []
+        #: while a scenario sets this, the run goes on beyond the time of its plan.
+        self.is_busy = False
         #: how many actions of the mixed plan have begun.
         self.actions = 0
         self.faults = Faults(world, self.servers, self.nodes)
@@ -150,6 +152,8 @@ class Cluster:
         expected = SCENARIOS[plan.scenario](self) if plan.scenario else ()
         self.faults.start(plan.faults, plan.virtual_s)
         world.run_until(plan.virtual_s)
+        while self.is_busy and not world.violations:
+            world.run_until(world.loop.time() + 1.0)
         if not world.violations:
             self._recover()
         for what in expected:

@@ -19,6 +19,7 @@ from tests.sim.alerts import alerts
 from tests.sim.autoscaling import autoscaling
 from tests.sim.bystanders import a_majority_returns, servers_fall_silent, servers_part_often
 from tests.sim.catalog import catalog
+from tests.sim.compose.scenario import compose
 from tests.sim.csi import csi_volumes
 from tests.sim.dependencies import dependencies
 from tests.sim.faults import DAY_S, HOUR_S
@@ -370,5 +371,6 @@ SCENARIOS = {
         slow_restarts,
         late_returns,
         mixed,
+        compose,
     )
 }

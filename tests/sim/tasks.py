@@ -52,6 +52,8 @@ class SimTask:
         self.request_s = float(config.env.get("REQUEST_S", 0))
         #: when the last request that it has accepted ends.
         self.busy_until_s = -inf
+        #: when its present job ends. It does not exit before, whatever its signal.
+        self.works_until_s = -inf
         #: the name of a `per_alloc` volume -> its directory.
         self.volumes = {}
         for mount in config.mounts:
@@ -84,6 +86,11 @@ class SimTask:
     @property
     def has_open_request(self):
         return self.responds and self._now_s < self.busy_until_s
+
+    @property
+    def stop_s(self):
+        """How long it needs to exit."""
+        return max(seconds(self.script.kill_after), self.works_until_s - self._now_s)
 
     def accept_request(self):
         if self.responds:
@@ -218,8 +225,7 @@ class SimDriver(Driver):
         if task is None or task.result is not None:
             return
         task.signal()
-        patience_s = min(seconds(task.script.kill_after), timeout_s)
-        await asyncio.sleep(patience_s)
+        await asyncio.sleep(min(task.stop_s, timeout_s))
         task.end(ExitResult(signal=15))
 
     async def destroy(self, task_id):
