@@ -8,14 +8,16 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.model.base import encode
 from daemon.model.dependency import Dependency
-from daemon.model.enums import ClientStatus, JobStatus, JobType
-from daemon.model.errors import Conflict, InvalidInput, PermissionDenied
+from daemon.model.enums import ClientStatus, JobStatus, JobType, TaskStateName
+from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import VolumeMount, VolumeRequest
 from daemon.model.node import HostVolume
 from daemon.model.one_off import Schedule
-from daemon.model.policies import Constraint
+from daemon.model.policies import HOUR, Constraint, Lifecycle
 from daemon.model.resources import Network, Port
 from daemon.model.service import Service
+from daemon.model.tasks import TaskState
+from daemon.model.template import Template
 from daemon.server.controllers.alerts.conditions import of_jobs
 from daemon.state.job_versions import VERSIONS_KEPT
 from tests.support.aclkit import WITH_ACLS, ask, token_for
@@ -26,7 +28,7 @@ __all__ = ["cluster"]
 
 
 async def once(kit, **fields):
-    request = api.RunOnceRequest(job_id="web", group="g", command=("true",), **fields)
+    request = api.RunOnceRequest(**{"job_id": "web", "group": "g", "command": ("true",)} | fields)
     answer = await kit.call(api.RUN_ONCE, request)
     await kit.settled(answer.eval_id)
     return answer
@@ -245,6 +247,8 @@ async def test_a_purge_stops_the_runs_and_waits_for_them(cluster, kit):
         {"timeout_ns": -1},
         {"memory_mb": 1},
         {"tty": True, "detach": True},
+        {"command": ("",)},
+        {"command": ("echo", "x" * 200_000)},
     ],
 )
 async def test_bad_requests_leave_nothing(cluster, kit, fields):
@@ -415,3 +419,76 @@ async def test_a_scheduled_run_that_has_not_started_follows_its_job(cluster, kit
         assert "n2" in node_names(kit, "web") and not kit.allocs(run.id), "the service has not started yet"
     await let_nodes_work(cluster, 120, [cluster.node, spare] if departure == "drain" else [spare])
     assert node_names(kit, "web") == node_names(kit, run.id) == ["n2"]
+
+
+async def test_a_run_of_a_group_with_several_tasks_needs_the_name_of_one(cluster, kit):
+    job = make_job(count=0)
+    [group] = job.task_groups
+    setup = replace(group.tasks[0], name="setup", lifecycle=Lifecycle(hook="prestart"))
+    tasks = (*group.tasks, replace(group.tasks[0], name="second"), setup)
+    await kit.run(replace(job, task_groups=(replace(group, tasks=tasks),)))
+    with pytest.raises(InvalidInput, match="select one with -task: t, second, setup"):
+        await once(kit)
+    with pytest.raises(NotFound, match='no task "typo"; it has: t, second, setup'):
+        await once(kit, task="typo")
+    run_id = (await once(kit, task="setup")).job_id
+    assert [(task.name, task.lifecycle) for task in (await cluster.job(run_id)).tasks] == [("setup", None)]
+    assert kit.live(run_id)
+
+
+async def test_a_run_is_not_started_from_another_run(cluster, kit):
+    await kit.run(make_job(count=0))
+    run_id = (await once(kit, detach=True)).job_id
+    with pytest.raises(InvalidInput, match='name its job "web"'):
+        await once(kit, job_id=run_id)
+
+
+async def test_a_changed_template_does_not_disturb_a_run(cluster, kit):
+    template = Template(data="x", destination="local/x", change_mode="signal", change_signal="SIGHUP")
+    await kit.run(make_job(count=0, task={"templates": (template,)}))
+    [task] = (await cluster.job((await once(kit)).job_id)).tasks
+    assert [(each.data, each.change_mode, each.change_signal) for each in task.templates] == [
+        ("x", "noop", "")
+    ]
+
+
+@pytest.mark.parametrize(("has_started", "is_readable"), [(True, False), (False, True)])
+async def test_an_attached_run_is_removed_once_its_client_can_know_its_end(
+    cluster, kit, has_started, is_readable
+):
+    await kit.run(make_job(count=0))
+    run_id = (await once(kit)).job_id
+    [alloc] = kit.allocs(run_id)
+    state = None if has_started else TaskState(state=TaskStateName.DEAD, failed=True)
+    await kit.report(cluster.node, alloc, ClientStatus.FAILED, state=state)
+    await wait_with_heartbeats(cluster, 5)
+    assert bool(kit.allocs(run_id)) is is_readable
+    await wait_with_heartbeats(cluster, 10)
+    with pytest.raises(NotFound):
+        await cluster.job(run_id)
+
+
+async def test_a_new_leader_continues_a_schedule(cluster, kit):
+    await cluster.release(scheduled())
+    await kit.server.without_services(lambda: asyncio.sleep(0))
+    await wait_with_heartbeats(cluster, 65)
+    [row] = (await kit.call(api.JOB_GET, api.IdQuery(id="web"))).schedules
+    assert kit.live(row.runs[-1].job_id)
+
+
+async def test_a_schedule_follows_a_clock_that_is_set_back(cluster, kit, monkeypatch):
+    clock = kit.server.context.clock
+    right_ns = clock.wall_ns
+
+    async def complete_runs():
+        await wait_with_heartbeats(cluster, 65)
+        runs = [run for run in cluster.state.runs_of("default", "web") if kit.live(run.id)]
+        for run in runs:
+            await kit.report(cluster.node, kit.live(run.id)[0], ClientStatus.COMPLETE)
+        return len(runs)
+
+    await cluster.release(scheduled())
+    with monkeypatch.context() as wrong:
+        wrong.setattr(clock, "wall_ns", lambda: right_ns() + 10 * 24 * HOUR)
+        assert await complete_runs() == 1
+    assert await complete_runs() == 1

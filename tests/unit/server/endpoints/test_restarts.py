@@ -179,3 +179,62 @@ async def test_what_must_not_run_again_stays_down(kit, situation):
     assert "job restart" not in await advice(kit)
     with pytest.raises(InvalidInput, match="encamp job why web"):
         await restart(kit)
+
+
+@pytest.mark.parametrize(
+    ("options", "why"),
+    [
+        ({"task": "typo"}, "has no task 'typo' to restart .it has: t."),
+        ({"task": "t", "all_tasks": True}, "exclusive"),
+    ],
+)
+async def test_a_wrong_choice_of_tasks_is_refused(kit, options, why):
+    await run(kit, job_with(SLOW))
+    with pytest.raises(InvalidInput, match=why):
+        await restart(kit, **options)
+
+
+async def test_a_failed_allocation_without_the_chosen_task_keeps_waiting(kit):
+    job = job_with(SLOW)
+    [group] = job.task_groups
+    other = replace(group, name="other", tasks=(replace(group.tasks[0], name="wanted"),))
+    await run(kit, replace(job, task_groups=(group, other)))
+    await fail(kit)
+    await fail(kit)
+    await restart(kit, task="wanted")
+    assert [alloc.task_group for alloc in kit.live("web")] == ["other"]
+
+
+async def scale_to_zero(kit):
+    await kit.call(api.JOB_SCALE, api.JobScaleRequest(job_id="web", count=0))
+
+
+async def rename_group(kit):
+    job = job_with(SLOW, count=2)
+    await kit.run(replace(job, task_groups=(replace(job.task_groups[0], name="renamed"),)))
+
+
+async def drain_node(kit):
+    [node_id] = kit.nodes
+    spec = api.DrainSpec(deadline_ns=-1)
+    await kit.call(api.NODE_DRAIN, api.NodeDrainRequest(node_id=node_id, drain_spec=spec))
+
+
+@pytest.mark.parametrize(
+    ("job", "event"),
+    [
+        (job_with(SLOW, count=2), scale_to_zero),
+        (job_with(SLOW, count=2), rename_group),
+        (job_with(None, type=JobType.SYSTEM), drain_node),
+    ],
+)
+async def test_a_restart_does_not_wait_for_an_instance_that_is_no_longer_wanted(kit, job, event):
+    await run(kit, job)
+    request = api.JobRestartRequest(job_id="web", reschedule=True, batch_size="100%")
+    begun = await kit.call(api.JOB_RESTART, request)
+    assert begun.begun
+    await event(kit)
+    await asyncio.sleep(2)  # sleep: for the evaluation
+    await kit.end_stopped()
+    last = await kit.call(api.JOB_RESTART, replace(request, cursor=begun.cursor))
+    assert (last.cursor, last.failure, last.begun) == ("", "", ())

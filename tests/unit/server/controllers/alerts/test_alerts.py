@@ -348,6 +348,9 @@ async def test_a_failing_notifier_is_reported_by_the_others(kit, got):
     await do(kit, api.VARIABLE_DELETE, path="hook")
     assert await got.within(140) == [{"cluster/notifier/other": "firing"}]
     assert "does not exist" in got.messages[0]["text"]
+    await do(kit, api.NOTIFIER_DELETE, name="other")
+    assert await got.within(100) == [{"cluster/notifier/other": "resolved"}]
+    assert "It was removed from the cluster." in got.messages[1]["text"]
 
 
 DATA_DISK = api.Disk(path="/data", free_bytes=1 << 40, total_bytes=1 << 41)
@@ -514,3 +517,26 @@ async def test_frequent_elections_do_not_put_a_message_off(kit, got):
         await got.within(30)
         await kit.server.without_services(lambda: asyncio.sleep(0))
     assert [each["counts"] for each in got.messages] == [{"firing": 1}]
+
+
+@pytest.mark.thorough
+async def test_a_drain_that_does_not_end_is_reported_with_a_link_to_its_node(kit, got):
+    await notifier(kit, ui_url="https://ui.example")
+    node = await kit.node()
+    await kit.run_and_settle(make_job(type=JobType.BATCH))
+    await report(kit, "web")
+    await do(kit, api.NODE_DRAIN, node_id=node.id, drain_spec=api.DrainSpec())
+    assert await got.within(3500) == []
+    assert await got.within(200) == [{"node/n1/drain": "firing"}]
+    assert f"https://ui.example/ui/clients/{node.id}" in got.messages[0]["text"]
+    await report(kit, "web", ClientStatus.COMPLETE)
+    assert await got.within(100) == [{"node/n1/drain": "resolved"}]
+
+
+async def test_scaling_a_job_to_zero_is_no_recovery(kit, got):
+    await notifier(kit)
+    await kit.run(make_job())
+    assert await got.within(100) == [{"job/default/web": "firing"}]
+    await do(kit, api.JOB_SCALE, job_id="web", count=0)
+    assert await got.within(100) == [{"job/default/web": "resolved"}]
+    assert "The job was scaled to 0." in got.messages[1]["text"]

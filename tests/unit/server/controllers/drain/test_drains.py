@@ -391,3 +391,13 @@ async def test_what_a_drain_had_yet_to_move_stays_when_it_is_taken_back(kit: Kit
     answer = await kit.call(api.JOB_EVALUATE, api.JobEvaluateRequest(id="web"))
     await kit.settled(answer.eval_id)
     assert {one.id for one in kit.live("web")} == before
+
+
+def test_ignored_system_work_also_stays_at_the_deadline() -> None:
+    world = Drained()
+    node = world.node(1)
+    service = world.place(world.service(), node)
+    world.place(world.job("logs", type=JobType.SYSTEM), node)
+    world.drain(node, deadline_s=60, ignore_system_jobs=True)
+    decided = world.step(after_s=61)
+    assert (decided.marks, set(decided.done)) == ({service.id: MOVE}, {node.id})

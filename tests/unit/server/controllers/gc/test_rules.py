@@ -169,3 +169,12 @@ def test_a_stopped_job_keeps_its_edition_3_and_its_pins(
     collect(world, 100)
     assert world.state.alloc(alloc_id) is None
     assert (world.state.job("default", "web") is not None) is is_kept
+
+
+def test_many_jobs_are_deleted_in_several_entries(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("daemon.server.controllers.gc.rules.JOBS_PER_WRITE", 2)
+    world = World()
+    for number in range(5):
+        world.job(f"job-{number}", submit_time_ns=START, stop=True)
+    steps = list(collectable(world.state, START + 100 * HOUR, Ages.of(ServerSettings())))
+    assert [len(step.jobs) for step in steps if step is not None] == [2, 2, 1]

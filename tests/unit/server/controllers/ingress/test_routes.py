@@ -608,3 +608,45 @@ async def test_a_certificate_that_one_caddy_rejects_is_an_alert(kit):
     rejection = "Caddy rejects the certificate; replace it with one from another tool"
     await kit.watch(report=IngressReport(errors={HOST: rejection}))
     assert "cannot use" in str((await kit.do(api.ALERT_LIST)).alerts)
+
+
+@pytest.mark.parametrize(
+    ("password", "credentials"), [("secret", ("Basic YW5uOnNlY3JldA==",)), ("$2y$05$hash", ()), ("", ())]
+)
+async def test_basic_auth_takes_passwords_and_no_hashes(kit, password, credentials):
+    await kit.do(api.VARIABLE_PUT, path="nomad/jobs/shop", items={"ann": password})
+    await kit.run(job(tls="none", basic_auth="nomad/jobs/shop"))
+    assert (await kit.news()).config.frontends[0].credentials == credentials
+    assert ("neither empty nor a hash" in str((await kit.route()).problems)) == (not credentials)
+
+
+async def test_two_jobs_that_want_different_certificates_for_a_host_get_a_warning(kit):
+    await kit.run(job(tls="cluster"))
+    response = await kit.run(job("api", path="/api"))
+    assert f"job 'shop' has another tls for {HOST}" in str(response.warnings)
+
+
+@pytest.mark.parametrize(
+    ("refusals", "accepts", "why"),
+    [
+        ({"terms": {"terms": "https://ca.test/terms"}}, False, r"ca.test/terms\), and accept them"),
+        ({"register": {"problem": "invalid contact"}}, True, "no account was registered .*invalid contact"),
+    ],
+)
+async def test_nothing_is_ordered_without_an_account(kit, refusals, accepts, why):
+    kit.refusals = refusals
+    await kit.run(job())
+    with pytest.raises(InvalidInput, match=why):
+        await kit.do(api.INGRESS_ACME, acme=ACME, accept_terms=accepts)
+    assert "ingress acme" in (await kit.route(60)).certificate.problem
+    assert kit.orders == 0
+
+
+async def test_a_wrong_certificate_from_the_authority_is_not_served(kit):
+    _, chain, _ = certificate(HOST, now_ns=time_ns(), days=5)
+    kit.refusals = {"order": {"chain": chain}}
+    await kit.run(job())
+    await kit.do(api.INGRESS_ACME, acme=ACME, accept_terms=True)
+    found = (await kit.route(20)).certificate
+    assert found.source == "cluster"
+    assert "the authority has sent a wrong certificate" in found.problem
