@@ -39,7 +39,7 @@ class Dialog[T](ModalScreen[T]):
 
     app: Host  # type: ignore[assignment]
 
-    def answer[T](self, result: T) -> None:
+    def answer(self, result: T) -> None:
         """Close the dialog. Only the first answer counts: a second one would close the page below."""
         if self.is_active:
             self.dismiss(result)

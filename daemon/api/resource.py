@@ -66,7 +66,7 @@ class PlainResource[R](Resource[R], frozen=True, kw_only=True, eq=False):
         """The heading of its list."""
         return self.plural[0].upper() + self.plural[1:]
 
-    def validate[R](self, row: R) -> None:
+    def validate(self, row: R) -> None:
         """Raises: InvalidInput."""
         check_name(self.noun, self.key_of(row))
         self.check(row)

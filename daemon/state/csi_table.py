@@ -17,22 +17,22 @@ class VolumeNodeTable[R: CSIAttachment | ControllerCall](Table[Key, R]):
         self._by_volume: dict[VolumeKey, dict[str, R]] = {}
         self._by_node: dict[str, dict[VolumeKey, R]] = {}
 
-    def of_volume[R: CSIAttachment | ControllerCall](self, key: VolumeKey) -> dict[str, R]:
+    def of_volume(self, key: VolumeKey) -> dict[str, R]:
         """The rows of a volume by node, in the order of the nodes' ids."""
         return dict(sorted(self._by_volume.get(key, {}).items()))
 
-    def of_node[R: CSIAttachment | ControllerCall](self, node_id: str) -> tuple[R, ...]:
+    def of_node(self, node_id: str) -> tuple[R, ...]:
         """The rows of a node, in the order of their volumes."""
         rows = self._by_node.get(node_id)
         return tuple(rows[key] for key in sorted(rows)) if rows else ()
 
-    def put[R: CSIAttachment | ControllerCall](self, key: Key, value: R) -> None:
+    def put(self, key: Key, value: R) -> None:
         """Insert or replace."""
         super().put(key, value)
         self._by_volume.setdefault(value.key, {})[value.node_id] = value
         self._by_node.setdefault(value.node_id, {})[value.key] = value
 
-    def pop[R: CSIAttachment | ControllerCall](self, key: Key) -> R | None:
+    def pop(self, key: Key) -> R | None:
         """Remove and return the row, or None."""
         row = super().pop(key)
         if row is not None:

@@ -14,7 +14,7 @@ from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
 from daemon.node.grpc.client import Address, call
-from daemon.node.grpc.codec import M, Message
+from daemon.node.grpc.codec import Message
 from daemon.node.grpc.errors import GrpcError
 from plugins import mounts
 from plugins.folder import Folder, by_descriptor
@@ -76,7 +76,9 @@ class CSIHost:
             each == wanted or (or_below and wanted in each.parents) for each in mounts.mounts_below(self.root)
         )
 
-    async def call(self, sockets: str, method: str, request: Message, answer: type[M], timeout_s: float) -> M:
+    async def call[M: Message](
+        self, sockets: str, method: str, request: Message, answer: type[M], timeout_s: float
+    ) -> M:
         """Call the plugin that has its socket in this directory. Raises: GrpcError."""
         try:
             # a descriptor also avoids the limit on the length of a socket's path

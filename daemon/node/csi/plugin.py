@@ -10,7 +10,7 @@ from daemon.model.job import MountOptions
 from daemon.model.node import CSIPluginInfo
 from daemon.node.csi import messages as m
 from daemon.node.csi.host import CSIHost
-from daemon.node.grpc.codec import M, Message
+from daemon.node.grpc.codec import Message
 from daemon.node.grpc.errors import GrpcError
 from daemon.node.runner.delivered import redact
 
@@ -29,7 +29,7 @@ class Plugin:
         self._sockets = sockets
         self._base = base
 
-    async def _call(
+    async def _call[M: Message](
         self, method: str, request: Message, answer: type[M], found: NodeCSIResponse | None = None
     ) -> M:
         """Raises: GrpcError, without the secrets of `found`."""

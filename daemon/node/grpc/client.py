@@ -16,7 +16,7 @@ from grpclib.exceptions import GRPCError, ProtocolError, StreamTerminatedError
 from grpclib.protocol import H2Protocol
 from h2.exceptions import H2Error
 
-from daemon.node.grpc.codec import M, Message, decode, encode
+from daemon.node.grpc.codec import Message, decode, encode
 from daemon.node.grpc.errors import GrpcError
 
 #: bytes that a server may send for one call.
@@ -68,7 +68,9 @@ class _LimitedChannel(Channel):
         return protocol
 
 
-async def call(address: Address, method: str, request: Message, answer: type[M], *, timeout_s: float) -> M:
+async def call[M: Message](
+    address: Address, method: str, request: Message, answer: type[M], *, timeout_s: float
+) -> M:
     """Call a method, such as "/grpc.health.v1.Health/Check". Raises: GrpcError."""
     where: dict[str, Any] = (
         {"path": address.path} if address.path else {"host": address.host, "port": address.port}
