@@ -4,6 +4,7 @@ import gc
 import importlib
 import os
 import signal
+from collections.abc import Generator
 from contextlib import suppress
 from pathlib import Path
 
@@ -13,6 +14,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 from hypothesis.internal.entropy import deterministic_PRNG
 
+from plugins.loops import FAILURES
 from tests import ROOT
 from tests.support.banks import is_sample
 
@@ -105,6 +107,19 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
         pytest.fail(f"this test needs {', '.join(sorted(needs))}: move it to tests/system", pytrace=False)
     if "root" in needs and os.geteuid() != 0:
         pytest.skip("needs to be root")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
+    """A server survives these exceptions, but a test must not."""
+    before = _survived_errors()
+    yield
+    if _survived_errors() != before and not item.get_closest_marker("planted_errors"):
+        pytest.fail("a log entry or a consumer of changes has raised; see the captured log", pytrace=False)
+
+
+def _survived_errors() -> int:
+    return FAILURES["log entry"] + FAILURES["consumer of changes"]
 
 
 def _folder(item: pytest.Item) -> str:

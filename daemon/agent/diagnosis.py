@@ -104,7 +104,7 @@ class ServerDiagnosis:
         common: api.Diagnosis = await self._common.diagnose(api.IdQuery(id=""), call)
         blobs = self._server.blobs.running if self._server.blobs is not None else None
         return replace(
-            common,
+            self._server.diagnosed(common),
             unreachable=closed,
             token_use=dict(self._server.acl.token_use),
             settings=self._server.config.inherited,

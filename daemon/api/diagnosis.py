@@ -1,6 +1,6 @@
 """Messages with which `encamp cluster status` examines single agents. Pure."""
 
-from typing import Any
+from typing import Any, ClassVar
 
 from daemon.api.access import InCluster, Servers, Target
 from daemon.api.base import Answer, IdQuery, Query
@@ -43,6 +43,8 @@ class HostNote(Wire, frozen=True, kw_only=True):
 class Diagnosis(Answer, frozen=True, kw_only=True):
     """What only an agent itself knows. Times are by its own clock, and 0 stands for none."""
 
+    newer: ClassVar[dict[str, int]] = dict.fromkeys(("log_problem", "discarded_entry"), 7)
+
     wall_ns: int = 0
     disk_free_bytes: int = 0
     disk_total_bytes: int = 0
@@ -66,6 +68,10 @@ class Diagnosis(Answer, frozen=True, kw_only=True):
     lost_uploads: tuple[str, ...] = ()
     #: of a server: why it cannot copy blobs that another server has.
     upload_problem: str = ""
+    #: of a server: why its log accepts or applies no entries.
+    log_problem: str = ""
+    #: of a server: the error of an entry that it has discarded a short time ago.
+    discarded_entry: str = ""
     #: of a server: the settings that all servers must share, by their dotted keys.
     settings: dict[str, Any] = {}
 

@@ -22,7 +22,7 @@ SECURE: dict[str, Any] = {
 #: False in a cluster that was founded with `-advertise`. Every machine that joins inherits it.
 WILDCARD = "client.bind_wildcard_default_host_network"
 #: the settings of the `server` block that belong to one machine.
-_OWN = ("enabled", "bootstrap_expect", "retry_join", "snapshot", "num_schedulers")
+_OWN = ("enabled", "bootstrap_expect", "retry_join", "snapshot", "num_schedulers", "discard_entry")
 _COMMENTS = {
     "bind_addr": "Other machines connect to this address.",
     "server.bootstrap_expect": "0 once the cluster exists: after losing its disk, this server must not found another.",

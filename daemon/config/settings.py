@@ -92,6 +92,7 @@ class ServerSettings(Settings, frozen=True, kw_only=True):
     node_restart_grace_s: float = 90.0
     jobs_read_all_variables: bool = False
     job_max_priority: int = 100
+    discard_entry: int = 0
     upload_limit_mb: int = 10 * 1024
     result_limit_mb: int = 10 * 1024
     acl_token_gc_threshold_s: float = 3600.0

@@ -100,6 +100,8 @@ SERVER = block("server", "The server role, which stores the cluster's state and 
     Key("result_limit_mb", "How much the results of each namespace's batch jobs may take."),
     Key("job_max_priority",
         "The highest priority that a job may ask for, from 50 to 100. Stored jobs keep theirs. Set it on all servers."),
+    Key("discard_entry",
+        "The index of a log entry that no server can apply, from their error message. The cluster goes on without it."),
     Key("jobs_read_all_variables",
         "Let every job read all variables of its namespace, as Nomad does without ACLs. Set it on all servers.",
         default="false; `-dev` without ACLs: true"),

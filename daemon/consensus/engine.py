@@ -10,17 +10,20 @@ Not here: the meaning of entries; the choice of members.
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence, Set
+from concurrent.futures import Executor
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
-from daemon.consensus.applying import Applier, Installed, own_term, unknown
+from daemon.consensus.applying import Applier, Failure, Installed, own_term, unknown
+from daemon.consensus.discards import discarded_by, rebuilt
 from daemon.consensus.lag import Lag
-from daemon.consensus.logstore import LogStore, StoreBroken, StoreFull
+from daemon.consensus.logstore import LogStore, StoreBroken, StoreCorrupt, StoreFull
 from daemon.consensus.options import LogOptions
 from daemon.consensus.port import Entry, Ready, Role, SnapshotMark
-from daemon.consensus.proposals import ProposalQueue, settle
+from daemon.consensus.proposals import ProposalQueue, encoded, settle
 from daemon.consensus.raft.core import RaftCore
 from daemon.consensus.raft.messages import AnyMessage, Append
 from daemon.consensus.read_index import ReadIndex
@@ -28,7 +31,9 @@ from daemon.consensus.snapshotting import Snapshotter
 from daemon.consensus.transport import Transport
 from daemon.consensus.writing import Disk
 from daemon.model.errors import EncampError, InvariantBroken, NotLeader, PeerFault, Unavailable
+from daemon.model.internal_errors import without_secrets
 from daemon.state.changes import Changes
+from daemon.state.commands.cluster import EntryDiscard
 from daemon.state.state import State
 
 _log = logging.getLogger("encamp.log")
@@ -65,24 +70,19 @@ class Engine:
         transport: Transport | None,
         options: LogOptions,
         in_writer: Callable[..., Awaitable[Any]],
+        writer: Executor,
         changed: Signal,
         on_snapshot_wanted: Callable[[str], None],
         snapshotter: Snapshotter,
     ) -> None:
         """`applied_term`: the term of the last entry in `state`.
 
+        `writer`: the thread of `in_writer`.
         `changed` increases when the role, the members or the fault may have changed.
         """
         self.core = core
         self.disk = Disk(store, in_writer, self)
-        self.applier = Applier(
-            state,
-            applied_term,
-            store.where,
-            options,
-            on_applied=self._on_applied,
-            on_batch=self._on_applied_batch,
-        )
+        self.applier = Applier(state, applied_term, options, self)
         self.read_index = ReadIndex(core, self.applier, self.kick)
         self.lag = Lag()
         self._stored_at_start = core.last_index
@@ -97,6 +97,12 @@ class Engine:
         self.is_leading = False
         #: server -> index after which entries are kept for it, because a snapshot is on its way to it.
         self.pins: dict[str, int] = {}
+        #: the last entry that this server has discarded as the leader, and the loop's time then.
+        self.last_discard: tuple[str, float] | None = None
+        #: for how long a leader has not discarded the entry that cannot be applied.
+        self._stuck_s = 0.0
+        self._store = store
+        self._writer = writer
         self._where = store.where
         self._queue = queue
         self._transport = transport
@@ -362,10 +368,11 @@ class Engine:
         """Stop taking part in the consensus."""
         self.fail(error)
 
-    def _on_applied(self, entry: Entry, changes: Changes) -> None:
+    def on_applied(self, entry: Entry, changes: Changes) -> None:
         """Handle that the state contains an entry."""
         core = self.core
         core.applied(entry.index)
+        self._stuck_s = 0.0
         self._snapshotter.count(len(entry.data), len(changes.allocs))
         self._kept.append((entry.index, len(entry.data)))
         self._kept_bytes += len(entry.data)
@@ -373,19 +380,71 @@ class Engine:
             self.is_leading = True
             self.changed.notify()
 
-    def _on_applied_batch(self) -> None:
+    def on_applied_batch(self) -> None:
         """After some entries were applied: remove old ones from memory, and answer waiting reads."""
         self._trim()
         self.read_index.applied()
         self._snapshot_if_due()
         self.kick()
 
+    def committed_after(self, index: int) -> Sequence[Entry]:
+        return self.core.entries(index + 1, self.core.commit_index)
+
+    def rebuild(self, through: int, discarded: Set[int]) -> State:
+        """Blocks the event loop, so that nothing reads the state meanwhile. Raises: StoreCorrupt."""
+        unwritten = self.core.entries(self.core.persisted_index + 1, through)
+        try:
+            state = self._writer.submit(rebuilt, self._store, unwritten, through, discarded).result()
+        except Exception as error:
+            raise StoreCorrupt(
+                f"this server cannot rebuild its state up to entry {through} of the log {self._where}: "
+                f"{without_secrets(error)}",
+                path=self._where,
+            ) from error
+        self._snapshotter.hurry()
+        return state
+
+    def on_stuck(self, failure: Failure) -> None:
+        """As the leader, discard the entry if that is safe. Raises: StoreCorrupt, when no discard is to be expected."""
+        core, index = self.core, failure.entry.index
+        if core.leader:
+            self._stuck_s += self._options.tick_s
+        if self._stuck_s > self._options.discard_wait_s:
+            raise self._stuck_error(failure)
+        if core.role is not Role.LEADER or index in discarded_by(core.entries(index + 1, core.last_index)):
+            return
+        # the leader of an earlier term may have told its clients that the entry has taken effect
+        is_unacknowledged = failure.entry.term == core.term
+        is_safe = is_unacknowledged and self.applier.state.feature_level >= EntryDiscard.since
+        if not failure.may_be_discarded or not (is_safe or index == self._options.discard_entry):
+            raise self._stuck_error(failure)
+        with suppress(Unavailable):
+            core.propose([encoded(EntryDiscard(time_ns=0, index=index))])
+            self.last_discard = failure.text, self._loop.time()
+            _log.warning("discarding entry %d", index)
+            self._step()
+
+    def _stuck_error(self, failure: Failure) -> StoreCorrupt:
+        index = failure.entry.index
+        last_resort = (
+            f"set `discard_entry = {index}` in the `server` block of each, and restart them; "
+            "whatever that entry did is then undone"
+            if failure.may_be_discarded
+            else "restore a backup"
+        )
+        return StoreCorrupt(
+            f"{failure.text}. Restart this server, with the version of encamp that wrote the entry or a newer one. "
+            f"If no server can apply it, {last_resort}",
+            index=index,
+            path=self._where,
+        )
+
     def _snapshot_if_due(self) -> None:
         """Start a snapshot if one is due, and all applied entries are on disk.
 
         Each tick calls this too, because the writes may stop before the next snapshot is allowed.
         """
-        if self.core.persisted_index >= self.applier.state.log_index:
+        if self.applier.may_snapshot and self.core.persisted_index >= self.applier.state.log_index:
             self._snapshotter.maybe_start(self.applier.state, self.applier.term)
 
     def _trim(self) -> None:
@@ -422,7 +481,7 @@ class Engine:
             self.fault = error
         else:
             self.fault = InvariantBroken(
-                f"the log failed at entry {self.applier.state.log_index}: {type(error).__name__}: {error}; "
+                f"the log failed at entry {self.applier.state.log_index}: {without_secrets(error)}; "
                 "restart this server"
             )
         _log.error("the log is closed for writes: %s", self.fault, exc_info=error)

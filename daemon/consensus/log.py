@@ -4,7 +4,7 @@ Theory: a Log opens a store, restores the state, and runs an Engine over a Raft 
 that belongs to no cluster yet has an empty state, and waits until it bootstraps or joins one.
 After each applied entry, the consumers are called in their fixed order; then the proposer gets its answer. So an answer
 means: durable on a quorum, applied, and known to every consumer.
-Reads of `state` always work, even after a fault.
+Reads of `state` work even after a fault, unless `is_state_lost`.
 
 Not here: the meaning of commands; the permission to propose; the choice of members.
 """
@@ -36,6 +36,8 @@ from daemon.state.levels import check_level
 from daemon.state.state import State
 
 _log = logging.getLogger("encamp.log")
+
+_RECENT_S = 900.0
 
 
 class Log:
@@ -103,6 +105,30 @@ class Log:
     def fault(self) -> EncampError | None:
         """Why nothing can be written any more; None when there is no problem."""
         return self.membership.engine.fault if self.membership.engine is not None else None
+
+    @property
+    def is_state_lost(self) -> bool:
+        """Whether the fault has left a state that is not the log's. The process must end."""
+        return self.membership.engine is not None and self.membership.engine.applier.is_state_lost
+
+    @property
+    def problem(self) -> str:
+        """The fault, or else the entry that it does not get past; "": neither."""
+        engine = self.membership.engine
+        if engine is None:
+            return ""
+        if engine.fault is not None:
+            return str(engine.fault)
+        return engine.applier.failure.text if engine.applier.failure is not None else ""
+
+    @property
+    def recent_discard(self) -> str:
+        """Why this server has discarded an entry a short time ago; "": it has not."""
+        engine = self.membership.engine
+        if engine is None or engine.last_discard is None:
+            return ""
+        text, at_s = engine.last_discard
+        return text if asyncio.get_running_loop().time() < at_s + _RECENT_S else ""
 
     @property
     def full(self) -> EncampError | None:

@@ -187,6 +187,7 @@ class Membership:
             transport=self._transport,
             options=self._options,
             in_writer=self._in_writer,
+            writer=self._writer,
             changed=self.changed,
             on_snapshot_wanted=self._snapshot_wanted,
             snapshotter=self.snapshotter,

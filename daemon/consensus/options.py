@@ -55,6 +55,10 @@ class LogOptions(Strict, frozen=True, kw_only=True):
     pin_s: float = 10.0
     #: time for which a linearizable read waits for the other servers.
     read_timeout_s: float = 5.0
+    #: time for which a server that cannot apply an entry waits for the leader to discard it.
+    discard_wait_s: float = 15.0
+    #: an operator allows this server, as the leader, to discard the entry with this index; 0: none.
+    discard_entry: int = 0
     #: time for which a recovery waits until the disk has the whole log.
     flush_timeout_s: float = 10.0
     #: time limits at shutdown: for writing what is queued, for a last snapshot, and for releasing the disk.

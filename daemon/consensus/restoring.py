@@ -1,8 +1,7 @@
 """Restoring: reads a state from a store, and the entries that come after it.
 
 Theory: it starts from the newest snapshot that can be read. A damaged snapshot is skipped only if the log reaches back
-to an older one, so that no entry in between is missing. An entry that cannot be applied stops the start. It is never
-skipped, because the other servers have applied it.
+to an older one, so that no entry in between is missing.
 Runs in the writer's thread, and uses only the store.
 """
 
@@ -10,10 +9,8 @@ import logging
 from typing import NamedTuple
 
 from daemon.consensus.logstore import LogStore, StoreCorrupt
-from daemon.consensus.port import Entry, EntryKind, SnapshotMark
+from daemon.consensus.port import Entry, SnapshotMark
 from daemon.model.errors import EncampError
-from daemon.state.changes import Changes
-from daemon.state.commands.cluster import MembersSet, Noop
 from daemon.state.state import State
 
 _log = logging.getLogger("encamp.log")
@@ -51,28 +48,6 @@ def restore(store: LogStore, state_type: type[State]) -> Restored:
             path=store.where,
         )
     return Restored(state, mark, store.slice(mark.index + 1, store.last_index))
-
-
-def apply_entry(state: State, entry: Entry, where: str) -> Changes:
-    """Apply one stored entry.
-
-    Raises: StoreCorrupt with the entry, when it cannot be applied.
-    """
-    if entry.kind is EntryKind.MEMBERS:
-        return state.apply(entry.index, MembersSet(time_ns=state.time_ns, members=entry.data))
-    if entry.kind is not EntryKind.COMMAND:
-        return state.apply(entry.index, Noop(time_ns=state.time_ns))
-    try:
-        return state.apply_entry(entry.index, entry.data)
-    except Exception as error:
-        raise StoreCorrupt(
-            f"entry {entry.index} (term {entry.term}) of the log {where} cannot be applied: "
-            f"{type(error).__name__}: {error}. It is not skipped, because other servers may have applied it. "
-            "Start the version of encamp that wrote it, or a newer one; if that one fails too, report it "
-            "with this message, and restore the directory from a backup.",
-            index=entry.index,
-            path=where,
-        ) from error
 
 
 def _newest_snapshot(

@@ -59,6 +59,10 @@ class Snapshotter:
         self._bytes += size_bytes
         self._changes += changes
 
+    def hurry(self) -> None:
+        """Let the next snapshot be due, because the state had to be rebuilt, and that may happen again."""
+        self._entries = self._options.snapshot_entries
+
     def maybe_start(self, state: State, term: int) -> None:
         """Start a snapshot when one is due and none is in progress."""
         busy = self._aio_task is not None and not self._aio_task.done()

@@ -64,9 +64,7 @@ def _quorum(facts: Facts) -> Found:
         yield (
             "critical",
             "there is no leader, so nothing can change; running tasks continue",
-            f"Start a majority of the servers "
-            f"({some_names([each.name or each.raft_address for each in facts.servers])}). If their disks are lost, "
-            f"run `encamp operator recover` on a survivor.",
+            _for_leader(facts),
         )
         return
     voters = [each for each in facts.servers if each.voter]
@@ -98,6 +96,17 @@ def _quorum(facts: Facts) -> Found:
                 f"the server {each.name} is not a voter yet",
                 "New servers become voters one at a time, within a minute.",
             )
+
+
+def _for_leader(facts: Facts) -> str:
+    """A recovery abandons the other servers, and cures no error that they all have."""
+    if failing := [each.name for each in facts.agents if each.is_server and each.said.log_problem]:
+        return f"See the errors of {some_names(failing)} below."
+    names = some_names([each.name or each.raft_address for each in facts.servers])
+    return (
+        f"Start a majority of the servers ({names}). If their disks are lost, "
+        f"run `encamp operator recover` on a survivor."
+    )
 
 
 def _nodes(facts: Facts) -> Found:
@@ -153,6 +162,14 @@ def _lost_nodes(facts: Facts) -> Found:
 
 def _agents(facts: Facts) -> Found:
     for each in facts.agents:
+        if each.said.log_problem:
+            yield "critical", f"on {each.name}, {each.said.log_problem}", f"See {AGENT_LOG}."
+        if each.said.discarded_entry:
+            yield (
+                "warning",
+                f"{each.name} has discarded a write, because {each.said.discarded_entry}",
+                f"This is a bug in encamp. Please report it with the traceback in {AGENT_LOG}.",
+            )
         for loop, error in each.said.failing_loops.items():
             yield "warning", f"on {each.name}, {loop} keeps failing: {error}", f"See {AGENT_LOG}."
 

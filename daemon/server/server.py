@@ -11,10 +11,14 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
+from msgspec.structs import replace
+
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
+from daemon.api.diagnosis import Diagnosis
 from daemon.consensus.log import Log
 from daemon.consensus.membership import Sources
+from daemon.consensus.options import LogOptions
 from daemon.model.errors import NotLeader
 from daemon.rpc.dispatch import Dispatcher
 from daemon.server.auth.acl import Acl
@@ -33,6 +37,7 @@ from daemon.server.cluster.remote_workers import RemoteWorkers
 from daemon.server.cluster.removal_check import RemovalCheck
 from daemon.server.cluster.transport import ServerTransport
 from daemon.server.config import ServerConfig
+from daemon.server.consumers import GuardedConsumer
 from daemon.server.context import ServerContext
 from daemon.server.controllers.alerts.delivery import Deliveries
 from daemon.server.controllers.alerts.messages import own_ui_url
@@ -113,6 +118,7 @@ class Server:
         self._log: Log | None = None
         self._leader: Leader | None = None
         self._auditor: Auditor | None = None
+        self._consumers: tuple[GuardedConsumer, ...] = ()
         self._served_term = Signal()
         #: held while the leader's services start or stop.
         self._transition = asyncio.Lock()
@@ -132,6 +138,7 @@ class Server:
             self._transport = ServerTransport(self.ports.wire, self.peers, self.directory.all)
         log_ = self._log = await Log.open(
             self.config.data_dir,
+            options=LogOptions(discard_entry=self.config.server.discard_entry),
             store=self.ports.store,
             transport=self._transport,
             sources=Sources(clock.now_ns, ids.new, ids.below),
@@ -180,20 +187,22 @@ class Server:
             self.context, log_, self.config.name, self.directory.all, self.get_leader, self._in_pool
         )
         dispatcher.add(views)
-        log_.attach(
-            (
-                self.acl.observe,
-                self.context.health.observe,
-                self._observe,
-                self.watch.observe,
-                handover.observe,
-                self._network_maps.observe,
-                self.change_buffer.observe,
-                self.keyring.observe,
-                views.observe,
-                self.context.observe,
-            )
+        guarded = partial(GuardedConsumer, state=log_.state, now_s=self.ports.clock.mono_s)
+        self._consumers = (
+            guarded("the check of tokens", self.acl.observe, is_vital=True),
+            guarded("the health of jobs", self.context.health.observe),
+            guarded("the list of servers", self._observe_servers),
+            guarded("the store of uploads", self._observe_uploads),
+            guarded("the leader's services", self._observe_as_leader),
+            guarded("the watch of nodes", self._observe_nodes),
+            guarded("the handover of allocations", handover.observe),
+            guarded("the map of the private network", self._network_maps.observe),
+            guarded("the event stream", self.change_buffer.observe),
+            guarded("the check of keys", self.keyring.observe, is_vital=True),
+            guarded("the views", views.observe),
+            guarded("the blocking queries", self.context.observe),
         )
+        log_.attach(self._consumers)
 
     def _register_endpoints(self, dispatcher: Dispatcher, log_: Log) -> None:
         context, leader = self.context, self.get_leader
@@ -376,14 +385,21 @@ class Server:
             self._remote_workers = RemoteWorkers(self.workers, self.directory.leader, log_.server_id)
             self._remote_workers.start()
 
-    def _observe(self, changes: Changes) -> None:
+    def _observe_nodes(self, changes: Changes) -> None:
         for before, after in changes.nodes:
             if after is None and before is not None:
                 self.watch.forget(before.id)
+        self.watch.observe(changes)
+
+    def _observe_servers(self, changes: Changes) -> None:
         if self._transport is not None and (changes.reset or "cluster" in changes.tables):
             self._transport.refresh()
+
+    def _observe_uploads(self, changes: Changes) -> None:
         if self.blobs is not None:
             self.blobs.observe(changes)
+
+    def _observe_as_leader(self, changes: Changes) -> None:
         if self._leader is not None:
             self._leader.observe(changes)
 
@@ -398,9 +414,21 @@ class Server:
         if self._on_fatal is not None:
             self._on_fatal(f"{task} failed: {error}")
 
+    def diagnosed(self, common: Diagnosis) -> Diagnosis:
+        """The diagnosis of its agent, with the failures of the log and of its consumers."""
+        behind = {each.name: each.problem for each in self._consumers if each.problem}
+        return replace(
+            common,
+            failing_loops=common.failing_loops | behind,
+            log_problem=self._log.problem if self._log is not None else "",
+            discarded_entry=self._log.recent_discard if self._log is not None else "",
+        )
+
     async def _watch_log(self, log_: Log) -> None:
         """Log it clearly when the log can no longer be written: reads continue, writes fail until a restart."""
         fault = await log_.wait_fault()
+        if log_.is_state_lost:
+            raise fault
         log.critical(
             "this server no longer accepts writes: %s; reads still work; fix the cause, then restart the server",
             fault,

@@ -108,13 +108,6 @@ class State:
         gone = (token for token in incoming.tokens if token.accessor_id not in self._tables.tokens)
         return {token.accessor_id: token.name or token.accessor_id[:8] for token in gone}
 
-    def apply_entry(self, index: int, data: bytes) -> Changes:
-        """Apply one entry of the log as it is stored.
-
-        Raises: InvalidInput, when the entry is of a later version or cannot be read.
-        """
-        return self.apply(index, decode_entry(data))
-
     # whole ---------------------------------------------------------------------------------------------
 
     @property

@@ -3,7 +3,7 @@
 Pure.
 """
 
-from daemon.consensus.port import Role
+from daemon.consensus.port import Entry, Role
 from daemon.consensus.raft.changing import Changing
 from daemon.consensus.raft.context import Context
 from daemon.consensus.raft.leading import Leading
@@ -59,6 +59,10 @@ class CoreView:
     def persisted_index(self) -> int:
         """Index of the newest entry that is durable on this server."""
         return self._context.log.persisted_index
+
+    def entries(self, low: int, high: int) -> tuple[Entry, ...]:
+        """Those in memory, both ends included. All that are not both applied and persisted are there."""
+        return self._context.log.slice(low, high, 1 << 62, 1 << 62)
 
     @property
     def config(self) -> Config:

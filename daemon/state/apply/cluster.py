@@ -10,6 +10,7 @@ from daemon.state.commands.cluster import (
     AutopilotConfigSet,
     CalendarStep,
     ClusterInit,
+    EntryDiscard,
     FeatureLevelSet,
     LaunchesReplan,
     MembersSet,
@@ -91,6 +92,11 @@ def apply_autopilot(draft: Draft, command: AutopilotConfigSet) -> None:
         draft.set_autopilot(
             replace(config, create_index=stored.create_index or draft.index, modify_index=draft.index)
         )
+
+
+@applies(EntryDiscard)
+def apply_entry_discard(draft: Draft, command: EntryDiscard) -> None:
+    """Only the index changes: the consensus has kept the entry from the state."""
 
 
 @applies(Noop)

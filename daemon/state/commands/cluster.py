@@ -11,6 +11,15 @@ class Noop(Command, frozen=True, kw_only=True):
     """Does nothing, but commits the entries before it."""
 
 
+class EntryDiscard(Command, frozen=True, kw_only=True):
+    """An earlier entry, which the leader could not apply, counts as a `Noop` (daemon/consensus/discards.py)."""
+
+    since: ClassVar[int] = 7
+
+    #: its place in the log.
+    index: int
+
+
 class ClusterInit(Command, frozen=True, kw_only=True):
     """Starts a cluster, or continues one under a new id after its quorum was lost for good."""
 

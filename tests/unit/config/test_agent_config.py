@@ -86,6 +86,7 @@ server {
   node_restart_grace      = "3m"
   jobs_read_all_variables = true
   job_max_priority = 80
+  discard_entry = 7
   upload_limit_mb = 512
   result_limit_mb = 256
   snapshot {

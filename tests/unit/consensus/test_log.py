@@ -148,6 +148,7 @@ async def test_a_damaged_newest_snapshot_is_passed_over(opened, tmp_path, caplog
                 await opened(tmp_path)
 
 
+@pytest.mark.planted_errors
 async def test_a_poisoned_entry_is_refused_with_its_place(opened, tmp_path):
     log = await opened(tmp_path)
     await log.propose(register())
@@ -159,7 +160,7 @@ async def test_a_poisoned_entry_is_refused_with_its_place(opened, tmp_path):
     )
     store.append([poison])
     store.close()
-    with pytest.raises(StoreCorrupt, match=r"entry 5 .*log\.db cannot be applied.*not skipped.*backup"):
+    with pytest.raises(StoreCorrupt, match=r"entry 5 of the log cannot be applied.*discard_entry = 5"):
         await opened(tmp_path)
     assert threads_of_logs() == []
 
@@ -300,25 +301,15 @@ async def test_a_failed_disk_closes_the_log_for_good(opened):
     assert log.state.job("default", "job-0") is not None
 
 
-class Faulty(State):
-    """Apply that fails on one job."""
-
-    def apply(self, index, command):
-        if isinstance(command, JobRegister) and command.job.id == "job-13":
-            raise ZeroDivisionError("bug")
-        return super().apply(index, command)
-
-
-@pytest.mark.parametrize("where", ["apply", "consumer"])
-async def test_our_own_bug_stops_the_log(opened, where):
-    log = await opened(None, Faulty)
+async def test_a_consumer_that_raises_stops_the_log(opened):
+    log = await opened(None)
 
     def consumer(changes):
-        if where == "consumer" and changes.jobs:
+        if changes.jobs:
             raise ZeroDivisionError("bug")
 
     log.attach([consumer])
-    with pytest.raises(Unavailable, match="ZeroDivisionError: bug"):
+    with pytest.raises(Unavailable, match="ZeroDivisionError"):
         await log.propose(register(13), timeout_s=10)
     assert isinstance(log.fault, InvariantBroken)
 

@@ -111,7 +111,7 @@ def entry(**changes):
 def test_entries_of_a_later_schema_are_refused_with_advice():
     data = msgspec.msgpack.encode(entry(Schema=SCHEMA + 1, Extra=1))
     with pytest.raises(InvalidInput, match=f"schema {SCHEMA + 1}.*reads up to {SCHEMA}.*start the version"):
-        State().apply_entry(1, data)
+        State().apply(1, decode_entry(data))
 
 
 def test_unknown_fields_anywhere_are_refused():
@@ -140,7 +140,7 @@ def test_defaults_that_were_written_are_known():
 @pytest.mark.parametrize("data", [b"", b"\xc1", b"\x93", encode(3), encode({"Schema": 1}), encode({"a": 1})])
 def test_what_is_no_entry_is_refused(data):
     with pytest.raises(InvalidInput):
-        State().apply_entry(1, data)
+        State().apply(1, decode_entry(data))
 
 
 def test_strict_decoding_of_rows():

@@ -17,7 +17,7 @@ from daemon.model.enums import ClientStatus
 from daemon.model.errors import InvalidInput
 from daemon.state.allocs.newest import index_of_key
 from daemon.state.commands import Envelope
-from daemon.state.state import State
+from daemon.state.state import State, decode_entry
 from tests import ROOT
 from tests.support.banks import examples
 from tests.support.state.random_commands import JOBS, Commands
@@ -148,16 +148,16 @@ def test_snapshot_and_replay_give_the_same_bytes(seed, cut):
         if step == cut:
             handle = state.snapshot()
         log.append(encode(Envelope(command=commands.draw())))
-        state.apply_entry(state.index + 1, log[-1])
+        state.apply(state.index + 1, decode_entry(log[-1]))
     replayed = State()
     for data in log:
-        replayed.apply_entry(replayed.index + 1, data)
+        replayed.apply(replayed.index + 1, decode_entry(data))
     assert picture(replayed) == picture(state)
     # the handle was taken before what came after: copy on write kept it.
     restored = State.restore(handle.pieces())
     assert restored.index == handle.index
     for data in log[restored.index :]:
-        restored.apply_entry(restored.index + 1, data)
+        restored.apply(restored.index + 1, decode_entry(data))
     assert picture(restored) == picture(state)
 
 
@@ -218,7 +218,7 @@ def test_a_damaged_snapshot_is_refused():
 _CHILD = """
 import hashlib, sys
 from tests.support.state.random_commands import Commands
-from daemon.state.state import State
+from daemon.state.state import State, decode_entry
 state = State()
 commands = Commands(int(sys.argv[1]), state)
 for _ in range(150):
