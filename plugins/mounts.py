@@ -79,7 +79,7 @@ def bind_with(flags: Iterable[str], source: str, parent: Folder, name: str) -> N
 
 def hide_links(path: str) -> None:
     """Give this process mounts of its own, in which no link below a directory is followed. Raises OSError."""
-    syscalls.unshare(syscalls.CLONE_NEWNS)
+    os.unshare(os.CLONE_NEWNS)
     syscalls.mount("", "/", "", _MS_PRIVATE | _MS_REC)
     syscalls.mount(path, path, "", _MS_BIND | _MS_REC)
     kept = os.statvfs(path).f_flag & sum(_FLAGS.values())

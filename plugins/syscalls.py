@@ -14,9 +14,6 @@ import signal
 import struct
 import sys
 
-CLONE_NEWNS = 0x00020000
-CLONE_NEWUSER = 0x10000000
-CLONE_NEWNET = 0x40000000
 #: the `idtype` with which `os.waitid` takes a pidfd.
 P_PIDFD = 3
 
@@ -83,16 +80,6 @@ def malloc_trim() -> None:
 def tee(source: int, target: int, count: int) -> int:
     """Copy up to `count` bytes between two pipes without consuming them or blocking. Returns the number copied."""
     return _checked(_libc.tee(source, target, ctypes.c_size_t(count), _SPLICE_F_NONBLOCK))
-
-
-def setns(namespace: int, kind: int) -> None:
-    """Move this thread, and the processes it starts, into the namespace that a file descriptor refers to."""
-    _checked(_libc.setns(namespace, kind))
-
-
-def unshare(kinds: int) -> None:
-    """Move this thread into new namespaces."""
-    _checked(_libc.unshare(kinds))
 
 
 def mount(source: str, target: str, kind: str, flags: int, data: str = "") -> None:

@@ -96,7 +96,7 @@ def _enter_root(view: TaskView) -> tuple[TaskSide, dict[str, str]]:
         raise CopyError("the task's first process does not have the task's files")
     with closing_fd(root), closing_fd(users):
         if not os.path.samestat(os.fstat(users), os.stat("/proc/self/ns/user")):
-            syscalls.setns(users, syscalls.CLONE_NEWUSER)
+            os.setns(users, os.CLONE_NEWUSER)
         sys.meta_path.clear()
         os.fchdir(root)
         os.chroot(".")

@@ -56,7 +56,7 @@ def _show_folder_as_tmp() -> None:
     """Mount the current folder over /tmp, for this process alone. A container may forbid it; then git works where the
     path allows it."""
     try:
-        syscalls.unshare(syscalls.CLONE_NEWNS)
+        os.unshare(os.CLONE_NEWNS)
         syscalls.mount("none", "/", "", _MS_REC | _MS_PRIVATE)
         syscalls.mount(".", "/tmp", "", _MS_BIND)
     except OSError:

@@ -6,8 +6,6 @@ import socket
 import struct
 from contextlib import suppress
 
-from plugins.syscalls import CLONE_NEWNET, setns
-
 _BACKLOG = 1024
 _RESET, _GRACEFUL = struct.pack("ii", 1, 0), struct.pack("ii", 0, 0)
 #: idle seconds before the first keepalive probe, seconds between probes, and probes until a peer counts as dead.
@@ -33,12 +31,12 @@ class Namespace:
         """A TCP socket for this address. Until `close` says otherwise, it ends with a reset: a peer must not take a
         killed proxy for the end of the data. Raises: OSError."""
         if self._fds:
-            setns(self._fds[0], CLONE_NEWNET)
+            os.setns(self._fds[0], os.CLONE_NEWNET)
         try:
             sock = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
         finally:
             if self._fds:
-                setns(self._fds[1], CLONE_NEWNET)
+                os.setns(self._fds[1], os.CLONE_NEWNET)
         sock.setblocking(False)
         # accepted sockets inherit all of these
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)

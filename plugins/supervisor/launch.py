@@ -22,7 +22,7 @@ def spawn(directory: Path) -> int:
     If another supervisor uses the directory, the new one ends at once with status 75. Raises: OSError.
     """
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    env = {"PATH": os.environ.get("PATH", os.defpath), "PYTHONUTF8": "1", "PYTHONDONTWRITEBYTECODE": "1"}
+    env = {"PATH": os.environ.get("PATH", os.defpath), "PYTHONDONTWRITEBYTECODE": "1"}
     return spawn_detached(SUPERVISOR, "--dir", str(directory), log=directory / LOG_NAME, env=env)
 
 

@@ -138,7 +138,7 @@ def _join(groups: list[str]) -> None:
 def _enter(namespace: str) -> None:
     if namespace:
         fd = os.open(namespace, os.O_RDONLY | os.O_CLOEXEC)
-        syscalls.setns(fd, syscalls.CLONE_NEWNET)
+        os.setns(fd, os.CLONE_NEWNET)
         os.close(fd)
 
 

@@ -1,5 +1,6 @@
 """Connects from the network of any process, and records what passes the switches."""
 
+import os
 import re
 import selectors
 import socket
@@ -11,7 +12,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from plugins import syscalls
 from tests.chaos import network
 from tests.chaos.programs import Failure, pause
 from tests.chaos.sandbox import WORK
@@ -26,7 +26,7 @@ def in_network_of[T](pid: int, work: Callable[[], T]) -> T:
 
     def enter() -> T:
         with open(f"/proc/{pid}/ns/net") as namespace:
-            syscalls.setns(namespace.fileno(), syscalls.CLONE_NEWNET)
+            os.setns(namespace.fileno(), os.CLONE_NEWNET)
         return work()
 
     with ThreadPoolExecutor(1) as thread:

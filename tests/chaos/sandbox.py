@@ -21,7 +21,6 @@ from tests.chaos.programs import run, wait_until
 WORK = Path("/run/chaos")
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-_CLONE_NEWPID = 0x20000000
 _PREFIX = "encamp-chaos-"
 #: ten times the default, so that other programs on this computer cause no outage.
 _CPU_WEIGHTS = {"cpu.shares": "10240", "cpu.weight": "1000"}
@@ -109,7 +108,7 @@ def sandboxed(main: Callable[[Cgroup], int]) -> int:
         signal.alarm(5)
 
     try:
-        syscalls.unshare(_CLONE_NEWPID)
+        os.unshare(os.CLONE_NEWPID)
         child.start()
         signal.signal(signal.SIGALRM, lambda *_: child.kill())
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
@@ -129,7 +128,7 @@ def _enter(main: Callable[[Cgroup], int], cgroup: Cgroup) -> None:
     os.environ.clear()
     os.environ.update(PATH=PATH, HOME="/root", LANG="C.UTF-8")
     os.umask(0o022)
-    syscalls.unshare(syscalls.CLONE_NEWNS | syscalls.CLONE_NEWNET)
+    os.unshare(os.CLONE_NEWNS | os.CLONE_NEWNET)
     run("mount", "--make-rprivate", "/")
     run("mount", "-t", "proc", "proc", "/proc")
     run("mount", "-t", "tmpfs", "-o", "mode=755,size=80%", "tmpfs", "/run")

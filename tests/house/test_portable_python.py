@@ -12,9 +12,6 @@ OPTIONAL = (
     *("ctypes", "os.pidfd_", "os.P_PIDFD", "os.PIDFD_", "signal.pidfd_", "os.memfd_create", "os.MFD_"),
     *(
         "os.posix_spawn",
-        "os.setns",
-        "os.unshare",
-        "os.CLONE_",
         "os.copy_file_range",
         "os.RWF_",
         "os.getrandom",

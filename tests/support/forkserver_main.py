@@ -15,7 +15,6 @@ from contextlib import suppress
 
 from daemon.cli.main import main
 from daemon.jobspec.parse import parse_job
-from plugins import syscalls
 from plugins.manager import PluginManager
 
 _MESSAGE_BYTES = 1 << 17
@@ -86,7 +85,7 @@ def become(request, descriptors):
     sys.stdout = sys.__stdout__ = open(1, "w", closefd=False)
     sys.stderr = sys.__stderr__ = open(2, "w", buffering=1, errors="backslashreplace", closefd=False)
     if not os.path.samestat(os.fstat(network), os.stat("/proc/self/ns/net")):
-        syscalls.setns(network, syscalls.CLONE_NEWNET)
+        os.setns(network, os.CLONE_NEWNET)
     if "open_files" in request:
         hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         resource.setrlimit(resource.RLIMIT_NOFILE, (request["open_files"], hard))

@@ -13,7 +13,6 @@ from pathlib import Path
 
 from daemon.server.authorities import signing
 from daemon.server.controllers.ingress.pem import new_key
-from plugins.syscalls import CLONE_NEWNET, setns
 from tests.support.harness import wait_for
 from tests.support.jobs import service
 from tests.support.meanwhile import Meanwhile
@@ -55,7 +54,7 @@ def on(machine, work):
 
     def enter():
         with open(machine.net.at(machine.ip)[-1].removeprefix("--net=")) as namespace:
-            setns(namespace.fileno(), CLONE_NEWNET)
+            os.setns(namespace.fileno(), os.CLONE_NEWNET)
         return work()
 
     with ThreadPoolExecutor(1) as thread:

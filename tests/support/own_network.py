@@ -13,8 +13,6 @@ from contextlib import contextmanager
 
 import pytest
 
-from plugins import syscalls
-
 #: the addresses on the cable.
 HERE, THERE = "10.98.0.1", "10.98.0.2"
 
@@ -59,11 +57,11 @@ def own_network() -> Iterator[None]:
     """Move this thread, and what it starts, to a machine without any network but the loopback interface."""
     before = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
     try:
-        syscalls.unshare(syscalls.CLONE_NEWNET)
+        os.unshare(os.CLONE_NEWNET)
         run("ip", "link", "set", "lo", "up")
         yield
     finally:
-        syscalls.setns(before, syscalls.CLONE_NEWNET)
+        os.setns(before, os.CLONE_NEWNET)
         os.close(before)
 
 

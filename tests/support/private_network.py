@@ -15,7 +15,6 @@ from typing import NamedTuple
 import dns.message
 import pytest
 
-from plugins import syscalls
 from tests.support.harness import wait_for
 from tests.support.members import members
 
@@ -168,7 +167,7 @@ def namespace_of(machine):
 def socket_in(namespace, kind):
     def enter_and_open():
         with open(namespace) as file:
-            syscalls.setns(file.fileno(), syscalls.CLONE_NEWNET)
+            os.setns(file.fileno(), os.CLONE_NEWNET)
         return socket.socket(type=kind)
 
     with ThreadPoolExecutor(1) as thread:

@@ -82,10 +82,7 @@ async def _run(order: Order, stream: ServerStream) -> None:
 def _environment() -> dict[str, str]:
     """Without the agent's secrets, and without a locale, whose files would be loaded from the task."""
     needed = ("PYTHONPATH", "PYTHONHOME", "PYTHONUSERBASE", "LD_LIBRARY_PATH")
-    return {name: os.environ[name] for name in needed if name in os.environ} | {
-        "LC_ALL": "C",
-        "PYTHONUTF8": "1",
-    }
+    return {name: os.environ[name] for name in needed if name in os.environ} | {"LC_ALL": "C"}
 
 
 async def _reap(process: asyncio.subprocess.Process) -> None:

@@ -1,13 +1,13 @@
 """Forwards queries unchanged to the machine's name servers."""
 
 import asyncio
+import os
 import socket
 from collections.abc import Sequence
 from contextlib import ExitStack, closing
 from pathlib import Path
 
 from daemon.node.network.etc import read_resolver
-from plugins.syscalls import CLONE_NEWNET, setns
 
 RESOLVER = Path("/etc/resolv.conf")
 _PORT = 53
@@ -89,8 +89,8 @@ def _socket(server: str, kind: int, network: str) -> socket.socket:
         if network:
             home = stack.enter_context(open("/proc/thread-self/ns/net"))
             there = stack.enter_context(open(network))  # path: only the agent can write its directory
-            setns(there.fileno(), CLONE_NEWNET)
-            stack.callback(setns, home.fileno(), CLONE_NEWNET)
+            os.setns(there.fileno(), os.CLONE_NEWNET)
+            stack.callback(os.setns, home.fileno(), os.CLONE_NEWNET)
         made = socket.socket(socket.AF_INET6 if ":" in server else socket.AF_INET, kind)
     made.setblocking(False)
     return made

@@ -15,7 +15,6 @@ import psutil
 from daemon.model.addresses import CONTAINER_BRIDGES
 from daemon.node.network.drift import IPV6_FORWARDING, Interface, Kernel
 from daemon.node.network.plan import Bridge, routes_ipv4, routes_ipv6, uplinks
-from plugins import syscalls
 from plugins.fingerprint.files import text_of
 
 #: that of the calling thread; /proc/self is about the first thread.
@@ -37,7 +36,7 @@ def in_namespaces[T](jobs: Iterable[tuple[Path, Callable[[], T]]]) -> list[T]:
         results = []
         for namespace, function in jobs:
             with namespace.open() as file:
-                syscalls.setns(file.fileno(), syscalls.CLONE_NEWNET)
+                os.setns(file.fileno(), os.CLONE_NEWNET)
             results.append(function())
         return results
 

@@ -6,6 +6,7 @@ whether or not a server or an ingress node can be asked.
 """
 
 import asyncio
+import os
 from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -14,7 +15,6 @@ from typing import NamedTuple
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.services.registrations import inner_port, port_in_task
 from plugins.driver import TaskHandle
-from plugins.syscalls import CLONE_NEWNET, setns
 
 #: the state of a socket in /proc/net/tcp.
 _ESTABLISHED = "01"
@@ -61,7 +61,7 @@ def _is_connected(listener: Listener) -> bool:
     with suppress(OSError):
         if listener.namespace:
             with open(listener.namespace) as namespace:  # path: only the agent can write its directory
-                setns(namespace.fileno(), CLONE_NEWNET)
+                os.setns(namespace.fileno(), os.CLONE_NEWNET)
         for protocol in ("tcp", "tcp6"):
             with open(f"/proc/{listener.pid or 'thread-self'}/net/{protocol}") as table:  # path: the kernel's
                 for row in table:

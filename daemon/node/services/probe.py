@@ -6,6 +6,7 @@ passes.
 """
 
 import asyncio
+import os
 import ssl
 import string
 from concurrent.futures import ThreadPoolExecutor
@@ -19,7 +20,6 @@ from msgspec.structs import replace
 import encamp
 from daemon.aio.http_client import read_response
 from daemon.node.services.probes import Probe, Result
-from plugins.syscalls import CLONE_NEWNET, setns
 from plugins.tls import client_context
 lazy from daemon.node.services.grpc_health import check_health
 
@@ -57,7 +57,7 @@ async def _in_namespace(probe: Probe) -> Result:
 
     def work() -> Result:
         with open(probe.network) as namespace:  # path: only the agent can write its directory
-            setns(namespace.fileno(), CLONE_NEWNET)
+            os.setns(namespace.fileno(), os.CLONE_NEWNET)
         return asyncio.run(run(replace(probe, network="")))
 
     thread = ThreadPoolExecutor(1, "check")

@@ -14,7 +14,6 @@ from pathlib import Path
 import psutil
 
 from contrib.cluster.local import end_relatives, relatives
-from plugins import syscalls
 from tests.meta.bench.http_api import NOMAD, NOMAD_KEEPS_LOCAL
 from tests.meta.bench.memory import resident_mb
 from tests.support.harness import wait_for
@@ -120,11 +119,11 @@ class Running:
         """Move this thread into the agent's network namespace."""
         assert self.process.poll() is None, self.log()
         with open("/proc/thread-self/ns/net") as ours, open(f"/proc/{self.process.pid}/ns/net") as its:
-            syscalls.setns(its.fileno(), syscalls.CLONE_NEWNET)
+            os.setns(its.fileno(), os.CLONE_NEWNET)
             try:
                 yield
             finally:
-                syscalls.setns(ours.fileno(), syscalls.CLONE_NEWNET)
+                os.setns(ours.fileno(), os.CLONE_NEWNET)
 
     def run(
         self, command: str, cwd: Path | None = None, limit_s: float = 60

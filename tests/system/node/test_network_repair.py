@@ -15,7 +15,6 @@ from daemon.model.resources import AllocatedPort
 from daemon.node.network import programs
 from daemon.node.network.networks import Networks
 from daemon.node.network.plan import Bridge, Membership, TaskSettings
-from plugins import syscalls
 from tests.released.sources import unpack
 from tests.support.nodekit import make_job, make_task
 from tests.support.own_network import HERE, THERE, needs_networks, neighbour, own_network, run
@@ -83,11 +82,11 @@ networks.attach({PORTS!r}, dict.fromkeys({list(MEMBERS)!r}, Membership(segments=
 
 def socket_in(namespace, family=socket.AF_INET):
     with open(HOST) as here, open(namespace) as there:
-        syscalls.setns(there.fileno(), syscalls.CLONE_NEWNET)
+        os.setns(there.fileno(), os.CLONE_NEWNET)
         try:
             return socket.socket(family)
         finally:
-            syscalls.setns(here.fileno(), syscalls.CLONE_NEWNET)
+            os.setns(here.fileno(), os.CLONE_NEWNET)
 
 
 @contextmanager

@@ -15,7 +15,6 @@ from daemon.node.network import programs
 from daemon.node.network.networks import Networks
 from daemon.node.network.plan import Bridge, Membership, port_name
 from daemon.node.network.programs import NetworkProblem
-from plugins import syscalls
 from tests.support.own_network import HERE, needs_networks, neighbour, own_network, run
 
 pytestmark = [pytest.mark.root, needs_networks]
@@ -43,11 +42,11 @@ def made(tmp_path):
 
 def socket_in(namespace):
     with open("/proc/thread-self/ns/net") as here, open(namespace) as there:
-        syscalls.setns(there.fileno(), syscalls.CLONE_NEWNET)
+        os.setns(there.fileno(), os.CLONE_NEWNET)
         try:
             return socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)
         finally:
-            syscalls.setns(here.fileno(), syscalls.CLONE_NEWNET)
+            os.setns(here.fileno(), os.CLONE_NEWNET)
 
 
 @pytest.mark.parametrize("br_netfilter", "01")
