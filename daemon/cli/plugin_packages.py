@@ -91,9 +91,20 @@ def remove(name: str, *, force: bool) -> packages.Manifest:
     return known[folder]
 
 
-def _copies_in_all_versions(package: str) -> list[Path]:
+def _versions_folder() -> Path | None:
+    """The folder of all versions, if this one is from the self-contained file."""
     versions = Path(sys.prefix).resolve().parent
-    if versions.name != "versions" or not versions.with_name("current").is_symlink():
+    return versions if versions.name == "versions" and versions.with_name("current").is_symlink() else None
+
+
+def is_current_version() -> bool:
+    """False for a version that the installer has unpacked, but not selected."""
+    versions = _versions_folder()
+    return versions is None or versions.with_name("current").resolve() == Path(sys.prefix).resolve()
+
+
+def _copies_in_all_versions(package: str) -> list[Path]:
+    if (versions := _versions_folder()) is None:
         return []
     copies = (packages.root_of(home) / package for home in versions.glob("[!.]*"))
     return [copy for copy in copies if copy.exists()]

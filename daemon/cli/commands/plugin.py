@@ -87,7 +87,8 @@ def install(ctx: click.Context, package: str, wheels: tuple[Path, ...]) -> None:
     PACKAGE is a folder, a wheel, or anything else that `pip install` takes.
     """
     name, manifest = plugin_packages.install(package, wheels)
-    text = f"Installed {name} {manifest.version}, with: {', '.join(manifest.points)}. {_RESTART}"
+    advice = _RESTART if plugin_packages.is_current_version() else "Now run this version's installer again."
+    text = f"Installed {name} {manifest.version}, with: {', '.join(manifest.points)}. {advice}"
     console = Console(settings_of(ctx).color)
     console.line(clean(text))
     for command_line in plugin_packages.pip_removals(manifest.points):
