@@ -1,4 +1,4 @@
-"""Real agents notify a real webhook receiver and a real SMTP server, both on the loopback interface."""
+"""Real agents notify a real webhook receiver and an SMTP server, both on the loopback interface."""
 
 import email
 import email.policy
@@ -8,11 +8,11 @@ import socket
 
 import psutil
 import pytest
-from aiosmtpd.controller import Controller
 
 from daemon.server.controllers.alerts import sender
 from tests.support.harness import wait_for, with_word
 from tests.support.loopback import logs, loopback_cluster
+from tests.support.smtp import OK, MailServer
 from tests.support.webkit import Answer, Handler, Web, serving
 
 JOB = """job "web" {
@@ -40,10 +40,7 @@ class Receivers:
         self.hooks, self.mails, self.is_down = [], [], False
         pages = {"/hush": self.hook, "/beat": b"", "/moved": Answer(b"", 302, {"Location": "/beat"})}
         self.web = Web(pages, handler=Posts)
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            self.smtp = Controller(
-                self, "127.0.0.1", free.getsockname()[1], ready_timeout=60, server_hostname="test"
-            )
+        self.smtp = MailServer(self.mail)
 
     def hook(self, request):
         body = request.rfile.read(int(request.headers["Content-Length"]))
@@ -55,13 +52,13 @@ class Receivers:
         self.hooks.append(json.loads(body))
         return b""
 
-    async def handle_DATA(self, server, session, envelope):
-        if "gone@example.com" in envelope.rcpt_tos:
+    def mail(self, recipients, content):
+        if "gone@example.com" in recipients:
             return "550 no such mailbox"
         if self.is_down:
             return "451 try again later"
-        self.mails.append(email.message_from_bytes(envelope.content, policy=email.policy.default))
-        return "250 OK"
+        self.mails.append(email.message_from_bytes(content, policy=email.policy.default))
+        return OK
 
     def write(self, folder, secret="hush"):
         """Write the files of two notifiers."""
@@ -78,10 +75,8 @@ class Receivers:
 @pytest.fixture
 def receivers():
     both = Receivers()
-    both.smtp.start()
-    with serving(both.web):
+    with both.smtp.serving(), serving(both.web):
         yield both
-    both.smtp.stop()
 
 
 def test_the_commands(dev_agent, receivers, tmp_path):

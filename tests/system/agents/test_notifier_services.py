@@ -6,7 +6,6 @@ A proxy on the loopback interface plays every https host itself, and forwards no
 import base64
 import json
 import os
-import socket
 import ssl
 import subprocess
 import time
@@ -14,12 +13,12 @@ from email.utils import formatdate
 from typing import Any, NamedTuple
 
 import pytest
-from aiosmtpd.controller import Controller
 
 from daemon.model.alert import TEST_ID
 from daemon.notify.outcome import Fate
 from daemon.server.controllers.alerts import sender
 from daemon.server.controllers.ingress.certificates import ask_acme
+from tests.support import smtp
 from tests.support.webkit import Answer, Handler, Web, serving
 
 OK = Answer(b'{"ok": true, "requestId": "1", "errcode": 0, "code": 0}')
@@ -115,28 +114,19 @@ class Mailboxes:
     def __init__(self):
         self.got = []
 
-    async def handle_RCPT(self, server, session, envelope, address, options):
-        refusals = {"gone@a.test": "550 no such mailbox", "busy@a.test": "451 try again later"}
-        if address not in refusals:
-            envelope.rcpt_tos.append(address)
-        return refusals.get(address, "250 OK")
-
-    async def handle_DATA(self, server, session, envelope):
-        self.got += envelope.rcpt_tos
-        return "250 OK"
+    def take(self, recipients, content):
+        self.got += recipients
+        return smtp.OK
 
 
 @pytest.fixture
 def mail(authority):
     boxes = Mailboxes()
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
-    context = authority.context("IP:127.0.0.1")
-    smtp = Controller(boxes, "127.0.0.1", port, ready_timeout=60, server_hostname="test", tls_context=context)
-    boxes.url = f"mailtos://127.0.0.1:{port}?from=encamp@a.test"
-    smtp.start()
-    yield boxes
-    smtp.stop()
+    server = smtp.MailServer(boxes.take, authority.context("IP:127.0.0.1"))
+    server.refusals = {"gone@a.test": "550 no such mailbox", "busy@a.test": "451 try again later"}
+    boxes.url = f"mailtos://127.0.0.1:{server.port}?from=encamp@a.test"
+    with server.serving():
+        yield boxes
 
 
 def alert(id_, status="firing", severity="critical", cause=""):
