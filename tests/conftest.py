@@ -17,6 +17,7 @@ from hypothesis.internal.entropy import deterministic_PRNG
 from plugins.loops import FAILURES
 from tests import ROOT
 from tests.support.banks import is_sample
+from tests.support.faults import faults_in_process, faults_of_agents
 
 #: the folders of tests, each with the target of the Makefile that runs it.
 TARGETS = {
@@ -110,12 +111,17 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
-    """A server survives these exceptions, but a test must not."""
+def pytest_runtest_call(item: pytest.Function) -> Generator[None]:
+    """An agent survives these exceptions, but a test must not."""
     before = _survived_errors()
-    yield
-    if _survived_errors() != before and not item.get_closest_marker("planted_errors"):
-        pytest.fail("a log entry or a consumer of changes has raised; see the captured log", pytrace=False)
+    with faults_in_process() as faults:
+        yield
+    if _survived_errors() != before:
+        faults.append("a log entry or a consumer of changes has raised; see the captured log")
+    if _folder(item) != "unit" and "tmp_path" in item.funcargs:
+        faults += faults_of_agents(item.funcargs["tmp_path"])
+    if faults and not item.get_closest_marker("planted_errors"):
+        pytest.fail("\n".join(["an agent has survived an internal error:", *faults[:3]]), pytrace=False)
 
 
 def _survived_errors() -> int:

@@ -58,6 +58,7 @@ class NodeDiagnosis:
             ),
             host_notes=await self._examine_host(node),
             failing_loops=failing_loops(),
+            faults=node.faults.current() if node else (),
             disk_free_bytes=disk.free,
             disk_total_bytes=disk.total,
             certificate_expires_ns=self._http.certificate_expires_ns(),
@@ -106,6 +107,8 @@ class ServerDiagnosis:
         return replace(
             self._server.diagnosed(common),
             unreachable=closed,
+            # the leader reads its own
+            faults=() if self._server.context.is_leader() else self._server.context.faults.current(),
             token_use=dict(self._server.acl.token_use),
             settings=self._server.config.inherited,
             writes_snapshots=backups is not None,

@@ -6,6 +6,7 @@ from daemon.api.access import InCluster, Servers, Target
 from daemon.api.base import Answer, IdQuery, Query
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
+from daemon.model.fault import Fault
 
 
 class DiagnoseRequest(Query, frozen=True, kw_only=True):
@@ -53,6 +54,8 @@ class Diagnosis(Answer, frozen=True, kw_only=True):
     host_notes: tuple[HostNote, ...] = ()
     #: the internal loops that keep failing, with their last errors.
     failing_loops: dict[str, str] = {}
+    #: the work for single objects that keeps failing. Of a server, only for the leader.
+    faults: tuple[Fault, ...] = ()
     #: of a server, only for the leader: when each token that expires was last presented, by accessor.
     token_use: dict[str, int] = {}
     #: the listeners that it has not reached, with the reasons.

@@ -59,6 +59,7 @@ class Commits:
         new_id: Callable[[], str],
         retry: Callable[[Flight], None],
         wake: Callable[[], None],
+        on_fault: Callable[[Flight, Exception], None],
         alloc_of: Callable[[str], Allocation | None],
         job_of: Callable[[str, str], Job | None],
         freed: Callable[[list[str]], None],
@@ -73,6 +74,7 @@ class Commits:
         self._new_id = new_id
         self._dispatch_again = retry
         self._wake = wake
+        self._on_fault = on_fault
         self._alloc_of = alloc_of
         self._job_of = job_of
         self._on_room_freed = freed
@@ -114,10 +116,17 @@ class Commits:
         # while a volume operation reserves room, what fits depends on the job, so each plan is checked alone.
         # The empty namespace and job id exempt no job, and so ask for all reserved room
         if answers and not self._room_reserved_for_others("", ""):
-            reservation = fit_together(self._tracker, plans)
+            try:
+                reservation = fit_together(self._tracker, plans)
+            except Exception:
+                log.exception("internal error in the check of %d plans; each is checked alone", len(plans))
         if reservation is None:
             for flight, attempt in answers:
-                self.submit(flight, attempt)
+                try:
+                    self.submit(flight, attempt)
+                except Exception as error:
+                    self._on_fault(flight, error)
+                    self._failed([flight], [attempt.plan])
             return
         places_only = True  # `fit_together` accepts no other plans
         self._tickets[plans[0].eval_id] = self._tracker.hold(reservation), places_only

@@ -10,6 +10,9 @@ order, and each check includes all earlier plans. Several plans are in flight to
 proposal fails, its reservation is released and its evaluation returns to the broker. Only a plan that is committed
 completely stores the evaluation's outcome, in the same log entry. Otherwise the evaluation goes to a worker again, with
 a newer state. After too many attempts without progress, it fails with a reason.
+
+An exception for one evaluation returns it to the broker, which paces its retries. Any other exception may have left the
+fleet wrong, so the service hands out nothing until it has read the state again.
 """
 
 import asyncio
@@ -18,6 +21,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from msgspec.structs import replace
 
+from daemon.aio.faults import Faults
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
 from daemon.dependencies.gates import holds
@@ -40,6 +44,7 @@ from daemon.fleet.view import FailedOn, eval_input
 from daemon.model.enums import EvalStatus, JobStatus, JobType
 from daemon.model.errors import Unavailable
 from daemon.model.evaluation import Evaluation
+from daemon.model.fault import CLUSTER, Subject
 from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.plan import Attempt, EvalInput
@@ -59,6 +64,16 @@ BATCH_ALONE, BATCH_SHARED = (64, 384), (16, 64)
 #: most seconds between two checks of the timers.
 TICK_S = 0.25
 EVAL_TYPES = ("service", "batch", "system", "sysbatch")
+#: an evaluation that has failed in three deliveries is followed up within six minutes.
+_FOLLOW_UP_S = 400.0
+
+
+class SchedulerError(Exception):
+    """An exception in a worker, with its traceback as the message."""
+
+
+def _subject(evaluation: Evaluation) -> Subject:
+    return Subject.job(evaluation.namespace, evaluation.job_id)
 
 
 class EvaluationService:
@@ -73,6 +88,7 @@ class EvaluationService:
         now_ns: Callable[[], int],
         seed: Callable[[], int],
         new_id: Callable[[], str],
+        faults: Faults,
         hang_s: float = 30.0,
         failed_on: FailedOn | None = None,
     ) -> None:
@@ -81,6 +97,11 @@ class EvaluationService:
         self._now_ns = now_ns
         self._seed = seed
         self._new_id = new_id
+        self._scheduling = faults.work("scheduling", lapse_s=_FOLLOW_UP_S)
+        self._queueing = faults.work("queued evaluations")
+        #: the evaluations that could not be put where they belong.
+        self._unqueued: set[str] = set()
+        self._must_reset = False
         self.broker = Broker()
         self.launches = RunQueue()
         self.blocked = BlockedEvals()
@@ -95,6 +116,7 @@ class EvaluationService:
             new_id=new_id,
             retry=self._retry,
             wake=self._wake,
+            on_fault=self._on_fault,
             alloc_of=state.alloc,
             job_of=state.job,
             freed=self._on_room_freed,
@@ -103,8 +125,8 @@ class EvaluationService:
         self.pool = Pool(
             workers,
             delta_since=self.tracker.delta_since,
-            on_results=self._on_results,
-            on_lost=self._on_lost,
+            on_results=lambda results: self._guarded(self._on_results, results),
+            on_lost=lambda eval_ids, why: self._guarded(self._on_lost, eval_ids, why),
             on_free=self._wake,
             contended=lambda: self.commits.contention.high,
             hang_s=hang_s,
@@ -113,7 +135,7 @@ class EvaluationService:
         self._dry = DryRuns(state, self._wake)
         self._retries: list[Flight] = []
         self._wakeup = Signal()
-        self._scope = Scope("evaluation", on_failure=self._failed)
+        self._scope = Scope("evaluation")
 
     # ---- start and end ----
 
@@ -129,20 +151,44 @@ class EvaluationService:
         await self.pool.close()
         self._dry.close()
 
-    def _failed(self, task: str, error: BaseException) -> None:
-        log.critical("%s failed; evaluations are not processed any more: %s", task, error, exc_info=error)
+    # ---- faults ----
+
+    def _guarded[**P](self, step: Callable[P, None], /, *args: P.args, **kwargs: P.kwargs) -> None:
+        """Take a step that belongs to no single evaluation."""
+        try:
+            step(*args, **kwargs)
+        except Exception as error:
+            self._must_reset = True
+            if not self._queueing.wait_s(CLUSTER):
+                self._queueing.fail(CLUSTER, error)
+
+    def _recover(self) -> None:
+        """Read the state again, once no plan is on its way whose room would be forgotten."""
+        if self.commits.in_flight or self._queueing.wait_s(CLUSTER):
+            return
+        self._must_reset = False
+        self.observe(self._state.reset_changes())
+        if not self._must_reset:
+            self._queueing.succeed(CLUSTER)
+
+    def _on_fault(self, flight: Flight, error: Exception) -> None:
+        self._scheduling.fail(_subject(flight.evaluation), error)
 
     # ---- following the state ----
 
     def observe(self, changes: Changes) -> None:
         """Handle changes of the state: first the fleet, then evaluations, then freed capacity."""
+        if not self._must_reset:
+            self._guarded(self._observe, changes)
+
+    def _observe(self, changes: Changes) -> None:
         self.progress.observe(changes)
         if changes.reset:
             self._reset()
             return
         self.commits.observe(changes)
         for before, after in changes.evals:
-            self._observe_eval(before, after)
+            self._queue(before, after)
         self._observe_launched(changes.jobs)
         self._unblock_for_nodes(changes)
         self._unblock_for_quotas(changes)
@@ -230,6 +276,18 @@ class EvaluationService:
                 self.broker.enqueue(evaluation, self._now_ns())
             else:
                 self.broker.requeue(evaluation, token)
+
+    def _queue(self, before: Evaluation | None, after: Evaluation | None) -> None:
+        """Observe an evaluation. One that waits for work is observed again later if that fails."""
+        if after is None or after.terminal:
+            self._observe_eval(before, after)
+            if after is not None and after.status == EvalStatus.COMPLETE:
+                self._scheduling.succeed(_subject(after))
+            return
+        subject = _subject(after)
+        self._queueing(subject, self._observe_eval, before, after)
+        if self._queueing.is_failing(subject):
+            self._unqueued.add(after.id)
 
     def _observe_eval(self, before: Evaluation | None, after: Evaluation | None) -> None:
         """Put a changed evaluation where its status belongs: run queue, broker, blocked evaluations, or none."""
@@ -322,7 +380,7 @@ class EvaluationService:
         for evaluation in self._state.evals():
             # the order is arbitrary, so observing an ended evaluation could untrack a newer, blocked one
             if not evaluation.terminal:
-                self._observe_eval(None, evaluation)
+                self._queue(None, evaluation)
         # the last leader may have unblocked evaluations, and lost its leadership before it ran them
         self._return_to_broker(self.blocked.unblock_all())
         self._observe_launched([])
@@ -340,11 +398,14 @@ class EvaluationService:
         while True:
             seen = self._wakeup.value
             if loop.time() >= next_tick:
-                self._tick()
+                self._guarded(self._recover if self._must_reset else self._tick)
                 next_tick = loop.time() + TICK_S
-            while self.commits.in_flight < PLANS_IN_FLIGHT_MAX and self._dispatch():
-                pass
+            self._guarded(self._dispatch_all)
             await self._wakeup.wait_past(seen, max(0.0, next_tick - loop.time()))
+
+    def _dispatch_all(self) -> None:
+        while not self._must_reset and self.commits.in_flight < PLANS_IN_FLIGHT_MAX and self._dispatch():
+            pass
 
     def _dispatch(self) -> bool:
         """Send one message of work to a free worker. False when there is no work or no free worker."""
@@ -359,10 +420,18 @@ class EvaluationService:
         flights = self._next_flights()
         if not flights:
             return False
-        for flight in flights:
-            self._flights[flight.evaluation.id] = flight
         now_ns = self._now_ns()
-        self.pool.send(worker, [self._input(flight, now_ns) for flight in flights])
+        inputs = []
+        for flight in flights:
+            try:
+                inputs.append(self._input(flight, now_ns))
+            except Exception as error:
+                self._on_fault(flight, error)
+                self.commits.nack(flight)
+            else:
+                self._flights[flight.evaluation.id] = flight
+        if inputs:
+            self.pool.send(worker, inputs)
         return True
 
     def _next_flights(self) -> list[Flight]:
@@ -450,6 +519,9 @@ class EvaluationService:
     def _on_results(self, results: Sequence[Result]) -> None:
         """Handle a worker's answers to one message."""
         self._wake()
+        if self._must_reset:
+            # the fleet may be wrong, so no plan can be checked. The reset delivers these evaluations again
+            self._flights.clear()
         answers: list[tuple[Flight, Attempt]] = []
         for result in results:
             if self._dry.answer(result):
@@ -467,8 +539,7 @@ class EvaluationService:
         if result.resync:
             self._retries.append(flight)
         elif result.attempt is None:
-            log.error("evaluation %s of job %s failed in its worker: %s",
-                      result.eval_id, flight.evaluation.job_id, result.error)  # fmt: skip
+            self._on_fault(flight, SchedulerError(result.error))
             self.commits.nack(flight)
         elif self.broker.outstanding(flight.evaluation.id) != flight.token:
             # it was delivered to another worker in the meantime, so this answer is too late
@@ -500,6 +571,10 @@ class EvaluationService:
     def _tick(self) -> None:
         """Run the timers, and store the evaluations that were canceled or have failed too often."""
         now = self._now_ns()
+        unqueued, self._unqueued = self._unqueued, set()
+        for evaluation in map(self._state.eval, sorted(unqueued)):
+            if evaluation is not None and not evaluation.terminal:
+                self._queue(None, evaluation)
         self.broker.tick(now)
         self._return_to_broker(self.blocked.tick(now))
         ended = [

@@ -7,6 +7,8 @@ from typing import Any
 from daemon.health.deadlines import Deadlines
 from daemon.health.doubts import is_doubtful
 from daemon.health.job_health import Assessment, assess
+from daemon.model.enums import JobHealth
+from daemon.model.fault import Isolate, Subject, unisolated
 from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.state.changes import Changes
@@ -17,6 +19,7 @@ from daemon.state.state import State
 _LARGE = 20
 #: a job that needs a look at each of so many allocations is judged at most once in this time for each of them.
 _HUGE, _PAUSE_NS = 1000, 200_000
+_UNKNOWN = Assessment(JobHealth.DEGRADED, problem="an internal error hides its health")
 
 
 @dataclass(slots=True)
@@ -30,7 +33,8 @@ class Entry:
 class HealthIndex:
     """One for each server."""
 
-    def __init__(self, state: State, now_ns: Callable[[], int]) -> None:
+    def __init__(self, state: State, now_ns: Callable[[], int], isolate: Isolate = unisolated) -> None:
+        self._isolate = isolate
         self._state = state
         self._now_ns = now_ns
         self._known: dict[JobKey, Entry] = {}
@@ -107,7 +111,11 @@ class HealthIndex:
         is_large = sum(group.count for group in job.task_groups) > _LARGE
         trusts_counters = is_large and not any(key in jobs for jobs in (self._doubtful or {}).values())
         deadlines = Deadlines(now_ns)
-        assessment = assess(self._state, job, deadlines, trusts_counters=trusts_counters)
+        assessment = self._isolate(
+            Subject.job(*key), assess, self._state, job, deadlines, trusts_counters=trusts_counters
+        )
+        if assessment is None:
+            return Entry(_UNKNOWN, 0)
         # a caller that works in turns may hold a version that has been replaced
         if self._state.job(*key) is not job:
             return Entry(assessment, 0)

@@ -20,6 +20,7 @@ from types import MappingProxyType
 
 from msgspec.structs import replace
 
+from daemon.aio.faults import Faults
 from daemon.aio.scope import Scope
 from daemon.aio.threads import in_thread
 from daemon.api.connect import MeshTrafficResponse
@@ -136,6 +137,7 @@ class NodeAgent:
         self.volume_disks = VolumeDisks(
             self._machine.volume_probe, self._volume_paths, lambda: self._heartbeat.changed()
         )
+        self.faults = Faults(lambda: asyncio.get_running_loop().time())
         self._loops = Scope("node", on_failure=self._loop_failed)
         self._failure: asyncio.Future[None] | None = None
         self._stopped = False
@@ -329,7 +331,7 @@ class NodeAgent:
             logs=self._logs,
             is_wanted=self._migration.is_wanted,
         )
-        self._allocations = Allocations(self.runners, self._reporter, self._collector)
+        self._allocations = Allocations(self.runners, self._reporter, self._collector, self.faults)
         site = Site(
             config,
             identity,
@@ -415,6 +417,7 @@ class NodeAgent:
             return ResultSender(self.identity, self._server)
 
         return RunnerDeps(
+            faults=self.faults.work("allocations"),
             store=self._store,
             drivers=self._drivers,
             devices=self._devices,

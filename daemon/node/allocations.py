@@ -2,13 +2,16 @@
 
 import asyncio
 import logging
-from collections.abc import Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from functools import partial
 
+from daemon.aio.faults import Faults
 from daemon.aio.scope import Scope
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import EncampError, NotFound
+from daemon.model.fault import Subject
 from daemon.model.job import KILL_TIMEOUT_MAX_S, Job
 from daemon.model.route_changes import shared_resource
 from daemon.model.service import ServiceInstance
@@ -43,13 +46,16 @@ _REPORTED_ENDS = (ClientStatus.COMPLETE, ClientStatus.FAILED)
 class Allocations:
     """Owned by the node agent, and the owner of all runners."""
 
-    def __init__(self, runners: dict[str, AllocRunner], reporter: Reporter, collector: Collector) -> None:
+    def __init__(
+        self, runners: dict[str, AllocRunner], reporter: Reporter, collector: Collector, faults: Faults
+    ) -> None:
         self.runners = runners
         self.handover = Handover()
         #: set before the first allocation comes; some of its parts need this object.
         self.deps: RunnerDeps
         self._reporter = reporter
         self._collector = collector
+        self._isolate = faults.work("changes of allocations")
         self._scope = Scope("runners", on_failure=self._runner_failed)
         self._is_ending = False
         self._is_closed = False
@@ -58,6 +64,8 @@ class Allocations:
         #: allocations that are stopping because the servers do not know them.
         self._forgotten: set[str] = set()
         self._run_holds = RunHolds()
+        #: the changes whose handling has failed.
+        self._unhandled: dict[str, tuple[Allocation, Job | None]] = {}
 
     def restore(self, known: Sequence[Stored]) -> None:
         """Take over the allocations of the local state. They do nothing until `resume`."""
@@ -66,27 +74,35 @@ class Allocations:
                 self._add(Placed.of(stored.alloc, stored.job), stored.record)
             except EncampError as error:
                 log.error("stored allocation %s cannot be restored: %s", stored.alloc.id, error)
+            except Exception as error:
+                self._isolate.fail(Subject.allocation(stored.alloc.id), error)
 
     def resume(self) -> None:
         """Let the restored allocations go on."""
         for runner in self.runners.values():
-            self._scope.spawn(self._resume(runner, self.deps.now_ns()), runner.alloc_id)
+            self._start(runner, partial(self._await_resumption, runner, self.deps.now_ns()))
 
-    async def _resume(self, runner: AllocRunner, now_ns: int) -> None:
+    def _start(self, runner: AllocRunner, await_turn: Callable[[], Awaitable[None]]) -> None:
+        async def run() -> None:
+            await self._isolate.repeat(Subject.allocation(runner.alloc_id), await_turn)
+            await runner.run()
+            self.deps.csi.wake()
+            self._collector.wake()
+
+        self._scope.spawn(run(), runner.alloc_id)
+
+    async def _await_resumption(self, runner: AllocRunner, now_ns: int) -> None:
         if self.deps.rebooted:
-            await self._run_in_order(runner, now_ns)
+            await self._await_siblings(runner, now_ns)
         elif any(task.record.paused for task in runner.core.tasks.values()):
-            await self._run_in_order(runner)
-        else:
-            await self._run(runner)
+            await self._await_siblings(runner)
 
-    async def _run_in_order(self, runner: AllocRunner, since_ns: int = 0) -> None:
+    async def _await_siblings(self, runner: AllocRunner, since_ns: int = 0) -> None:
         """Only those of its dependencies count as ready that have started since that time."""
         if others := ordering.siblings(runner, self.runners.values()):
             await ordering.await_dependencies(runner, others, since_ns)
-        await self._run(runner)
 
-    async def _run_new(self, runner: AllocRunner) -> None:
+    async def _await_first_start(self, runner: AllocRunner) -> None:
         """The servers do not look past a dependency that has completed, such as a migration."""
         if runner.placed.job.colocate and runner.placed.alloc.previous_allocation:
             others = ordering.siblings(runner, self.runners.values())
@@ -94,7 +110,6 @@ class Allocations:
             await ordering.await_dependencies(runner, starting, 0)
         elif runner.placed.job.is_colocated_run:
             await self._run_holds.await_release(runner)
-        await self._run(runner)
 
     def _add(self, placed: Placed, record: AllocRecord | None) -> AllocRunner:
         runner = AllocRunner(placed, self.deps, record)
@@ -108,11 +123,6 @@ class Allocations:
         runner = self.runners.get(alloc_id)
         core = runner.core.tasks.get(task) if runner is not None else None
         return core is not None and str(core.record.attempt) == attempt
-
-    async def _run(self, runner: AllocRunner) -> None:
-        await runner.run()
-        self.deps.csi.wake()
-        self._collector.wake()
 
     def predecessors(self, placed: Placed) -> list[asyncio.Event]:
         """Events that must be set before the allocation may start."""
@@ -216,7 +226,10 @@ class Allocations:
             return
         paused = [each for each in self.runners.values() if each.core.pauses]
         for runner in runners:
-            resuming = self._unpause(runner, ordering.siblings(runner, paused), key, self.deps.now_ns())
+            unpause = partial(
+                self._unpause, runner, ordering.siblings(runner, paused), key, self.deps.now_ns()
+            )
+            resuming = self._isolate.repeat(Subject.allocation(runner.alloc_id), unpause)
             self._scope.spawn(resuming, f"pause of {runner.alloc_id}")
         self._scope.spawn(self._run_holds.end(key, runners, self.deps.now_ns()), f"runs of pause {key}")
 
@@ -242,10 +255,27 @@ class Allocations:
             if runner.confirmed.is_set() or runner.done.is_set()
             else 0
             for id_, runner in self.runners.items()
-        }
+        } | {id_: alloc.alloc_modify_index for id_, (alloc, _) in self._unhandled.items()}
 
     async def arrived(self, alloc: Allocation, job: Job | None) -> None:
-        """Handle an allocation that is new or has changed."""
+        """Handle an allocation that is new or has changed. After a fault, its latest form is handled again later."""
+        subject = Subject.allocation(alloc.id)
+        if alloc.id not in self._unhandled:
+            self._isolate(subject, self._handle, alloc, job)
+            if not self._isolate.is_failing(subject):
+                return
+            self._scope.spawn(self._handle_later(subject), f"change of {alloc.id}")
+        self._unhandled[alloc.id] = alloc, job
+
+    async def _handle_later(self, subject: Subject) -> None:
+        while self._isolate.is_failing(subject):
+            await asyncio.sleep(self._isolate.wait_s(subject))
+            if (change := self._unhandled.get(subject.id)) is None:
+                return
+            self._isolate(subject, self._handle, *change)
+        self._unhandled.pop(subject.id, None)
+
+    def _handle(self, alloc: Allocation, job: Job | None) -> None:
         runner = self.runners.get(alloc.id)
         if runner is not None:
             if alloc.client_status in _REPORTED_ENDS and not runner.confirmed.is_set():
@@ -271,7 +301,7 @@ class Allocations:
             self._reporter.refuse(alloc, error.message)
             return
         runner = self._add(placed, None)
-        self._scope.spawn(self._run_new(runner), runner.alloc_id)
+        self._start(runner, partial(self._await_first_start, runner))
         self._collector.wake()
 
     def _changed(self, runner: AllocRunner, alloc: Allocation, job: Job | None) -> None:
@@ -282,7 +312,10 @@ class Allocations:
             runner.report_again()
         elif self._must_stop_in_order(runner, alloc):
             if alloc.id not in self._stops:
-                self._scope.spawn(self._stop_in_order(runner), f"stop of {alloc.id}")
+                stopping = self._isolate.repeat(
+                    Subject.allocation(alloc.id), partial(self._stop_in_order, runner)
+                )
+                self._scope.spawn(stopping, f"stop of {alloc.id}")
             self._stops[alloc.id] = placed
         else:
             self._stops.pop(alloc.id, None)
@@ -308,6 +341,7 @@ class Allocations:
     async def vanished(self, alloc_ids: list[str]) -> None:
         """End and remove allocations that the servers do not know any more."""
         for alloc_id in alloc_ids:
+            self._unhandled.pop(alloc_id, None)
             runner = self.runners.get(alloc_id)
             if runner is not None and not runner.done.is_set() and alloc_id not in self._forgotten:
                 self._forgotten.add(alloc_id)

@@ -9,6 +9,7 @@ from weakref import WeakKeyDictionary
 
 from msgspec.structs import replace
 
+from daemon.aio.faults import Faults
 from daemon.aio.signal import Signal
 from daemon.aio.time_slice import TimeSlice
 from daemon.api.access import Role
@@ -138,7 +139,8 @@ class ServerContext:
         self.index_signal = Signal()
         #: blocking queries.
         self.waiters = Waiters()
-        self.health = HealthIndex(state, clock.now_ns)
+        self.faults = Faults(clock.mono_s)
+        self.health = HealthIndex(state, clock.now_ns, self.faults.work("health"))
 
     async def health_of_jobs(self) -> dict[JobKey, Assessment]:
         """All jobs but launches. The first call may have to read every allocation, so it fills the cache in turns."""

@@ -128,27 +128,30 @@ class Leader:
         self._add_planned_work()
         self._add_housekeeping(config, regions, tokens)
         self._change_router = ChangeRouter(self._subscriptions())
-        self.evaluation = EvaluationService(
+        self.evaluation = self._evaluation_service(config, workers)
+        self.admission = Admission(config.limits, self._load)
+        self._scope = Scope("leader", on_failure=on_failure)
+
+    def _evaluation_service(self, config: ServerConfig, workers: Workers) -> EvaluationService:
+        context = self._context
+        return EvaluationService(
             context.state,
-            log_.propose_nowait,
+            self._log.propose_nowait,
             workers=workers,
             now_ns=context.clock.now_ns,
             seed=context.ids.seed,
             new_id=context.ids.new,
             hang_s=config.hang_s,
             failed_on=self.quarantine.failed_on,
+            faults=context.faults,
         )
-        self.admission = Admission(config.limits, self._load)
-        self._scope = Scope("leader", on_failure=on_failure)
 
     def _add[C: Controller](self, controller: C) -> C:
         self._controllers.append(controller)
         return controller
 
     def _subscriptions(self) -> list[Subscription]:
-        return [
-            subscription for controller in self._controllers for subscription in controller.subscriptions()
-        ]
+        return [each for controller in self._controllers for each in controller.isolated_subscriptions()]
 
     def _add_backups(self, repositories: Repositories, encrypter: Encrypter, blobs: Blobs) -> None:
         self._add(StateBackups(self._context, repositories, encrypter, blobs))
@@ -187,8 +190,7 @@ class Leader:
         """Pass the changes of one log entry to the controllers and the evaluation service."""
         if changes.reset:
             for controller in self._controllers:
-                controller.reset()
-                controller.wake()
+                controller.start_over()
         else:
             self._change_router.dispatch(changes)
         self.evaluation.observe(changes)

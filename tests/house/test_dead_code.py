@@ -16,7 +16,11 @@ SOURCES = ("encamp", "daemon", "plugins", "gossip", "tui")
 REGISTERING = ["@applies", "@command", "@function", "@handles", "@hookimpl", "@hookspec", "@route"]
 #: who uses it -> patterns of `file:name`.
 USED_ELSEWHERE = {
-    "Python": ["encamp/__init__.py:__*__", "daemon/folders/parts.py:readinto", "daemon/checkup.py:__call__"],
+    "Python": [
+        "encamp/__init__.py:__*__",
+        "daemon/folders/parts.py:readinto",
+        *(f"daemon/{name}.py:__call__" for name in ("checkup", "aio/faults", "model/fault")),
+    ],
     "click": ["daemon/cli/framework.py:format_*"],
     "http.server": [
         *(f"daemon/cli/oidc_callback.py:{name}" for name in ("do_GET", "log_message", "handle_error")),

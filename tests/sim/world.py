@@ -179,5 +179,7 @@ class StoryHandler(logging.Handler):
         is_bad_luck = isinstance(error, EncampError | OSError | sqlite3.Error) and not isinstance(
             error, InvariantBroken
         )
+        # no object's work may end with a refusal that nobody has expected
+        is_bad_luck &= not (record.name == "encamp.faults" and isinstance(error, EncampError))
         if error is not None and not is_bad_luck and not self._world.is_over:
             self._world.violated(f"{process.name} has hit a bug: {words}")

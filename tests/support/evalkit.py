@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from daemon.aio.faults import Faults
 from daemon.evaluation.messages import Result
 from daemon.evaluation.service import EvaluationService
 from daemon.evaluation.workers import WorkerProcesses
@@ -65,6 +66,7 @@ class World:
             self.propose,
             workers=WorkerProcesses(1),
             now_ns=lambda: NOW,
+            faults=Faults(lambda: 0.0),
             seed=lambda: 7,
             new_id=self.ids.__next__,
         )

@@ -16,6 +16,7 @@ from daemon.aio.scope import Scope
 from daemon.api.rehearsals import ActionProgress
 from daemon.model.alloc import Allocation
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
+from daemon.model.fault import Subject
 from daemon.model.registry_login import CONTAINER_DRIVERS, RegistryCredentials
 from daemon.model.service import ServiceInstance
 from daemon.model.task_paths import CHROOT_DRIVERS
@@ -50,7 +51,6 @@ from daemon.node.runner.task_runner import TaskRunner
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.services.checks import Checks
 from plugins.driver import IMAGE_PORT, DriverError
-from plugins.loops import keep_running
 lazy from daemon.node.runner.rehearsed_action import run_action
 
 log = logging.getLogger("encamp.node")
@@ -255,7 +255,7 @@ class AllocRunner:
 
     async def run(self) -> None:
         """Run until the allocation is done. If cancelled, it leaves its tasks running."""
-        await keep_running("allocation", self._run, of=self.alloc_id, on_failure=self._reset)
+        await self._deps.faults.repeat(Subject.allocation(self.alloc_id), self._run, on_fault=self._reset)
 
     def _reset(self, error: Exception) -> None:
         """Prepare to resume from the record after an internal error.

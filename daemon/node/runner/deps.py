@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from daemon.aio.faults import Work
 from daemon.model.alloc import Allocation
 from daemon.model.consul import LocalAgent
 from daemon.model.job import Job
@@ -44,6 +45,8 @@ ServeApi = Callable[[socket.socket], Callable[[], None]]
 class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     """Shared by all runners of a node."""
 
+    #: reports the internal errors of runners to the servers.
+    faults: Work
     store: NodeStore
     drivers: DriverManager
     devices: DeviceManager

@@ -13,6 +13,7 @@ from daemon.jobspec.rules.dependencies import cycle, cycle_text
 from daemon.model.base import NS_PER_S
 from daemon.model.deployment import Deployment
 from daemon.model.enums import EvalStatus, Trigger
+from daemon.model.fault import Subject
 from daemon.model.job import Job
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
@@ -33,6 +34,7 @@ _IMMEDIATELY = 0
 class DependencyController(Controller):
     """Follows the jobs that wait."""
 
+    work = "dependencies"
     log = logging.getLogger("encamp.dependencies")
     failure = "checking the dependencies of jobs failed and will be retried"
     pause_s = 0.01
@@ -72,11 +74,9 @@ class DependencyController(Controller):
         for key in due:
             # set before the check, because `_observe` may mark the job as due again while the check awaits
             self._due[key] = clock.now_ns() + int(RESYNC_S * NS_PER_S)
-            job = self._context.state.job(*key)
             try:
-                still_waits = job is not None and await self._check(job)
-                if not still_waits and self._due[key] != _IMMEDIATELY:
-                    del self._due[key]
+                if not await self._attempt_for(Subject.job(*key), self._check_or_forget, key):
+                    self._due[key] = clock.now_ns() + int(self.retry_s * NS_PER_S)
             except BaseException:
                 self._due[key] = _IMMEDIATELY
                 raise
@@ -84,6 +84,12 @@ class DependencyController(Controller):
             self._waiters.clear()
             return None
         return max(0, min(self._due.values()) - clock.now_ns()) / NS_PER_S
+
+    async def _check_or_forget(self, key: JobKey) -> None:
+        job = self._context.state.job(*key)
+        still_waits = job is not None and await self._check(job)
+        if not still_waits and self._due[key] != _IMMEDIATELY:
+            del self._due[key]
 
     async def _check(self, job: Job) -> bool:
         """Update the job's deployment, and evaluate the job if a wait has ended. Returns whether it still waits."""

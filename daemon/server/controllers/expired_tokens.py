@@ -12,6 +12,7 @@ _DELETED_AT_ONCE = 4096
 class ExpiredTokens(Controller):
     """Deletes tokens some time after they have expired. Until then, their users are told that they have."""
 
+    work = "expired tokens"
     failure = "deleting expired tokens failed and will be retried"
     retry_s = 60.0
 

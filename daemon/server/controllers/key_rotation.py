@@ -40,6 +40,7 @@ _SECRETS_AT_ONCE = 512
 class KeyRotation(Controller):
     """Creates, rotates and removes root keys."""
 
+    work = "key rotation"
     log = log
     failure = "maintaining the root keys failed and will be retried"
     retry_s = 5.0

@@ -33,6 +33,8 @@ class _Lease(NamedTuple):
 class Locks(Controller):
     """Releases locks that have expired."""
 
+    work = "locks"
+
     def __init__(self, context: ServerContext) -> None:
         super().__init__(context)
         #: by variable.

@@ -7,6 +7,7 @@ from daemon.state.commands import QuotaRegionSet
 class QuotaRegion(Controller):
     """Runs once after an election, and after a backup was restored."""
 
+    work = "quotas"
     failure = "selecting the quota limits of this region failed and will be retried"
 
     async def reconcile(self) -> None:

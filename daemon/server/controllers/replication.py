@@ -144,6 +144,7 @@ def read_shared(state: State, tables: dict[str, Shared], after_index: int) -> ap
 class Replication(Controller):
     """Runs only outside of the authoritative region."""
 
+    work = "replication"
     log = log
     failure = "copying from the authoritative region failed and will be retried; the last copies stay in use"
     retry_s = 2.0

@@ -26,6 +26,8 @@ _CALL_S = 5.0
 class Revocations(Controller):
     """Polls the other regions for revoked keys."""
 
+    work = "revoked keys"
+
     def __init__(self, context: ServerContext, regions: RegionRouter) -> None:
         super().__init__(context)
         self._regions = regions

@@ -12,6 +12,7 @@ INTERVAL_S = 600.0
 class UnusedUploads(Controller):
     """Idle while there are no uploads."""
 
+    work = "unused uploads"
     failure = "removing unused uploads failed and will be retried"
 
     def __init__(self, context: ServerContext) -> None:

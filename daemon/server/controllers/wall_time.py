@@ -26,6 +26,7 @@ LASTING_NS = 10 * NS_PER_S
 class WallTimeController(Controller):
     """Records steps of the wall clock."""
 
+    work = "clock changes"
     log = log
     failure = "recording the time failed and will be retried"
     failure_level = logging.INFO

@@ -30,7 +30,7 @@ class DiagnosisEndpoints:
     async def diagnose(self, request: api.IdQuery, call: Call) -> api.Diagnosis:
         """The diagnosis of the server with this id."""
         asked = api.DiagnoseRequest(listeners=await self._listeners_besides(request.id))
-        return replace(await self._ask(request.id, asked), token_use={})
+        return replace(await self._ask(request.id, asked), token_use={}, faults=())
 
     async def _listeners_besides(self, id_: str) -> tuple[str, ...]:
         others = await self._peers.listeners(

@@ -7,6 +7,7 @@ import numpy as np
 from daemon.api.rights import Rights
 from daemon.api.views import Capacity
 from daemon.fleet.fleet import Fleet
+from daemon.model.fault import Isolate, Subject
 from daemon.server.views.tables import TABLES, Row, alloc_row, node_row
 from daemon.state.state import State
 
@@ -38,13 +39,16 @@ def capacity_of(state: State, fleet: Fleet, busiest: int) -> Capacity:
     )
 
 
-def allocs_on(state: State, nodes: Sequence[Row], rights: Rights, now_ns: int) -> tuple[Row, ...] | None:
+def allocs_on(
+    state: State, nodes: Sequence[Row], rights: Rights, now_ns: int, isolate: Isolate
+) -> tuple[Row, ...] | None:
     """The rows of the allocations that hold resources on these nodes; None if there are too many."""
     if len(nodes) > NODES_MAX or sum(node[_ALLOCS] for node in nodes) > ALLOCS_MAX:
         return None
-    return tuple(
-        alloc_row(alloc, state, now_ns)
+    rows = (
+        isolate(Subject.allocation(alloc.id), alloc_row, alloc, state, now_ns)
         for node in nodes
         for alloc in state.allocs_by_node(node[_ID])
         if not alloc.client_terminal and rights.has("read-job", alloc.namespace)
     )
+    return tuple(filter(None, rows))

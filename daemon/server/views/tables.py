@@ -22,6 +22,7 @@ from daemon.model.alloc import Allocation
 from daemon.model.deployment import Deployment
 from daemon.model.enums import ClientStatus
 from daemon.model.evaluation import Evaluation
+from daemon.model.fault import Isolate, Subject, unisolated
 from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.patterns import compile_re2
@@ -48,6 +49,8 @@ class Indexes(NamedTuple):
 
     fleet: Callable[[], Fleet]
     health: HealthIndex
+    #: a row that cannot be made is left out.
+    isolate: Isolate = unisolated
 
 
 class Table(NamedTuple):
@@ -73,7 +76,7 @@ def _jobs(state: State, spec: ViewSpec, is_shown: Shown, indexes: Indexes, now_n
             yield None
         else:
             count += 1
-            yield _job(job, health, state)
+            yield indexes.isolate(Subject.job(*job.key), _job, job, health, state)
     return count
 
 
@@ -102,11 +105,14 @@ def _job(job: Job, found: Assessment, state: State) -> Row:
 
 
 def _allocs(state: State, spec: ViewSpec, is_shown: Shown, indexes: Indexes, now_ns: int) -> Rows:
+    def row_of(alloc: Allocation) -> Row | None:
+        return indexes.isolate(Subject.allocation(alloc.id), alloc_row, alloc, state, now_ns)
+
     if spec.node:
         shown = (alloc for alloc in state.allocs_by_node(spec.node) if is_shown(alloc.namespace))
         on_node = sorted(shown, key=lambda alloc: -alloc.create_index)
         for alloc in on_node[:LOOKED_AT]:
-            yield alloc_row(alloc, state, now_ns)
+            yield row_of(alloc)
         return len(on_node)
 
     def wanted(namespace: str, job: str) -> bool:
@@ -118,7 +124,7 @@ def _allocs(state: State, spec: ViewSpec, is_shown: Shown, indexes: Indexes, now
         found = [*{each.id: each for each in (*found, *islice(of_named, LOOKED_AT))}.values()]
     for each in found:
         made = each.make()
-        yield alloc_row(made, state, now_ns) if made is not None else None
+        yield row_of(made) if made is not None else None
     if len(found) < LOOKED_AT:
         return len(found)
     if not spec.job and all(map(is_shown, state.scopes.namespaces())):
@@ -191,10 +197,12 @@ def _nodes(state: State, spec: ViewSpec, is_shown: Shown, indexes: Indexes, now_
     row_of = dict(columns.row_of)
     for node in found:
         at = row_of.get(node.id)
-        if at is None:
-            yield node_row(node, 0, 0, 0, 0, 0)
-        else:
-            yield node_row(node, cpu[at], memory[at], count[at], cpu_total[at], memory_total[at])
+        figures = (
+            (0, 0, 0, 0, 0)
+            if at is None
+            else (cpu[at], memory[at], count[at], cpu_total[at], memory_total[at])
+        )
+        yield indexes.isolate(Subject.node(node.id), node_row, node, *figures)
     return len(found)
 
 
@@ -249,7 +257,7 @@ def _evals(state: State, spec: ViewSpec, is_shown: Shown, indexes: Indexes, now_
         heapq.nlargest(LOOKED_AT, part, key=lambda each: each.modify_index) for part in (found, of_named)
     )
     for each in {each.id: each for part in newest for each in part}.values():
-        yield _eval(each, state)
+        yield indexes.isolate(Subject.job(each.namespace, each.job_id), _eval, each, state)
     return len(found)
 
 
@@ -273,7 +281,7 @@ def _deployments(state: State, spec: ViewSpec, is_shown: Shown, indexes: Indexes
     ]
     found.sort(key=lambda each: -each.modify_index)
     for each in found:
-        yield _deployment(each, state)
+        yield indexes.isolate(Subject.deployment(each.id), _deployment, each, state)
     return len(found)
 
 

@@ -79,6 +79,7 @@ class Views:
         self._leader = leader
         self._pool = pool
         self._counts: dict[Rights, Counts] = {}
+        self._isolate = context.faults.work("views")
         self._news = RecentEvents()
         #: only while somebody watches nodes on a server that does not lead.
         self._tracker: FleetTracker | None = None
@@ -176,7 +177,7 @@ class Views:
         has_capacity = spec.busiest > 0 and call.rights.has("node:read")
         allocs = None
         if spec.with_allocs and spec.table == "nodes":
-            allocs = allocs_on(state, rows, call.rights, self._context.clock.now_ns())
+            allocs = allocs_on(state, rows, call.rights, self._context.clock.now_ns(), self._isolate)
         return ViewFrame(
             capacity=capacity_of(state, self._fleet(), spec.busiest) if has_capacity else None,
             alloc_columns=TABLES["allocs"].columns if allocs is not None else (),
@@ -282,7 +283,7 @@ class Views:
                     rows.append(row)
 
         now_ns = self._context.clock.now_ns()
-        indexes = Indexes(self._fleet, self._context.health)
+        indexes = Indexes(self._fleet, self._context.health, self._isolate)
         total = await self._drive(table.read(self._context.state, spec, is_shown, indexes, now_ns), take)
         if spec.sort in table.columns:
             at = table.columns.index(spec.sort)

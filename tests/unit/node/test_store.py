@@ -396,6 +396,7 @@ async def test_a_start_waits_for_the_record_and_then_fails(data_dir, monkeypatch
         monkeypatch.undo()
 
 
+@pytest.mark.planted_errors
 @pytest.mark.parametrize(("owner", "method"), [(AllocRunner, "_store"), (task_runner.TaskRunner, "_stop")])
 async def test_a_runner_goes_on_after_an_internal_error(data_dir, monkeypatch, owner, method):
     real = getattr(owner, method)

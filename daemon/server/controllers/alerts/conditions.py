@@ -13,6 +13,7 @@ from daemon.health.migrations import Migration, running_migrations
 from daemon.model.alert import Alert
 from daemon.model.deployment import Deployment
 from daemon.model.enums import DeploymentStatus, JobHealth, JobPhase
+from daemon.model.fault import Isolate, Subject, unisolated
 from daemon.model.job import COMPOSE_META, Job
 from daemon.model.job_kinds import is_parent
 from daemon.model.kept_data import choices
@@ -30,28 +31,38 @@ from daemon.state.state import State
 Healths = Mapping[tuple[str, str], Assessment]
 
 
-def of_jobs(state: State, healths: Healths, now_ns: int) -> Iterator[Alert]:
+def of_jobs(state: State, healths: Healths, now_ns: int, isolate: Isolate = unisolated) -> Iterator[Alert]:
     """The alerts about all jobs: their lasting conditions, and their latest events."""
+
+    def of_launches(job: Job, row: Launches) -> list[Alert]:
+        return list(_of_launches(state, job, row, now_ns))
+
     for key, assessment in healths.items():
-        if assessment.has_long_migration:
-            yield from _of_migrations(state, key, now_ns)
-        if assessment.severity.is_problem or assessment.phase is JobPhase.REVERTED:
-            job = state.job(*key)
-            if job is not None and not is_parent(job):
-                yield from _of_job(state, job, assessment)
-        elif assessment.phase is JobPhase.DEPLOYING:
-            deployment = state.latest_deployment(*key)
-            if _has_waited_long(deployment, now_ns) and not _migrations(state, key, now_ns):
-                yield _about(key, "job/{}/waiting", "the deployment of {} is still waiting for a dependency")
+        yield from isolate(Subject.job(*key), list, _of_assessment(state, key, assessment, now_ns)) or ()
     for row in state.table("launches").values():
         job = state.job(row.namespace, row.job_id)
         if job is not None and is_parent(job) and not job.stop:
-            yield from _of_launches(state, job, row, now_ns)
+            yield from isolate(Subject.job(*job.key), of_launches, job, row) or ()
     for row in state.table("schedules").values():
         job = state.job(row.namespace, row.job_id)
         if job is not None and not job.stop:
-            yield from _of_launches(state, job, row, now_ns)
+            yield from isolate(Subject.job(*job.key), of_launches, job, row) or ()
     yield from _oom_kills(state)
+
+
+def _of_assessment(
+    state: State, key: tuple[str, str], assessment: Assessment, now_ns: int
+) -> Iterator[Alert]:
+    if assessment.has_long_migration:
+        yield from _of_migrations(state, key, now_ns)
+    if assessment.severity.is_problem or assessment.phase is JobPhase.REVERTED:
+        job = state.job(*key)
+        if job is not None and not is_parent(job):
+            yield from _of_job(state, job, assessment)
+    elif assessment.phase is JobPhase.DEPLOYING:
+        deployment = state.latest_deployment(*key)
+        if _has_waited_long(deployment, now_ns) and not _migrations(state, key, now_ns):
+            yield _about(key, "job/{}/waiting", "the deployment of {} is still waiting for a dependency")
 
 
 def is_about_ad_hoc_job(state: State, alert: Alert) -> bool:

@@ -13,12 +13,14 @@ from msgspec.structs import replace
 from daemon.model.alert import CAUSES_SINCE, ENDS_SINCE, UPTIME_NS, Alert, Reported, StoredNotifier
 from daemon.model.enums import JobHealth
 from daemon.model.errors import EncampError
+from daemon.model.fault import Subject
 from daemon.model.server import ServerHealth
 from daemon.model.variable import APPLY_RECORDS
 from daemon.server.cluster.member import MemberInfo
 from daemon.server.context import ServerContext
 from daemon.server.controllers.alerts import cluster_conditions, conditions
 from daemon.server.controllers.alerts.causes import with_causes
+from daemon.server.controllers.alerts.faults import of_faults
 from daemon.server.controllers.alerts.messages import compose
 from daemon.server.controllers.alerts.rules import Grouping, Tracker, silenced_until
 from daemon.server.controllers.alerts.survey import Examine, Survey
@@ -31,7 +33,6 @@ from daemon.server.variables.encrypter import Encrypter
 from daemon.state.commands import AlertsReport, LeaderAlive
 from daemon.state.job_index import JobKey
 from gossip import Status
-from plugins.loops import keep_running
 
 INTERVAL_S, _INTERVAL_MAX_S = 2.0, 15.0
 
@@ -39,6 +40,7 @@ INTERVAL_S, _INTERVAL_MAX_S = 2.0, 15.0
 class AlertController(Controller):
     """Decides what is sent; `Deliveries` sends it."""
 
+    work = "alerts"
     log = logging.getLogger("encamp.alerts")
     failure = "queueing a notification failed and will be retried"
 
@@ -83,10 +85,6 @@ class AlertController(Controller):
         """Wake for the first notifier."""
         if names and not self._groupings:
             self.wake()
-
-    async def run(self) -> None:
-        """Reconcile, and restart after a fault, which must not end the server."""
-        await keep_running("alerts", super().run)
 
     async def current(self) -> list[Alert]:
         """The conditions that hold now, each with its direct cause."""
@@ -169,6 +167,8 @@ class AlertController(Controller):
         if not alert.job_id:
             return self._survey.is_undecided(alert)
         key = alert.namespace, alert.job_id
+        if self._isolate.is_failing(Subject.job(*key)):
+            return True
         health = healths.get(key)
         if health is None or not health.is_undecided:
             return False
@@ -199,7 +199,12 @@ class AlertController(Controller):
         if not self._groupings[notifier.name].is_complete(ids, is_more_coming, now_ns, is_urgent=is_urgent):
             return command
         message = compose(
-            state, [each.alert for each in news], self._context.ids.new(), now_ns, tracker.day_ns
+            state,
+            [each.alert for each in news],
+            self._context.ids.new(),
+            now_ns,
+            tracker.day_ns,
+            self._isolate,
         )
         brief = tuple(replace(each, alert=replace(each.alert, details=())) for each in news)
         return replace(command, message=message, reported=brief)
@@ -227,7 +232,7 @@ class AlertController(Controller):
             lambda: cluster_conditions.of_volumes(state, now_ns),
             lambda: cluster_conditions.of_notifiers(state),
             lambda: conditions.of_waits(state, self._waits, now_ns),
-            lambda: conditions.of_jobs(state, healths, now_ns),
+            lambda: conditions.of_jobs(state, healths, now_ns, self._isolate),
             lambda: conditions.of_rehearsals(state),
             self._failing_sets,
         )
@@ -241,6 +246,7 @@ class AlertController(Controller):
                     self.log.exception("internal error in a rule for alerts")
                 self._is_incomplete = True
                 yield cluster_conditions.of_broken_rule(error)
+        yield from of_faults(state, (*self._context.faults.current(), *self._survey.faults()))
 
     def _with_causes(self, alerts: dict[str, Alert], healths: conditions.Healths) -> dict[str, Alert]:
         """The alerts with their direct causes. After a fault they have none, and one more says so."""

@@ -26,16 +26,17 @@ from daemon.model.alert import (
 )
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import EncampError, InvalidInput
+from daemon.model.fault import CLUSTER
 from daemon.model.scopes import DEFAULT
 from daemon.notify.outcome import Fate, Outcome
 from daemon.server.context import ServerContext
+from daemon.server.controllers.alerts.controller import AlertController
 from daemon.server.controllers.alerts.messages import payload
 from daemon.server.controllers.alerts.sender import Send
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.subscriptions import Subscription, on_keys
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.commands import NotifierAttempt
-from plugins.loops import failing_loops
 
 log = logging.getLogger("encamp.alerts")
 
@@ -62,6 +63,8 @@ def _belongs_to_message(record: Reported, row: StoredNotifier, message: Message)
 
 class Deliveries(Controller):
     """Runs the tasks of each notifier: one for its queue, and one for its heartbeats."""
+
+    work = "notifications"
 
     def __init__(
         self, context: ServerContext, encrypter: Encrypter, send: Send, ui_url: Callable[[], str]
@@ -207,8 +210,9 @@ class Deliveries(Controller):
 
     def _obstacle(self, began_ns: int) -> str:
         """Why no message gets into the queues, or ""."""
-        if error := failing_loops().get("alerts"):
-            return f"the leader keeps failing with {error}"
+        for fault in self._context.faults.current():
+            if (fault.work, fault.subject) == (AlertController.work, CLUSTER):
+                return f"the leader keeps failing with {fault.error}"
         uptime = self._context.state.table("uptime").get("")
         if (
             uptime is not None

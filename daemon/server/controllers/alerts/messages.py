@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from daemon.model.addresses import host_port
 from daemon.model.alert import PAGING_SINCE, Alert, Message, StoredNotifier
+from daemon.model.fault import Isolate, Subject, unisolated
 from daemon.model.job import Job
 from daemon.model.wording import iso, many
 from daemon.state.state import State
@@ -21,7 +22,9 @@ _LISTED, _EXPLAINED = 20, 5
 _LINES, _FEW_LINES, _LINE_LENGTH = 10, 2, 400
 
 
-def compose(state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns: int) -> Message:
+def compose(
+    state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns: int, isolate: Isolate = unisolated
+) -> Message:
     """One message of bounded size, however many alerts there are."""
     listed = []
     explained: set[tuple[str, str]] = set()
@@ -36,7 +39,11 @@ def compose(state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns
             lines = _unrepaired(state, alert)
         elif job is not None and not lines and job.key not in explained and len(explained) < _LISTED:
             explained.add(job.key)
-            lines = _explanation(state, job, alert, now_ns, is_brief=len(explained) > _EXPLAINED)
+            is_brief = len(explained) > _EXPLAINED
+            lines = (
+                isolate(Subject.job(*job.key), _explanation, state, job, alert, now_ns, is_brief=is_brief)
+                or ()
+            )
         lines = lines[:_LINES]
         if alert.job_id and alert.status != "resolved":
             lines = (

@@ -5,6 +5,7 @@ import heapq
 import logging
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from itertools import chain
 from math import inf
 from typing import NamedTuple
 
@@ -13,6 +14,7 @@ from daemon.health.facts import Examined
 from daemon.model.alert import Alert
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import EncampError
+from daemon.model.fault import Fault
 from daemon.model.server import ServerHealth
 from daemon.server.context import ServerContext
 from daemon.server.controllers.alerts import cluster_conditions
@@ -71,6 +73,7 @@ class Survey:
         #: the alerts from the last response of each agent, and about its silence since.
         self._of_agents: dict[_Agent, tuple[Alert, ...]] = {}
         self._of_silence: dict[_Agent, tuple[Alert, ...]] = {}
+        self._faults: dict[_Agent, tuple[Fault, ...]] = {}
         #: by accessor: when a token that expires was last presented to any server.
         self._token_use = _reported_tokens(context.state)
         #: the names of the agents that have not responded to this leader yet.
@@ -82,6 +85,10 @@ class Survey:
         yield from cluster_conditions.of_tokens(
             self._context.state, self._token_use, self._context.clock.wall_ns()
         )
+
+    def faults(self) -> Iterator[Fault]:
+        """The faults in the last responses of the other agents."""
+        return chain.from_iterable(self._faults.values())
 
     def is_undecided(self, alert: Alert) -> bool:
         """Whether the alert comes from the diagnosis of an agent that has not responded to this leader yet."""
@@ -119,6 +126,7 @@ class Survey:
         """Forget the agents and tokens that are gone, and list the alerts anew. `names`: of all current agents."""
         state = self._context.state
         self._of_agents = {agent: alerts for agent, alerts in self._of_agents.items() if agent in names}
+        self._faults = {agent: faults for agent, faults in self._faults.items() if agent in names}
         self._token_use = {id_: at_ns for id_, at_ns in self._token_use.items() if id_ in state.acl.tokens}
         self._unexamined = {name for agent, name in names.items() if agent not in self._of_agents}
         self._alerts = []
@@ -150,9 +158,17 @@ class Survey:
         ahead_ns = diagnosis.wall_ns - nearest_correct_ns
         examined = Examined(name, agent.is_server, diagnosis, ahead_ns / NS_PER_S)
         self._of_agents[agent] = tuple(cluster_conditions.of_agent(examined, agent.node_id))
+        self._faults[agent] = tuple(each for each in diagnosis.faults if self._may_report(agent, each))
         if agent.is_server:
             for accessor, used_ns in diagnosis.token_use.items():
                 self._token_use[accessor] = max(used_ns, self._token_use.get(accessor, 0))
+
+    def _may_report(self, agent: _Agent, fault: Fault) -> bool:
+        """A node speaks only for its own allocations."""
+        if agent.is_server:
+            return True
+        alloc = self._context.state.alloc(fault.subject.id)
+        return fault.subject.kind == "allocation" and alloc is not None and alloc.node_id == agent.id
 
     def _forget_silence(self, agent: _Agent) -> None:
         self._misses.pop(agent, None)

@@ -32,6 +32,7 @@ INTERVAL_S = 0.5
 class AutopilotController(Controller):
     """Promotes and removes servers, and raises the feature level."""
 
+    work = "server membership"
     log = log
     failure = "an autopilot step failed and will be retried"
     failure_level = logging.INFO

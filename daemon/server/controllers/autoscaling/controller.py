@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from daemon.model.budget import Budget
 from daemon.model.enums import Trigger
 from daemon.model.errors import EncampError
+from daemon.model.fault import Subject
 from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node
 from daemon.model.policies import MINUTE
@@ -21,7 +22,6 @@ from daemon.server.controllers.ingress.routes import RouteController
 from daemon.server.controllers.subscriptions import Changed, Subscription, on_jobs
 from daemon.server.places import beyond_limits
 from daemon.state.commands import JobScale
-from plugins.loops import keep_running
 
 if TYPE_CHECKING:
     from daemon.server.controllers.autoscaling.rules import Decision, Scaler, Traffic
@@ -47,6 +47,8 @@ class _Report(NamedTuple):
 
 class Autoscaler(Controller):
     """Scales the groups that have a target. Idle while there is none."""
+
+    work = "autoscaling"
 
     def __init__(self, context: ServerContext, routes: RouteController) -> None:
         super().__init__(context)
@@ -86,10 +88,6 @@ class Autoscaler(Controller):
         known = self._jobs.get(job.key, {}).get(group)
         return str(known.last_decision) if known else ""
 
-    async def run(self) -> None:
-        """Reconcile, and restart after a fault, which must not end the server."""
-        await keep_running("autoscaling", super().run)
-
     async def reconcile(self) -> float | None:
         """Decide the counts of all jobs, in batches, and propose those that change."""
         keys = list(self._jobs)
@@ -100,7 +98,8 @@ class Autoscaler(Controller):
             self._reports = {id_: report for id_, report in self._reports.items() if report.expires_s > now_s}
             commands: list[JobScale] = []
             for key in keys[start : start + _BATCH]:
-                commands += self._decide(key, traffic, budgets, now_s)
+                decisions = self._decide(key, traffic, budgets, now_s)
+                commands += self._isolate(Subject.job(*key), list, decisions) or ()
             # the sleep lets other tasks run even if there is nothing to propose
             await asyncio.gather(asyncio.sleep(0), *map(self._propose, commands))
         return LOAD_INTERVAL_S if self._jobs else None

@@ -8,6 +8,7 @@ holds up only its own volumes.
 import asyncio
 import logging
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import cache, partial
 
 from daemon.model.alloc import Allocation
@@ -16,6 +17,7 @@ from daemon.model.csi import CSIVolume, VolumeKey, VolumeRecords, requests_of
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, NotFound
 from daemon.model.evaluation import Evaluation
+from daemon.model.fault import Subject
 from daemon.model.node import Node
 from daemon.model.volume import READY
 from daemon.server.context import ServerContext
@@ -30,6 +32,7 @@ Change = Callable[[VolumeRecords], VolumeRecords | None]
 class CSIController(Controller):
     """Releases and grants claims, and assigns the calls of controllers."""
 
+    work = "CSI volumes"
     log = logging.getLogger("encamp.csi")
     failure = "updating a CSI volume failed and will be retried"
 
@@ -100,9 +103,8 @@ class CSIController(Controller):
             self._due.discard(key)
             self._waiting.pop(key, None)
             try:
-                await self.change(key, self._advance, if_changed=True)
-            except NotFound, Conflict:
-                continue  # another log entry has changed the volume, and so has marked it as due again
+                if not await self._attempt_for(Subject("CSI volume", *key), self._take_step, key):
+                    self._due.add(key)
             except BaseException:
                 self._due.add(key)
                 raise
@@ -110,6 +112,11 @@ class CSIController(Controller):
         if not times or not state.volumes.csi:
             return None
         return max(0.001, (min(times) - now_ns()) / NS_PER_S)
+
+    async def _take_step(self, key: VolumeKey) -> None:
+        # another log entry may have changed the volume, and so has marked it as due again
+        with suppress(NotFound, Conflict):
+            await self.change(key, self._advance, if_changed=True)
 
     def _advance(self, records: VolumeRecords) -> VolumeRecords:
         state = self._context.state

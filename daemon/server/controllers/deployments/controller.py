@@ -21,6 +21,7 @@ from daemon.model.deployment import Deployment
 from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, Trigger
 from daemon.model.errors import EncampError
 from daemon.model.evaluation import Evaluation
+from daemon.model.fault import Subject
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.deployments.lost_nodes import with_deadlines_after_outages
@@ -75,8 +76,15 @@ class _Progress(NamedTuple):
     due_s: float
 
 
+class _Replacement(NamedTuple):
+    alloc_ids: Iterable[str]
+    evaluation: Evaluation | None
+
+
 class DeploymentController(Controller):
     """Fails and promotes deployments, and asks for their evaluations."""
+
+    work = "deployments"
 
     def __init__(self, context: ServerContext) -> None:
         super().__init__(context)
@@ -154,7 +162,6 @@ class DeploymentController(Controller):
 
     def _take_over(self, row: Deployment) -> None:
         """Note the failures and the progress on which the earlier leader may not have acted."""
-        self._inherited.remove(row.id)
         state = self._context.state
         key = (row.namespace, row.job_id)
         job = state.job_version(*key, row.job_version)
@@ -188,18 +195,18 @@ class DeploymentController(Controller):
             heapq.heappush(self._deadlines, (by_ns, row.id))
 
     def _expired(self, now_ns: int) -> Iterator[Deployment]:
-        """Deployments with a deadline that has passed since the last call."""
+        """Deployments with a deadline that has passed since the last call, or that cannot be determined."""
         while self._deadlines and self._deadlines[0][0] <= now_ns:
             _, deployment_id = heapq.heappop(self._deadlines)
             self._timed.discard(deployment_id)
             row = self._context.state.deployment(deployment_id)
             if row is None or not row.active:
                 continue
-            row = self._with_extensions(row)
-            if is_due(row, now_ns):
+            extended = self._isolate(Subject.deployment(row.id), self._with_extensions, row)
+            if extended is None or is_due(extended, now_ns):
                 yield row
             else:
-                self._watch_deadline(row)
+                self._watch_deadline(extended)
 
     def _with_extensions(self, row: Deployment) -> Deployment:
         """The deployment with the deadlines that really apply."""
@@ -274,42 +281,43 @@ class DeploymentController(Controller):
 
     async def _check(self, rows: list[Deployment]) -> None:
         """Judge these deployments, and propose the effects. All replacements go into one entry."""
-        transitions: dict[str, DesiredTransition] = {}
-        replacing: list[str] = []
-        evaluations: list[Evaluation] = []
+        replacements: dict[str, _Replacement] = {}
         for count, row in enumerate(rows, 1):
             if count % AT_ONCE == 0:
                 await asyncio.sleep(0)
-            current = self._context.state.deployment(row.id)
-            if current is None or not current.active:
-                continue
-            if current.id in self._inherited:
-                self._take_over(current)
-            match self._judge(self._with_extensions(current)):
-                case Fail() as fail:
-                    await self._fail(current, fail)
-                case Promote():
-                    await self._propose(
-                        current.id,
-                        DeploymentPromote(
-                            time_ns=self._context.clock.now_ns(),
-                            deployment_id=current.id,
-                            evaluation=self._context.deployment_evaluation(current),
-                        ),
-                        [current.id],
-                    )
-                case Replace(alloc_ids):
-                    replacing.append(current.id)
-                    transitions.update(dict.fromkeys(alloc_ids, DesiredTransition(reschedule=True)))
-                    if evaluation := self._context.deployment_evaluation(current):
-                        evaluations.append(evaluation)
-                case None:
-                    pass
-        if transitions:
+            if not await self._attempt_for(Subject.deployment(row.id), self._check_one, row.id, replacements):
+                self._soon.add(row.id)
+        alloc_ids = [alloc_id for each in replacements.values() for alloc_id in each.alloc_ids]
+        if alloc_ids:
             command = AllocTransition(
-                time_ns=self._context.clock.now_ns(), transitions=transitions, evaluations=tuple(evaluations)
+                time_ns=self._context.clock.now_ns(),
+                transitions=dict.fromkeys(alloc_ids, DesiredTransition(reschedule=True)),
+                evaluations=tuple(each.evaluation for each in replacements.values() if each.evaluation),
             )
-            await self._propose(f"{len(transitions)} allocations", command, replacing)
+            await self._propose(f"{len(alloc_ids)} allocations", command, replacements)
+
+    async def _check_one(self, deployment_id: str, replacements: dict[str, _Replacement]) -> None:
+        """Fail or promote a deployment, or add the allocations that it replaces."""
+        row = self._context.state.deployment(deployment_id)
+        if row is None or not row.active:
+            return
+        if row.id in self._inherited:
+            self._take_over(row)
+            self._inherited.remove(row.id)
+        match self._judge(self._with_extensions(row)):
+            case Fail() as fail:
+                await self._fail(row, fail)
+            case Promote():
+                command = DeploymentPromote(
+                    time_ns=self._context.clock.now_ns(),
+                    deployment_id=row.id,
+                    evaluation=self._context.deployment_evaluation(row),
+                )
+                await self._propose(row.id, command, [row.id])
+            case Replace(alloc_ids):
+                replacements[row.id] = _Replacement(alloc_ids, self._context.deployment_evaluation(row))
+            case None:
+                pass
 
     def _judge(self, row: Deployment) -> Effect | None:
         """Ask the rules about a deployment. Its allocations are read only if they can matter."""

@@ -7,6 +7,7 @@ evaluations. The end of a probation needs no log entry: the deployment has its t
 import logging
 
 from daemon.model.deployment import Deployment
+from daemon.model.fault import Subject
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.deployments.probation import Release
@@ -19,6 +20,7 @@ INTERVAL_S = 1.0
 class ProbationController(Controller):
     """Follows the deployments that have a probation, until that is over."""
 
+    work = "probations"
     log = logging.getLogger("encamp.deployments")
     failure = "failing a release was refused and will be re-evaluated"
     pause_s = 0.01
@@ -45,7 +47,7 @@ class ProbationController(Controller):
         for deployment_id in sorted(self._watched):
             row = self._context.state.deployment(deployment_id)
             if row is not None and (row.active or row.is_on_probation(self._context.clock.now_ns())):
-                await self._judge(row)
+                await self._attempt_for(Subject.job(row.namespace, row.job_id), self._judge, row)
             else:
                 self._watched.discard(deployment_id)
         return INTERVAL_S if self._watched else None

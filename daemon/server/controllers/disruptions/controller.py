@@ -12,6 +12,7 @@ from daemon.health.availability import Purpose, group_availability
 from daemon.model.disruption import Disruption, GroupAvailability
 from daemon.model.enums import EvalStatus, Trigger
 from daemon.model.evaluation import Evaluation
+from daemon.model.fault import Subject
 from daemon.model.job import Job
 from daemon.model.policies import MINUTE
 from daemon.server.context import ServerContext
@@ -37,6 +38,7 @@ class _WaitingJob:
 class BudgetController(Controller):
     """Evaluates the jobs that wait for their disruption budget. Idle while there is none."""
 
+    work = "disruption budgets"
     log = logging.getLogger("encamp.disruptions")
     failure = "evaluating the jobs that wait for their disruption budget failed and will be retried"
     pause_s = 0.05
@@ -110,7 +112,9 @@ class BudgetController(Controller):
                 continue
             for group, disruption in waiting.evaluation.budget_waits.items():
                 self._waits.note(key, group, Disruption(disruption), now_ns)
-            seen = self._availability(job, waiting.evaluation, now_ns)
+            seen = self._isolate(Subject.job(*key), self._availability, job, waiting.evaluation, now_ns)
+            if seen is None:
+                continue
             if seen != waiting.seen or now_ns - waiting.asked_ns >= _RESYNC_NS:
                 due.append((job, waiting, seen))
         if due:

@@ -33,6 +33,7 @@ MARKS_MAX = 4096
 class DrainController(Controller):
     """Marks the allocations that must move, and completes drains."""
 
+    work = "drains"
     log = log
     failure = "processing node drains failed and will be retried"
     pause_s = 0.1
@@ -86,7 +87,7 @@ class DrainController(Controller):
         state = self._context.state
         now = self._context.clock.now_ns()
         nodes = [node for node in map(state.node, sorted(self._nodes)) if node is not None]
-        decided = step(state, nodes, now)
+        decided = step(state, nodes, now, self._isolate)
         self._concerned = decided.concerned
         for key, group in decided.waiting:
             self._waits.note(key, group, Disruption.DRAIN, now)

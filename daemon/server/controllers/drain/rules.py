@@ -27,6 +27,7 @@ from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.base import NS_PER_S
 from daemon.model.disruption import Availability
 from daemon.model.enums import ClientStatus, JobType
+from daemon.model.fault import Isolate, Subject, unisolated
 from daemon.model.health import migrate_rules
 from daemon.model.job import Job, TaskGroup
 from daemon.model.node import LEAVE_MARK, Node
@@ -48,6 +49,8 @@ END = DesiredTransition(migrate=True, migrate_disable_placement=True)
 JobKey = tuple[str, str]
 #: a set of jobs that keeps the order of insertion.
 OrderedJobs = dict[JobKey, None]
+#: the allocations that move at the pace of their group, by job and group.
+Paced = dict[tuple[JobKey, str], list[Allocation]]
 
 
 @dataclass
@@ -79,38 +82,48 @@ def _add_job_of(alloc: Allocation, *, to: OrderedJobs) -> None:
     to[alloc.namespace, alloc.job_id] = None
 
 
-def step(state: State, nodes: Iterable[Node], now_ns: int) -> Step:
+def step(state: State, nodes: Iterable[Node], now_ns: int, isolate: Isolate = unisolated) -> Step:
     """Check all draining nodes together, because the limits of a group apply to all of them together."""
     result = Step()
     draining = [node for node in nodes if node.drain_strategy is not None]
     overdue = _overdue(draining, now_ns)
-    paced: dict[tuple[JobKey, str], list[Allocation]] = {}
+    paced: Paced = {}
     for node in sorted(draining, key=lambda node: node.id):
-        live = [alloc for alloc in state.allocs_by_node(node.id) if not alloc.client_terminal]
-        live.sort(key=lambda alloc: (alloc.job_id, alloc.index, alloc.id))
-        plugins = _needed_plugins(state, node, live, now_ns)
-        live = [alloc for alloc in live if alloc.id not in plugins]
-        if node.id in overdue:
-            _force(state, node, live, result, now_ns)
-        else:
-            _drain_gradually(state, node, live, paced, result, now_ns)
-        if plugins:
-            # the drain lasts until the plugins have unmounted their volumes
-            result.done.pop(node.id, None)
-        if plugins and node.id in overdue:
-            for alloc in live:
-                if alloc.desired_transition.migrate and not alloc.terminal:
-                    _add_job_of(alloc, to=result.late)
+        isolate(Subject.node(node.id), _check_node, state, node, node.id in overdue, paced, result, now_ns)
     for (key, name), drainable in paced.items():
-        job = state.job(*key)
-        if job is None:
-            continue
-        job = governing_version(state, job, drainable[0])
-        group = job.group(name)
-        if group is not None:
-            budget = Budget(group_availability(state, job, group, Purpose.MOVE, now_ns))
-            _pace(budget, job, group, drainable, result)
+        isolate(Subject.job(*key), _check_group, state, key, name, drainable, result, now_ns)
     return result
+
+
+def _check_node(state: State, node: Node, is_overdue: bool, paced: Paced, result: Step, now_ns: int) -> None:
+    live = [alloc for alloc in state.allocs_by_node(node.id) if not alloc.client_terminal]
+    live.sort(key=lambda alloc: (alloc.job_id, alloc.index, alloc.id))
+    plugins = _needed_plugins(state, node, live, now_ns)
+    live = [alloc for alloc in live if alloc.id not in plugins]
+    if is_overdue:
+        _force(state, node, live, result, now_ns)
+    else:
+        _drain_gradually(state, node, live, paced, result, now_ns)
+    if plugins:
+        # the drain lasts until the plugins have unmounted their volumes
+        result.done.pop(node.id, None)
+    if plugins and is_overdue:
+        for alloc in live:
+            if alloc.desired_transition.migrate and not alloc.terminal:
+                _add_job_of(alloc, to=result.late)
+
+
+def _check_group(
+    state: State, key: JobKey, name: str, drainable: list[Allocation], result: Step, now_ns: int
+) -> None:
+    job = state.job(*key)
+    if job is None:
+        return
+    job = governing_version(state, job, drainable[0])
+    group = job.group(name)
+    if group is not None:
+        budget = Budget(group_availability(state, job, group, Purpose.MOVE, now_ns))
+        _pace(budget, job, group, drainable, result)
 
 
 def marked_but_not_moved(state: State, node: Node) -> tuple[str, ...]:
@@ -186,7 +199,7 @@ def _drain_gradually(
     state: State,
     node: Node,
     live: list[Allocation],
-    paced: dict[tuple[JobKey, str], list[Allocation]],
+    paced: Paced,
     result: Step,
     now_ns: int,
 ) -> None:

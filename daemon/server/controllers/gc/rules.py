@@ -29,6 +29,7 @@ from daemon.model.enums import (
 )
 from daemon.model.evaluation import Evaluation
 from daemon.model.failure import FAILURES_KEPT_NS
+from daemon.model.fault import Isolate, Subject, unisolated
 from daemon.model.job import Job
 from daemon.model.log_archive import RETENTION_NS
 from daemon.model.policies import ReschedulePolicy
@@ -76,16 +77,16 @@ _FAILED_KEPT = 2
 Step = Iterator[Collect | None]
 
 
-def collectable(state: State, now_ns: int, ages: Ages) -> Step:
+def collectable(state: State, now_ns: int, ages: Ages, isolate: Isolate = unisolated) -> Step:
     """Commands that delete everything that may go: evaluations first, then jobs, deployments and nodes.
 
     None means that the caller should let other tasks run. The state may change meanwhile; apply checks again.
     """
     kept = yield from _last_failed(state, now_ns, ages)
-    yield from _evaluations(state, now_ns, ages, {each.id for each in kept})
-    yield from _jobs(state, now_ns, ages, {(each.namespace, each.job_id) for each in kept})
+    yield from _evaluations(state, now_ns, ages, {each.id for each in kept}, isolate)
+    yield from _jobs(state, now_ns, ages, {(each.namespace, each.job_id) for each in kept}, isolate)
     yield from _expired_failures_and_logs(state, now_ns)
-    yield from _deployments(state, now_ns, ages)
+    yield from _deployments(state, now_ns, ages, isolate)
     yield from _nodes(state, now_ns, ages)
 
 
@@ -105,12 +106,12 @@ def _expired_failures_and_logs(state: State, now_ns: int) -> Step:
         yield Collect(time_ns=now_ns, expired_logs=tuple(sorted(unused)[:JOBS_PER_WRITE]))
 
 
-def _deployments(state: State, now_ns: int, ages: Ages) -> Step:
+def _deployments(state: State, now_ns: int, ages: Ages, isolate: Isolate) -> Step:
     deployments: list[str] = []
     for checked, row in enumerate(list(state.deployments()), 1):
         if checked % _AT_ONCE == 0:
             yield None
-        if _may_delete_deployment(state, row, now_ns, ages):
+        if isolate(Subject.job(row.namespace, row.job_id), _may_delete_deployment, state, row, now_ns, ages):
             deployments.append(row.id)
     for start in range(0, len(deployments), IDS_PER_WRITE):
         yield Collect(time_ns=now_ns, deployments=tuple(deployments[start : start + IDS_PER_WRITE]))
@@ -151,13 +152,15 @@ def _last_failed(state: State, now_ns: int, ages: Ages) -> Generator[None, None,
     return kept
 
 
-def _evaluations(state: State, now_ns: int, ages: Ages, kept: Set[str]) -> Step:
+def _evaluations(state: State, now_ns: int, ages: Ages, kept: Set[str], isolate: Isolate) -> Step:
     """Delete old evaluations and their allocations, except for the allocations in `kept`."""
     evals: list[str] = []
     allocs: list[str] = []
     checked = 0
     for evaluation in list(state.evals()):
-        is_deletable, deletable_allocs = _deletable_of(state, evaluation, now_ns, ages)
+        subject = Subject.job(evaluation.namespace, evaluation.job_id)
+        found = isolate(subject, _deletable_of, state, evaluation, now_ns, ages)
+        is_deletable, deletable_allocs = found or (False, [])
         checked += 1 + len(deletable_allocs)
         if checked >= _AT_ONCE:
             checked = 0
@@ -173,7 +176,7 @@ def _evaluations(state: State, now_ns: int, ages: Ages, kept: Set[str]) -> Step:
         del allocs[: len(allocs_now)]
 
 
-def _jobs(state: State, now_ns: int, ages: Ages, kept: Set[tuple[str, str]]) -> Step:
+def _jobs(state: State, now_ns: int, ages: Ages, kept: Set[tuple[str, str]], isolate: Isolate) -> Step:
     """Delete jobs with all that belongs to them. An entry deletes at most IDS_PER_WRITE rows, or one job."""
     ended: list[Job] = []
     #: the jobs whose completion others rely on.
@@ -181,7 +184,7 @@ def _jobs(state: State, now_ns: int, ages: Ages, kept: Set[tuple[str, str]]) -> 
     for checked, job in enumerate(list(state.jobs()), 1):
         if checked % _AT_ONCE == 0:
             yield None
-        if job.key not in kept and _may_delete_job(state, job, now_ns, ages):
+        if job.key not in kept and isolate(Subject.job(*job.key), _may_delete_job, state, job, now_ns, ages):
             ended.append(job)
         elif job.has_dependencies and not job.stop:
             needed |= {

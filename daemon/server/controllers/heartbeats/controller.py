@@ -4,6 +4,7 @@ import asyncio
 import logging
 import math
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 
 from daemon.api.nodes import Departure
 from daemon.config.settings import HEARTBEAT_MIN_S, ServerSettings
@@ -35,6 +36,8 @@ SILENT_AT_ONCE = 64
 
 class HeartbeatController(Controller):
     """What only the leader knows about nodes."""
+
+    work = "heartbeats"
 
     def __init__(
         self,
@@ -204,7 +207,9 @@ class HeartbeatController(Controller):
 
     async def _mark_all(self, node_ids: list[str], reason: str) -> None:
         for start in range(0, len(node_ids), SILENT_AT_ONCE):
-            await self._mark_silent(node_ids[start : start + SILENT_AT_ONCE], reason)
+            part = node_ids[start : start + SILENT_AT_ONCE]
+            for node_id in await self._attempt_for_nodes(part, partial(self._mark_silent, reason=reason)):
+                self.heartbeats.beat(node_id, self._context.clock.mono_s())
 
     async def _mark_silent(self, node_ids: list[str], reason: str) -> None:
         """Mark or excuse silent nodes. Those with the same status share a log entry: a whole rack may fail at once."""

@@ -9,6 +9,7 @@ import asyncio
 import json
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Iterator
+from itertools import islice
 from typing import Any
 
 from msgspec.structs import asdict, replace
@@ -18,6 +19,7 @@ from daemon.aio.scope import Scope
 from daemon.model.base import NS_PER_S
 from daemon.model.connect import AUTHORITY as MESH
 from daemon.model.errors import EncampError, InvalidInput
+from daemon.model.fault import Subject
 from daemon.model.ingress import AcmeSettings, Attempts, HostCertificate
 from daemon.model.intention import parts, spiffe_id
 from daemon.model.route import ACME, CLUSTER, INGRESS_IDENTITY
@@ -29,7 +31,6 @@ from daemon.server.controllers.ingress.renewal_info import RenewalInfo
 from daemon.server.controllers.ingress.routes import CLIENT_ID, DEFAULT_ID, RouteController, Served
 from daemon.state.commands import CertificatesUpdate, IngressAcmePut
 from daemon.state.table import Table
-from plugins.loops import keep_running
 lazy from daemon.server.authorities.signing import Names
 lazy from daemon.server.controllers.ingress.pem import checked, new_key
 
@@ -80,6 +81,7 @@ def _wait_ns(failures: int, first_s: int, longest_s: int) -> int:
 class CertificateController(Controller):
     """Signs, orders and deletes the certificates of routes. Idle without routes."""
 
+    work = "certificates"
     log = logging.getLogger("encamp.ingress")
     failure = "storing the certificates of routes failed and will be retried"
 
@@ -101,7 +103,7 @@ class CertificateController(Controller):
 
     async def run(self) -> None:
         async with self._scope:
-            await keep_running("certificates", super().run)
+            await super().run()
 
     async def reconcile(self) -> float | None:
         """Store what the leader can issue or delete by itself. When nothing of that is left, order by ACME."""
@@ -130,8 +132,11 @@ class CertificateController(Controller):
         unused = (row for row in rows.values() if row.id not in cluster_signed and row.id not in acme_ids)
         deleted = sorted(row.id for row in unused if max(row.expires_ns, row.attempts.next_ns) < now_ns)
         copies = tuple(self._missing_copies(served.values(), rows, now_ns))
-        if to_sign or deleted or copies:
-            issued = tuple(self._sign(id_, name, root_ids[name]) for id_, name in to_sign[:_BATCH])
+        signed = (
+            self._isolate(self._subject(id_), self._sign, id_, name, root_ids[name]) for id_, name in to_sign
+        )
+        issued = tuple(islice(filter(None, signed), _BATCH))
+        if issued or deleted or copies:
             await self._store(issued=issued + copies[:_BATCH], deleted=tuple(deleted))
             return 0
 
@@ -142,6 +147,17 @@ class CertificateController(Controller):
             if wait_s is not None:
                 return wait_s
         return _RECHECK_S if rows else None
+
+    def _subject(self, id_: str) -> Subject:
+        """The job whose route needs this certificate. Those of the cluster itself have none."""
+        host = id_.partition("/")[2]
+        claims = (backend.claim for backend in self._routes.backends.values())
+        claim = next((each for each in claims if each.route.host == host), None)
+        return (
+            Subject.job(claim.namespace, claim.job_id)
+            if claim and claim.job_id
+            else Subject("cluster", id=id_)
+        )
 
     def _signed_by_cluster(self) -> dict[str, str]:
         """The ids of the certificates that the cluster signs itself, each with the name of its authority."""

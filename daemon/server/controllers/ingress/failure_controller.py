@@ -4,10 +4,11 @@ import logging
 from collections import defaultdict
 from collections.abc import Iterator
 
+from daemon.model.fault import Subject
 from daemon.model.ingress import FailingRoutes, RouteFailure
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
-from daemon.server.controllers.ingress.backends import allocs_at, hanging_addresses
+from daemon.server.controllers.ingress.backends import Backend, allocs_at, hanging_addresses
 from daemon.server.controllers.ingress.failures import hanging_instances
 from daemon.server.controllers.ingress.routes import RouteController
 from daemon.server.controllers.ingress.status import Status
@@ -21,6 +22,7 @@ _INTERVAL_S = 1.0
 class RouteFailureController(Controller):
     """Stores which routes fail. It is apart from `RouteController`, which must never wait for the log."""
 
+    work = "failing routes"
     log = logging.getLogger("encamp.ingress")
     failure = "recording the failures of routes failed and will be retried"
 
@@ -47,7 +49,7 @@ class RouteFailureController(Controller):
             state.hanging_allocs = frozenset()
             return None
         self._note_hanging_allocs()
-        failures = self._failing({id_ for routes in stored.values() for id_ in routes})
+        failures = self._failing(stored)
         changed = [
             key for key in sorted(stored.keys() | failures.keys()) if stored.get(key) != failures.get(key)
         ]
@@ -72,30 +74,43 @@ class RouteFailureController(Controller):
             if 0 < len(addresses) < len(backend.upstreams):
                 yield from allocs_at(self._context.state, backend.claim, addresses)
 
-    def _failing(self, stored_ids: set[str]) -> dict[JobKey, dict[str, RouteFailure]]:
-        """The current failures, by job and route. `stored_ids`: the routes that have been failing so far."""
+    def _failing(
+        self, stored: dict[JobKey, dict[str, RouteFailure]]
+    ) -> dict[JobKey, dict[str, RouteFailure]]:
+        """The current failures, by job and route. `stored`: those so far."""
         routes = self._routes
         state = self._context.state
         status = Status(state, routes, self._context.clock.wall_ns())
         reports = self._routes.approved_reports()
         # a job may be deployed before its ingress is set up, and a development agent may lack Caddy
         is_unserved = status.is_broken and bool(state.routes.settings.approved)
-        suspects = set(stored_ids)
+        suspects = {id_ for of_job in stored.values() for id_ in of_job}
         for report in reports:
             suspects.update(id_ for id_, rate in report.error_rates.items() if rate.errors)
             suspects.update(report.failed_probes)
+
+        def failure_of(id_: str, backend: Backend) -> RouteFailure | None:
+            if problem := routes.problems.get(id_):
+                return RouteFailure(text=f"route {id_}: {problem}")
+            if id_ in suspects and (failure := routes.failure_of(backend, reports)) is not None:
+                return failure
+            if backend.upstreams and is_unserved:
+                return RouteFailure(text=f"route {id_} has no working ingress node", is_total=True)
+            if fault := status.certificate_fault(backend.claim.route):
+                return RouteFailure(text=f"route {id_} {fault}")
+            if id_ in suspects and (hanging := hanging_instances(backend, reports)):
+                share = f"{len(hanging)} of {len(backend.upstreams)} instances of {id_}"
+                return RouteFailure(text=f"{share} pass their checks but respond to no request")
+            return None
+
         failures: defaultdict[JobKey, dict[str, RouteFailure]] = defaultdict(dict)
         for id_, backend in routes.backends.items():
-            failure = routes.failure_of(backend, reports) if id_ in suspects else None
-            if problem := routes.problems.get(id_):
-                failure = RouteFailure(text=f"route {id_}: {problem}")
-            elif failure is None and backend.upstreams and is_unserved:
-                failure = RouteFailure(text=f"route {id_} has no working ingress node", is_total=True)
-            elif failure is None and (fault := status.certificate_fault(backend.claim.route)):
-                failure = RouteFailure(text=f"route {id_} {fault}")
-            elif failure is None and id_ in suspects and (hanging := hanging_instances(backend, reports)):
-                share = f"{len(hanging)} of {len(backend.upstreams)} instances of {id_}"
-                failure = RouteFailure(text=f"{share} pass their checks but respond to no request")
+            key = backend.claim.namespace, backend.claim.job_id
+            subject = Subject.job(*key)
+            failure = self._isolate(subject, failure_of, id_, backend)
+            if self._isolate.is_failing(subject):
+                # the route may still be failing
+                failure = stored.get(key, {}).get(id_)
             if failure is not None:
-                failures[backend.claim.namespace, backend.claim.job_id][id_] = failure
+                failures[key][id_] = failure
         return dict(failures)

@@ -15,6 +15,7 @@ _BATCH_MAX = 2000
 class FirstProbeController(Controller):
     """It is apart from `RouteController`, which must never wait for the log."""
 
+    work = "first probes"
     log = logging.getLogger("encamp.ingress")
     failure = "recording the first responses of instances failed and will be retried"
     pause_s = 0.02

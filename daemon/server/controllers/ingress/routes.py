@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from itertools import chain
 from typing import Any, NamedTuple
 
+from daemon.aio.faults import is_refusal
 from daemon.aio.signal import Signal
 from daemon.api.https import SERVER_NAME
 from daemon.api.rights import Rights
@@ -21,6 +22,7 @@ from daemon.model.authority import HTTPS
 from daemon.model.base import encode
 from daemon.model.connect import AUTHORITY as MESH
 from daemon.model.errors import InvalidInput
+from daemon.model.fault import Subject
 from daemon.model.ingress import (
     DEFAULT_HOST,
     PROBES_SINCE,
@@ -49,7 +51,6 @@ from daemon.server.controllers.ingress.first_probes import NewInstance, new_inst
 from daemon.server.controllers.subscriptions import Changed, Subscription, on_every_entry
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.changes import Changes
-from plugins.loops import keep_running
 lazy from daemon.server.controllers.ingress.pem import checked
 
 CLIENT_ID = f"{MESH}/"
@@ -107,6 +108,7 @@ def _configured(backends: dict[str, Backend]) -> list[tuple[Claim, Transport]]:
 class RouteController(Controller):
     """The configuration and the upstreams for the ingress nodes. Call `refresh` before reading its attributes."""
 
+    work = "routes"
     log = logging.getLogger("encamp.ingress")
     failure = "the routes cannot be updated"
     pause_s = 0.05
@@ -199,11 +201,12 @@ class RouteController(Controller):
             or changes.keys_of("servers")
         )
 
-    async def run(self) -> None:
-        """Reconcile, and restart after a fault, which must not end the server."""
-        await keep_running("routes", super().run)
-
     async def reconcile(self) -> None:
+        """Refresh, also what has failed and is due again."""
+        due = [fault.subject for fault in self._isolate.faults() if not self._isolate.wait_s(fault.subject)]
+        if due:
+            self._stale_jobs.update((each.namespace, each.id) for each in due if each.kind == "job")
+            self._is_config_stale = True
         self.refresh()
 
     def refresh(self) -> None:
@@ -225,14 +228,7 @@ class RouteController(Controller):
         """Derive the backends of the stale jobs again, and note whether the configuration must follow."""
         state = self._context.state
         for key in self._stale_jobs:
-            job = state.job(*key)
-            self._of_jobs.pop(key, None)
-            self.new_instances.pop(key, None)
-            if job is None or job.stop or not (backends := backends_of(state, job)):
-                continue
-            self._of_jobs[key] = backends
-            if instances := new_instances(state, job):
-                self.new_instances[key] = instances
+            self._isolate(Subject.job(*key), self._update_job, key)
         self._stale_jobs.clear()
         self._with_suspects = self._of_jobs.keys() & state.services.silent.keys()
         before = _configured(self.backends)
@@ -240,6 +236,19 @@ class RouteController(Controller):
         if _configured(self.backends) != before:
             self._is_config_stale = True
         self._update_first_probes()
+
+    def _update_job(self, key: tuple[str, str]) -> None:
+        """After a fault, the job keeps the backends that it had."""
+        state = self._context.state
+        job = state.job(*key)
+        backends = [] if job is None or job.stop else backends_of(state, job)
+        instances = new_instances(state, job) if job is not None and backends else []
+        self._of_jobs.pop(key, None)
+        self.new_instances.pop(key, None)
+        if backends:
+            self._of_jobs[key] = backends
+        if instances:
+            self.new_instances[key] = instances
 
     def _update_first_probes(self) -> None:
         due = (
@@ -293,14 +302,15 @@ class RouteController(Controller):
             route = backend.claim.route
             # of the routes of a host name, the first by path chooses the certificate
             if route.tls != NO_TLS and route.host not in self.served:
-                self.served[route.host] = self._certificate(claim)
+                broken = Served(route.tls, problem="an internal error hides the certificate")
+                self.served[route.host] = self._or_else(self._certificate, claim, broken)
             frontends.append(
                 Frontend(
                     route=route,
                     namespace=claim.namespace,
                     job_id=claim.job_id,
                     redirect_to=claim.redirect_to,
-                    credentials=self._credentials(claim) if route.basic_auth else (),
+                    credentials=self._or_else(self._credentials, claim, ()) if route.basic_auth else (),
                     transport=backend.transport,
                     pool=backend.pool,
                 )
@@ -319,6 +329,16 @@ class RouteController(Controller):
             client=self._stored(CLIENT_ID).pair if MESH in roots else None,
             thumbprint=state.routes.settings.thumbprint,
         )
+
+    def _or_else[T](self, derive: Callable[[Claim], T], claim: Claim, fallback: T) -> T:
+        """A part of one route's configuration. It is derived each time, even while its job waits for a retry."""
+        try:
+            return derive(claim)
+        except Exception as error:
+            if is_refusal(error):
+                raise
+            self._isolate.fail(Subject.job(claim.namespace, claim.job_id), error)
+            return fallback
 
     def _stored(self, id_: str) -> _StoredCertificate:
         """A certificate from the state, with its key decrypted. It has no `pair` if none was issued."""

@@ -13,7 +13,9 @@ from daemon.jobspec.cron import changed_meanings
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, EncampError, NotFound
+from daemon.model.fault import Subject
 from daemon.model.job import Job
+from daemon.model.policies import PeriodicConfig
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.launches.periodic import (
@@ -44,6 +46,8 @@ JobKey = tuple[str, str]
 class LaunchController(Controller):
     """Launches periodic jobs."""
 
+    work = "periodic jobs"
+
     def __init__(self, context: ServerContext) -> None:
         super().__init__(context)
         self._heap: list[tuple[int, JobKey]] = []
@@ -70,11 +74,14 @@ class LaunchController(Controller):
         for job in self._context.state.jobs():
             if job.periodic is not None:
                 self._plan(job)
-                if is_launched(job):
-                    for warning in changed_meanings(job.periodic):
-                        log.warning("job %s/%s: %s", *job.key, warning)
-                if self._may_be_wrong(job):
-                    self._to_replan.append(job.key)
+                self._isolate(Subject.job(*job.key), self._take_over, job, job.periodic)
+
+    def _take_over(self, job: Job, periodic: PeriodicConfig) -> None:
+        if is_launched(job):
+            for warning in changed_meanings(periodic):
+                log.warning("job %s/%s: %s", *job.key, warning)
+        if self._may_be_wrong(job):
+            self._to_replan.append(job.key)
 
     def _may_be_wrong(self, job: Job) -> bool:
         """Whether the job's next launch may have been planned by a clock that was ahead.
@@ -88,8 +95,12 @@ class LaunchController(Controller):
         return is_planned_only or row.last_ns > self._context.clock.wall_ns()
 
     def _plan(self, job: Job) -> None:
-        moment = next_ns(job, self._context.state.launches(*job.key), self._context.clock.wall_ns())
-        if not moment:
+        now_ns = self._context.clock.wall_ns()
+        row = self._context.state.launches(*job.key)
+        moment = self._isolate(Subject.job(*job.key), next_ns, job, row, now_ns)
+        if moment is None:
+            self._push(now_ns + RETRY_NS, job.key)
+        elif not moment:
             self._planned.pop(job.key, None)
         elif self._planned.get(job.key) != moment:
             self._push(moment, job.key)
@@ -112,7 +123,10 @@ class LaunchController(Controller):
             moment, key = heapq.heappop(self._heap)
             if self._planned.get(key) == moment:
                 del self._planned[key]
-                await self._launch(key)
+                if not await self._attempt_for(Subject.job(*key), self._launch, key):
+                    self._push(self._context.clock.wall_ns() + RETRY_NS, key)
+                elif key not in self._planned and (job := self._context.state.job(*key)) is not None:
+                    self._plan(job)
         if not self._heap:
             return INTERVAL_S
         next_launch_ns, _ = self._heap[0]
@@ -144,7 +158,9 @@ class LaunchController(Controller):
     def _replanned(self, key: JobKey, day_ns: int) -> int:
         job = self._context.state.job(*key)
         row = self._context.state.launches(*key)
-        return replanned(job, row, day_ns) if job is not None and row is not None else 0
+        if job is None or row is None:
+            return 0
+        return self._isolate(Subject.job(*key), replanned, job, row, day_ns) or 0
 
     async def _launch(self, key: JobKey) -> None:
         """Make the due launches of one job. For an entry of the heap that is out of date, there are none."""
@@ -160,10 +176,6 @@ class LaunchController(Controller):
         except EncampError as error:
             log.warning("job %s/%s could not be launched and will be retried: %s", *key, error)
             self._push(self._context.clock.wall_ns() + RETRY_NS, key)
-            return
-        latest = state.job(*key)
-        if latest is not None:
-            self._plan(latest)
 
     async def propose(self, job: Job, launch: Due, *, forced: bool = False) -> Changes:
         """Write one launch to the log.

@@ -6,6 +6,7 @@ has ended, and a run that no node has got, because its client was gone before it
 
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobStatus
+from daemon.model.fault import Subject
 from daemon.model.job import Job
 from daemon.model.one_off import CLIENT_GRACE_NS
 from daemon.server.context import ServerContext
@@ -35,6 +36,7 @@ def removal_due_ns(state: State, run: Job) -> int | None:
 class LeftoverRuns(Controller):
     """Idle while no one-off run waits for its removal."""
 
+    work = "one-off runs"
     failure = "removing one-off runs failed and will be retried"
 
     def __init__(self, context: ServerContext) -> None:
@@ -58,13 +60,17 @@ class LeftoverRuns(Controller):
         state = self._context.state
         now_ns = self._context.clock.now_ns()
         times_ns = {}
+        failing = set()
         for key in self._watched:
             run = state.job(*key)
             if run is None or not run.is_one_off or key in state.table("purges"):
                 continue
-            if (due_ns := removal_due_ns(state, run)) is not None:
+            subject = Subject.job(*key)
+            if (due_ns := self._isolate(subject, removal_due_ns, state, run)) is not None:
                 times_ns[key] = due_ns
-        self._watched = set(times_ns)
+            elif self._isolate.is_failing(subject):
+                failing.add(key)
+        self._watched = times_ns.keys() | failing
         if due := sorted(key for key, due_ns in times_ns.items() if due_ns <= now_ns):
             await self._context.propose(RunsRemove(time_ns=now_ns, runs=tuple(due)))
         later_ns = [due_ns for due_ns in times_ns.values() if due_ns > now_ns]

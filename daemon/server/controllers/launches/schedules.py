@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, EncampError, NotFound
+from daemon.model.fault import Subject
 from daemon.model.job import Job
 from daemon.model.launch import Launches
 from daemon.server.context import ServerContext
@@ -43,9 +44,13 @@ def planned(state: State, job: Job, group_name: str, day_ns: int) -> Launches:
 class ScheduleController(Controller):
     """Idle while no job has a schedule."""
 
+    work = "schedules"
+
     def __init__(self, context: ServerContext) -> None:
         super().__init__(context)
         self._plans: dict[ScheduleKey, Launches] = {}
+        #: those whose planning has failed.
+        self._unplanned: set[ScheduleKey] = set()
         self._retry_at_ns: dict[ScheduleKey, int] = {}
         self._last_wall_ns = 0
 
@@ -60,6 +65,7 @@ class ScheduleController(Controller):
             if after is not None:
                 for name in after.schedules:
                     self._plan((*after.key, name))
+                    self.wake()
 
     def reset(self) -> None:
         self._plans.clear()
@@ -70,9 +76,15 @@ class ScheduleController(Controller):
         namespace, job_id, group_name = key
         job = self._context.state.job(namespace, job_id)
         self._plans.pop(key, None)
-        if job is not None and not job.stop and group_name in job.schedules:
-            self._plans[key] = planned(self._context.state, job, group_name, self._context.clock.wall_ns())
-            self.wake()
+        self._unplanned.discard(key)
+        if job is None or job.stop or group_name not in job.schedules:
+            return
+        now_ns = self._context.clock.wall_ns()
+        row = self._isolate(Subject.job(*job.key), planned, self._context.state, job, group_name, now_ns)
+        if row is None:
+            self._unplanned.add(key)
+        else:
+            self._plans[key] = row
 
     async def reconcile(self) -> float | None:
         """Start what is due."""
@@ -83,9 +95,12 @@ class ScheduleController(Controller):
             self.reset()
         self._last_wall_ns = now_ns
         self._retry_at_ns = {key: at_ns for key, at_ns in self._retry_at_ns.items() if at_ns > now_ns}
+        for key in sorted(self._unplanned):
+            self._plan(key)
         for key in [key for key, row in self._plans.items() if 0 < row.next_ns <= now_ns]:
-            if key in self._plans and key not in self._retry_at_ns:
-                await self._launch(key)
+            is_due = key in self._plans and key not in self._retry_at_ns
+            if is_due and await self._attempt_for(Subject.job(*key[:2]), self._launch, key):
+                self._plan(key)
         if not self._plans:
             return None
         waits_s = [(row.next_ns - clock.wall_ns()) / NS_PER_S for row in self._plans.values()]
@@ -105,8 +120,6 @@ class ScheduleController(Controller):
             level = logging.INFO if isinstance(error, Conflict | NotFound) else logging.WARNING
             log.log(level, "group %s/%s/%s was not launched: %s", *key, error)
             self._retry_at_ns[key] = now_ns + RETRY_NS
-            return
-        self._plan(key)
 
     async def propose(self, job: Job, group_name: str, launch: Due, *, forced: bool = False) -> Changes:
         """Write one launch to the log. Raises: EncampError."""

@@ -2,6 +2,7 @@
 
 from daemon.model.enums import EvalStatus, JobStatus, Trigger
 from daemon.model.evaluation import Evaluation
+from daemon.model.fault import Subject
 from daemon.model.job import Job
 from daemon.model.one_off import Home
 from daemon.server.context import ServerContext
@@ -16,6 +17,7 @@ _INTERVAL_S = 1.0
 class WaitingRuns(Controller):
     """Idle while no such run waits."""
 
+    work = "waiting runs"
     failure = "checking the runs that wait for a node failed and will be retried"
 
     def __init__(self, context: ServerContext) -> None:
@@ -47,7 +49,10 @@ class WaitingRuns(Controller):
         jobs = filter(None, (context.state.job(*key) for key in sorted(self._watched)))
         runs = list(filter(self._lacks_node, jobs))
         self._watched = {run.key for run in runs}
-        homes = {run.key: context.state.home_of_run(run, now_ns) for run in runs}
+        homes = {
+            run.key: self._isolate(Subject.job(*run.key), context.state.home_of_run, run, now_ns)
+            for run in runs
+        }
         moved = [run for run in runs if run.key not in self._homes or self._homes[run.key] != homes[run.key]]
         if moved:
             evaluations = tuple(context.evaluation(run, Trigger.QUEUED_ALLOCS) for run in moved)

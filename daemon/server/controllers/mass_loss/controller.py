@@ -29,6 +29,7 @@ RELEASED_AT_ONCE = 64
 class MassLossController(Controller):
     """Holds lost nodes, and releases them at a steady rate."""
 
+    work = "mass losses"
     failure = "replacing the allocations of lost nodes failed and will be retried"
 
     def __init__(self, context: ServerContext) -> None:
@@ -109,14 +110,16 @@ class MassLossController(Controller):
         times = release_times(lost, self._share, now_ns)
         due = [node_id for node_id, due_ns in times.items() if due_ns <= now_ns]
         for start in range(0, len(due), RELEASED_AT_ONCE):
-            nodes = [node for id_ in due[start : start + RELEASED_AT_ONCE] if (node := state.node(id_))]
-            await self._context.propose(
-                NodesRelease(
-                    time_ns=self._context.clock.now_ns(),
-                    node_ids=tuple(node.id for node in nodes),
-                    evaluations=evals.for_nodes(self._context, nodes),
-                )
-            )
+            await self._attempt_for_nodes(due[start : start + RELEASED_AT_ONCE], self._release_nodes)
+
+    async def _release_nodes(self, node_ids: list[str]) -> None:
+        nodes = [node for id_ in node_ids if (node := self._context.state.node(id_))]
+        command = NodesRelease(
+            time_ns=self._context.clock.now_ns(),
+            node_ids=tuple(node.id for node in nodes),
+            evaluations=evals.for_nodes(self._context, nodes),
+        )
+        await self._context.propose(command)
 
     def _log_transition(self) -> None:
         """Log once that a mass loss has begun, and that it is over."""

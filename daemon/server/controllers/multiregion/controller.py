@@ -7,6 +7,7 @@ from contextlib import suppress
 from daemon.api.rollouts import ROLLOUT_PHASES, RolloutPhasesRequest
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, EncampError
+from daemon.model.fault import Subject
 from daemon.model.job_kinds import is_parent
 from daemon.model.rollout import Phase, Rollout
 from daemon.server.context import ServerContext
@@ -24,6 +25,7 @@ _CALL_S = 5.0
 class RolloutController(Controller):
     """Advances the open rollouts."""
 
+    work = "multiregion deployments"
     log = logging.getLogger("encamp.multiregion")
     failure = "advancing a multiregion deployment failed and will be retried"
 
@@ -48,15 +50,19 @@ class RolloutController(Controller):
                 name: SILENT if phases is None else phases.get(row.id, ABSENT)
                 for name, phases in zip(names, answers, strict=True)
             }
-            if own in row.multiregion.names:
-                step = next_step(row, own, own_step(state, row), others)
-            else:
-                step = Step(Phase.FAILED, "this region was renamed")
-            if step != Step(row.phase, row.description):
-                # a conflict means that the rollout was replaced while the other regions were being asked
-                with suppress(Conflict):
-                    await advance(self._context, row, step)
+            await self._attempt_for(Subject.job(*row.key), self._advance, row, others)
         return POLL_S if rows else None
+
+    async def _advance(self, row: Rollout, others: dict[str, str]) -> None:
+        own = self._context.region
+        if own in row.multiregion.names:
+            step = next_step(row, own, own_step(self._context.state, row), others)
+        else:
+            step = Step(Phase.FAILED, "this region was renamed")
+        if step != Step(row.phase, row.description):
+            # a conflict means that the rollout was replaced while the other regions were being asked
+            with suppress(Conflict):
+                await advance(self._context, row, step)
 
     async def _ask(self, region: str, rows: list[Rollout]) -> dict[str, Phase] | None:
         """The phases of these rollouts in another region, by id; None if it does not answer."""

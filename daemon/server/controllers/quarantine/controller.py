@@ -35,6 +35,7 @@ _REMEMBERED = 6
 class QuarantineController(Controller):
     """Counts failures, and quarantines and releases nodes."""
 
+    work = "quarantine"
     log = log
     failure = "updating the quarantine of nodes failed and will be retried"
     pause_s = 0.2

@@ -14,7 +14,6 @@ from daemon.server.controllers.base import Controller
 from daemon.server.controllers.subscriptions import Subscription, on_keys
 from daemon.state.commands import RebalanceStart, RebalanceStep
 from daemon.state.state import State
-from plugins.loops import keep_running
 lazy from daemon.scheduler.rebalance.planner import plan_rebalance
 lazy from daemon.scheduler.rebalance.spreads import unmet_spreads
 lazy from daemon.server.controllers.rebalance.rules import budget, pause, step
@@ -26,6 +25,7 @@ STEP_S, AUTO_S = 0.5, 300.0
 class RebalanceController(Controller):
     """Advances the stored rebalance, and starts automatic ones."""
 
+    work = "rebalancing"
     log = logging.getLogger("encamp.rebalance")
     failure = "rebalancing failed and will be retried"
     pause_s = 0.1
@@ -68,10 +68,6 @@ class RebalanceController(Controller):
         if job.stop or not job.has_spreads:
             return []
         return unmet_spreads(self._context.state, fleet, job, self._context.clock.now_ns())
-
-    async def run(self) -> None:
-        """Reconcile, and restart after a fault in an automatic plan, which must not end the server."""
-        await keep_running("rebalancing", super().run)
 
     async def reconcile(self) -> float | None:
         """Take the next step, or make the next automatic plan."""

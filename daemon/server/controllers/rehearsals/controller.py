@@ -18,6 +18,7 @@ from daemon.model.enclosure import Enclosure
 from daemon.model.encrypted_env import EncryptedValue
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, DeadlineExceeded, InvalidInput, NotFound, Unavailable
+from daemon.model.fault import Subject
 from daemon.model.job import Job
 from daemon.model.rehearsal import REHEARSALS_SINCE, JobRehearsals, Rehearsal, Result, Stage
 from daemon.model.volume import DELETING, PENDING, READY
@@ -54,6 +55,7 @@ _ASK_S = 5.0
 class RehearsalController(Controller):
     """Idle unless a job has a rehearsal or a schedule."""
 
+    work = "rehearsals"
     log = log
     failure = "processing rehearsals failed and will be retried"
     pause_s = 0.05
@@ -79,19 +81,20 @@ class RehearsalController(Controller):
         if state.feature_level < REHEARSALS_SINCE:
             return None
         table = state.table("rehearsals")
-        for rehearsal in [row.active for row in table.values() if row.active]:
-            await self._advance(rehearsal)
+        for key, rehearsal in [(row.key, row.active) for row in table.values() if row.active]:
+            await self._attempt_for(Subject.job(*key), self._advance, rehearsal)
         await self._follow_schedules()
         rows = list(table.values())
         # scheduled ones take turns, so that a cluster needs room for only one copy
-        if any(row.active for row in rows):
+        if any(row.active and not self._isolate.is_failing(Subject.job(*row.key)) for row in rows):
             return _BUSY_S
         wall_ns = self._context.clock.wall_ns()
-        planned = sorted(((at_ns, row) for row in rows if (at_ns := due_ns(row))), key=lambda pair: pair[0])
+        times = ((self._isolate(Subject.job(*row.key), due_ns, row), row) for row in rows if not row.active)
+        planned = sorted(((at_ns, row) for at_ns, row in times if at_ns), key=lambda pair: pair[0])
         for at_ns, row in planned:
             if at_ns > wall_ns:
                 return min(_IDLE_S, (at_ns - wall_ns) / NS_PER_S)
-            if await self._begin_scheduled(row):
+            if await self._isolate.run(Subject.job(*row.key), self._begin_scheduled, row):
                 return _BUSY_S
         # no change of a volume says that a job was stopped, started or purged
         volumes = state.table("volumes").values()

@@ -11,6 +11,7 @@ from daemon.model.disruption import BUDGET_SINCE, Disruption
 from daemon.model.enums import JobStatus, Trigger
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.evaluation import Evaluation
+from daemon.model.fault import Subject
 from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.volume import (
@@ -63,9 +64,14 @@ def _is_moving_volumes(node: Node | None) -> bool:
     return node is not None and node.drain_strategy is not None and node.drain_strategy.move_volumes
 
 
+def _subject(volume: DynamicVolume) -> Subject:
+    return Subject("volume", volume.namespace, volume.id)
+
+
 class VolumeController(Controller):
     """Begins and advances volume operations. Idle unless a volume has an operation or a schedule."""
 
+    work = "volumes"
     log = log
     failure = "processing volume operations failed and will be retried"
     pause_s = 0.05
@@ -115,17 +121,21 @@ class VolumeController(Controller):
         # a backup with `stop_tasks` includes the application's other volumes, so it must begin before their own
         pausing_first = sorted(volumes, key=lambda volume: not (volume.backup and volume.backup.stop_tasks))
         for listed in pausing_first:
-            if listed.backup is not None:
-                # create the repository's record early, so that state snapshots have its password before it has data
-                await self._repositories.ensure(repository_of(listed, listed.backup.target))
-            if (volume := state.volumes.get(*listed.key)) is not None:
-                waits.append(await self._advance(volume))
+            await self._attempt_for(_subject(listed), self._take_step, listed, waits)
         node_ids = sorted({volume.node_id for volume in volumes})
         draining = [node_id for node_id in node_ids if _is_moving_volumes(state.node(node_id))]
         if draining:
             waits.append(_BUSY_S)
             await self._drain(draining)
         return min((wait_s for wait_s in waits if wait_s), default=None)
+
+    async def _take_step(self, listed: DynamicVolume, waits: list[float | None]) -> None:
+        """Advance a volume as it is now, and add the seconds until its next pass."""
+        if listed.backup is not None:
+            # create the repository's record early, so that state snapshots have its password before it has data
+            await self._repositories.ensure(repository_of(listed, listed.backup.target))
+        if (volume := self._context.state.volumes.get(*listed.key)) is not None:
+            waits.append(await self._advance(volume))
 
     async def _advance(self, volume: DynamicVolume) -> float | None:
         """Advance a volume's operation, update its record, or back it up. Returns the seconds until its next pass."""
@@ -260,9 +270,14 @@ class VolumeController(Controller):
 
     async def _drain(self, node_ids: list[str]) -> None:
         """Begin the next move off these draining nodes, or record in the volume why it cannot move."""
+        context = self._context
+        failing = {fault.subject.id for fault in self._isolate.faults()}
+        volume = rules.next_for_drains(context.state, node_ids, context.clock.now_ns(), failing)
+        if volume is not None:
+            await self._attempt_for(_subject(volume), self._move_for_drain, volume)
+
+    async def _move_for_drain(self, volume: DynamicVolume) -> None:
         planner = self.planner()
-        if (volume := rules.next_for_drains(planner.state, node_ids, planner.now_ns)) is None:
-            return
         try:
             records = planner.move(volume)
         except Conflict as error:

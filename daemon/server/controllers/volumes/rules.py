@@ -1,7 +1,7 @@
 """When backups are due, which steps they have, and which operations must wait or cannot continue. Pure."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from daemon.health.availability import Purpose, group_availability
@@ -171,12 +171,17 @@ def _replica(job: Job, alloc: Allocation) -> str:
     return alloc.node_id if job.type is JobType.SYSTEM else alloc.name
 
 
-def next_for_drains(state: State, node_ids: list[str], now_ns: int) -> DynamicVolume | None:
-    """The volume to move now. Only one move runs at a time, so one whose users may stop comes first."""
+def next_for_drains(
+    state: State, node_ids: list[str], now_ns: int, failing: Container[str]
+) -> DynamicVolume | None:
+    """The volume to move now. Only one move runs at a time, so one whose users may stop comes first.
+
+    `failing`: the ids of the volumes that must not hold up the others.
+    """
     moves = [each.operation for each in state.volumes.all() if each.operation and each.operation.kind == MOVE]
     if any(each.steps or now_ns < each.modify_time_ns + SETTLE_NS for each in moves):
         return None
-    volumes = list(_to_drain(state, node_ids, now_ns))
+    volumes = [volume for volume in _to_drain(state, node_ids, now_ns) if volume.id not in failing]
     for volume in volumes:
         if not blocking_groups(state, state.volumes.users([volume], leaving=True), now_ns):
             return volume

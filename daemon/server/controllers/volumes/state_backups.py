@@ -53,6 +53,7 @@ class _Attempt(NamedTuple):
 class StateBackups(Controller):
     """Stores snapshots of the state. Idle unless a target has a `snapshot_interval`."""
 
+    work = "state backups"
     log = log
     failure = "storing the state in a backup target failed and will be retried"
 

@@ -45,6 +45,7 @@ def uploads_repository(
 class UploadRecovery(Controller):
     """Restores lost blobs. It writes to no target, so it also works in a rehearsal. Idle without uploads."""
 
+    work = "lost uploads"
     log = log
     failure = "restoring uploads from a backup target failed and will be retried"
 

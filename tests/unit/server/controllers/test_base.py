@@ -12,6 +12,7 @@ from tests.support.serverkit import Kit, cancelled
 class Scripted(Controller):
     """Each pass takes the next outcome, and records its time."""
 
+    work = "scripts"
     failure = "it did not work"
     retry_s = 5.0
 
