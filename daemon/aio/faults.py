@@ -12,12 +12,12 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from pathlib import PurePath
+from math import inf
 from typing import TypeGuard
-lazy import traceback
 
 from daemon.model.errors import EncampError, InvariantBroken, NotLeader, Unavailable
 from daemon.model.fault import Fault, Subject
+from daemon.model.internal_errors import without_secrets
 from plugins.loops import FAILURES
 
 log = logging.getLogger("encamp.faults")
@@ -25,6 +25,8 @@ log = logging.getLogger("encamp.faults")
 _FIRST_S, _MAX_S = 1.0, 60.0
 #: how long a fault outlasts the time for its retry.
 _LAPSE_S = 30.0
+#: how long a success must last.
+_RECOVERY_S = 5.0
 #: the most faults that one agent reports.
 _REPORTED_MAX = 200
 
@@ -34,8 +36,9 @@ class _Streak:
     error: str
     delay_s: float
     due_s: float
-    #: one object may have several steps, of which only one fails. So a success does not reset the delay.
-    has_recovered: bool = False
+    #: when a step has succeeded since. One object may have several steps, of which only one fails. So a success does
+    #: not reset the delay, and must last before the fault is no longer reported.
+    recovered_s: float = inf
 
 
 class Work:
@@ -101,7 +104,7 @@ class Work:
         """Record an exception, and log it with its traceback if it is a new one."""
         FAILURES[self.name] += 1
         self._forget_lapsed()
-        text = _describe(error)
+        text = without_secrets(error)
         before = self._streaks.get(subject)
         is_new = before is None or before.error != text
         delay_s = min(2 * before.delay_s, _MAX_S) if before else _FIRST_S
@@ -115,12 +118,12 @@ class Work:
         )
 
     def succeed(self, subject: Subject) -> None:
-        if self._streaks and subject in self._streaks:
-            self._streaks[subject].has_recovered = True
+        if self._streaks and self.is_failing(subject):
+            self._streaks[subject].recovered_s = self._now_s()
 
     def is_failing(self, subject: Subject) -> bool:
         streak = self._streaks.get(subject)
-        return streak is not None and not streak.has_recovered
+        return streak is not None and streak.recovered_s == inf
 
     def wait_s(self, subject: Subject) -> float:
         """The time until this object is tried again; 0: now."""
@@ -128,14 +131,18 @@ class Work:
 
     def next_retry_s(self) -> float | None:
         """When to come back for a failed object; None: there is none. One that is overdue may no longer be wanted."""
-        return min((self.wait_s(fault.subject) or _FIRST_S for fault in self.faults()), default=None)
+        return min((self.wait_s(subject) or _FIRST_S for subject in self.failing()), default=None)
+
+    def failing(self) -> list[Subject]:
+        self._forget_lapsed()
+        return list(filter(self.is_failing, self._streaks))
 
     def faults(self) -> list[Fault]:
         self._forget_lapsed()
         return [
             Fault(subject=subject, work=self.name, error=streak.error)
             for subject, streak in self._streaks.items()
-            if not streak.has_recovered
+            if self._now_s() < streak.recovered_s + _RECOVERY_S
         ]
 
     def _forget_lapsed(self) -> None:
@@ -165,11 +172,3 @@ class Faults:
 def is_refusal(error: BaseException) -> TypeGuard[EncampError]:
     """Whether the error is an expected response to a request, and no bug."""
     return isinstance(error, EncampError) and not isinstance(error, InvariantBroken)
-
-
-def _describe(error: BaseException) -> str:
-    frames = list(traceback.walk_tb(error.__traceback__))
-    if not frames:
-        return type(error).__name__
-    frame, line = frames[-1]
-    return f"{type(error).__name__} at {PurePath(frame.f_code.co_filename).name}:{line}"

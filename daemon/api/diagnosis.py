@@ -44,7 +44,7 @@ class HostNote(Wire, frozen=True, kw_only=True):
 class Diagnosis(Answer, frozen=True, kw_only=True):
     """What only an agent itself knows. Times are by its own clock, and 0 stands for none."""
 
-    newer: ClassVar[dict[str, int]] = dict.fromkeys(("log_problem", "discarded_entry"), 7)
+    newer: ClassVar[dict[str, int]] = dict.fromkeys(("faults", "log_problem", "discarded_entry"), 7)
 
     wall_ns: int = 0
     disk_free_bytes: int = 0

@@ -31,7 +31,7 @@ from daemon.fleet.reservations import (
 from daemon.fleet.tracker import FleetTracker
 from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.enums import DesiredStatus
-from daemon.model.errors import Conflict, EncampError, NotFound
+from daemon.model.errors import Conflict, EncampError, InvariantBroken, NotFound
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.plan import Attempt, Plan
@@ -59,7 +59,7 @@ class Commits:
         new_id: Callable[[], str],
         retry: Callable[[Flight], None],
         wake: Callable[[], None],
-        on_fault: Callable[[Flight, Exception], None],
+        on_fault: Callable[[Sequence[Flight], Exception], None],
         alloc_of: Callable[[str], Allocation | None],
         job_of: Callable[[str, str], Job | None],
         freed: Callable[[list[str]], None],
@@ -125,7 +125,7 @@ class Commits:
                 try:
                     self.submit(flight, attempt)
                 except Exception as error:
-                    self._on_fault(flight, error)
+                    self._on_fault([flight], error)
                     self._failed([flight], [attempt.plan])
             return
         places_only = True  # `fit_together` accepts no other plans
@@ -222,6 +222,8 @@ class Commits:
         if (error := done.exception()) is not None:
             named = ", ".join(flight.evaluation.id for flight in flights)
             log.warning("the plan of evaluation %s was not committed: %s", named, error)
+            if isinstance(error, InvariantBroken):
+                self._on_fault(flights, error)
             self._failed(flights, plans)
             return
         self._release(flights)

@@ -101,6 +101,8 @@ class EvaluationService:
         self._queueing = faults.work("queued evaluations")
         #: the evaluations that could not be put where they belong.
         self._unqueued: set[str] = set()
+        #: the evaluations that are handed out alone. A reset, which follows a discarded plan, keeps them.
+        self._suspects: set[str] = set()
         self._must_reset = False
         self.broker = Broker()
         self.launches = RunQueue()
@@ -171,13 +173,18 @@ class EvaluationService:
         if not self._must_reset:
             self._queueing.succeed(CLUSTER)
 
-    def _on_fault(self, flight: Flight, error: Exception) -> None:
-        self._scheduling.fail(_subject(flight.evaluation), error)
+    def _on_fault(self, flights: Sequence[Flight], error: Exception) -> None:
+        """Which of several evaluations has caused a fault shows when each runs alone."""
+        self._suspects.update(flight.evaluation.id for flight in flights)
+        if len(flights) == 1:
+            self._scheduling.fail(_subject(flights[0].evaluation), error)
 
     # ---- following the state ----
 
     def observe(self, changes: Changes) -> None:
         """Handle changes of the state: first the fleet, then evaluations, then freed capacity."""
+        if changes.reset and self.commits.in_flight:
+            self._must_reset = True
         if not self._must_reset:
             self._guarded(self._observe, changes)
 
@@ -281,6 +288,8 @@ class EvaluationService:
         """Observe an evaluation. One that waits for work is observed again later if that fails."""
         if after is None or after.terminal:
             self._observe_eval(before, after)
+            if before is not None:
+                self._suspects.discard(before.id)
             if after is not None and after.status == EvalStatus.COMPLETE:
                 self._scheduling.succeed(_subject(after))
             return
@@ -288,6 +297,13 @@ class EvaluationService:
         self._queueing(subject, self._observe_eval, before, after)
         if self._queueing.is_failing(subject):
             self._unqueued.add(after.id)
+
+    def _queue_again(self, evaluation: Evaluation) -> None:
+        """Queue a stored evaluation that has not ended, once the delay after its job's last fault is over."""
+        if self._scheduling.wait_s(_subject(evaluation)):
+            self._unqueued.add(evaluation.id)
+        else:
+            self._queue(None, evaluation)
 
     def _observe_eval(self, before: Evaluation | None, after: Evaluation | None) -> None:
         """Put a changed evaluation where its status belongs: run queue, broker, blocked evaluations, or none."""
@@ -374,13 +390,14 @@ class EvaluationService:
         self.launches.flush()
         self._flights.clear()
         self._retries.clear()
+        self._unqueued.clear()
         blocks, allocs = self._state.alloc_holdings()
         self.tracker.rebuild(self._state.index, self._state.nodes(), allocs, blocks)
         self._restore_run_queue()
         for evaluation in self._state.evals():
             # the order is arbitrary, so observing an ended evaluation could untrack a newer, blocked one
             if not evaluation.terminal:
-                self._queue(None, evaluation)
+                self._queue_again(evaluation)
         # the last leader may have unblocked evaluations, and lost its leadership before it ran them
         self._return_to_broker(self.blocked.unblock_all())
         self._observe_launched([])
@@ -426,7 +443,7 @@ class EvaluationService:
             try:
                 inputs.append(self._input(flight, now_ns))
             except Exception as error:
-                self._on_fault(flight, error)
+                self._on_fault([flight], error)
                 self.commits.nack(flight)
             else:
                 self._flights[flight.evaluation.id] = flight
@@ -451,6 +468,9 @@ class EvaluationService:
             if taken is None:
                 break
             flight = Flight(*taken)
+            if flight.evaluation.id in self._suspects:
+                self._retries.append(flight)
+                return flights or self._next_flights()
             flights.append(flight)
             if flight.evaluation.status == EvalStatus.BLOCKED:
                 # unblocked evaluations go to one worker, because several would race for the same room
@@ -539,7 +559,7 @@ class EvaluationService:
         if result.resync:
             self._retries.append(flight)
         elif result.attempt is None:
-            self._on_fault(flight, SchedulerError(result.error))
+            self._on_fault([flight], SchedulerError(result.error))
             self.commits.nack(flight)
         elif self.broker.outstanding(flight.evaluation.id) != flight.token:
             # it was delivered to another worker in the meantime, so this answer is too late
@@ -574,7 +594,7 @@ class EvaluationService:
         unqueued, self._unqueued = self._unqueued, set()
         for evaluation in map(self._state.eval, sorted(unqueued)):
             if evaluation is not None and not evaluation.terminal:
-                self._queue(None, evaluation)
+                self._queue_again(evaluation)
         self.broker.tick(now)
         self._return_to_broker(self.blocked.tick(now))
         ended = [

@@ -25,7 +25,8 @@ from daemon.model.volume import BackupPolicy, DynamicVolume
 from daemon.rpc.dispatch import handles
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.deployments import controller as deployments
-from daemon.state.commands import EvalsUpsert
+from daemon.state.apply.rules import APPLY
+from daemon.state.commands import EvalsUpsert, PeriodicLaunch, PlanApply, PlansApply
 from tests.support.aclkit import WITH_ACLS, ask, token_for
 from tests.support.claimkit import plugin_node, specification
 from tests.support.faults import faults_in_process, plant
@@ -303,7 +304,28 @@ async def test_other_jobs_deploy_while_a_whole_controller_fails(site, monkeypatc
     site.server.leader.observe(site.state.reset_changes())
     await site.deploy()
     alert_id = f"cluster/fault/{controller.work.replace(' ', '-')}"
-    assert "ZeroDivisionError at test_faults.py" in await site.message_about(alert_id)
+    assert "ZeroDivisionError in tests.unit.server.test_faults" in await site.message_about(alert_id)
+
+
+@pytest.mark.parametrize(("command", "prepare"), [(PeriodicLaunch, a_launch), (PlansApply, a_service)])
+async def test_a_write_whose_rule_raises_is_retried_ever_more_rarely(site, monkeypatch, command, prepare):
+    calls = []
+    for kind in (command, PlanApply):
+
+        def faulty(draft, entry, rule=APPLY[kind]):
+            if "poison" in repr(entry):
+                calls.append(entry)
+                raise KeyError
+            rule(draft, entry)
+
+        monkeypatch.setitem(APPLY, kind, faulty)
+    await notifier(site)  # with the default delay
+    await asyncio.gather(prepare(site), site.run(service("beside")))
+    await site.play(200)
+    await site.message_about(JOB_ALERT)
+    await site.deploy()
+    assert site.live("beside")
+    assert 1 < len(calls) < 20
 
 
 async def test_a_job_that_cannot_be_explained_keeps_back_no_message(site, monkeypatch):

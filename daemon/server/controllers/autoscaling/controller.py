@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from daemon.model.budget import Budget
 from daemon.model.enums import Trigger
-from daemon.model.errors import EncampError
+from daemon.model.errors import EncampError, InvariantBroken
 from daemon.model.fault import Subject
 from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node
@@ -101,7 +101,11 @@ class Autoscaler(Controller):
                 decisions = self._decide(key, traffic, budgets, now_s)
                 commands += self._isolate(Subject.job(*key), list, decisions) or ()
             # the sleep lets other tasks run even if there is nothing to propose
-            await asyncio.gather(asyncio.sleep(0), *map(self._propose, commands))
+            proposals = (
+                self._attempt_for(Subject.job(each.namespace, each.job_id), self._propose, each)
+                for each in commands
+            )
+            await asyncio.gather(asyncio.sleep(0), *proposals)
         return LOAD_INTERVAL_S if self._jobs else None
 
     def _traffic(self) -> Traffic:
@@ -192,5 +196,7 @@ class Autoscaler(Controller):
         try:
             self._context.admit("the change of count")
             await self._context.propose(command)
+        except InvariantBroken:
+            raise
         except EncampError as error:
             self.log.info("autoscaling of job %s will be retried: %s", command.job_id, error)

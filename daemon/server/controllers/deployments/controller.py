@@ -19,7 +19,7 @@ from daemon.health.regressions import regressions
 from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.deployment import Deployment
 from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, Trigger
-from daemon.model.errors import EncampError
+from daemon.model.errors import EncampError, InvariantBroken
 from daemon.model.evaluation import Evaluation
 from daemon.model.fault import Subject
 from daemon.server.context import ServerContext
@@ -410,6 +410,8 @@ class DeploymentController(Controller):
         """Write a command to the log. If it is refused, these deployments are checked again at the next tick."""
         try:
             await self._context.propose(command)
+        except InvariantBroken:
+            raise
         except EncampError as error:
             log.warning(
                 "%s for %s was refused and will be re-evaluated: %s", type(command).__name__, what, error

@@ -11,7 +11,7 @@ from daemon.config.settings import HEARTBEAT_MIN_S, ServerSettings
 from daemon.consensus.peer_status import PeerStatus
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import NodeEventKind, NodeStatus
-from daemon.model.errors import EncampError, Unavailable
+from daemon.model.errors import EncampError, InvariantBroken, Unavailable
 from daemon.model.node import EVENT_KINDS_SINCE, Node, NodeEvent
 from daemon.model.write import WriteId
 from daemon.rpc.timeouts import SILENT_S
@@ -270,6 +270,8 @@ class HeartbeatController(Controller):
                     held=tuple(sorted(held)),
                 )
             )
+        except InvariantBroken:
+            raise
         except EncampError as error:
             named = ", ".join(node.id for node in nodes)
             log.error("nodes %s could not be marked as %s and are still monitored: %s", named, status, error)

@@ -203,7 +203,7 @@ class RouteController(Controller):
 
     async def reconcile(self) -> None:
         """Refresh, also what has failed and is due again."""
-        due = [fault.subject for fault in self._isolate.faults() if not self._isolate.wait_s(fault.subject)]
+        due = [subject for subject in self._isolate.failing() if not self._isolate.wait_s(subject)]
         if due:
             self._stale_jobs.update((each.namespace, each.id) for each in due if each.kind == "job")
             self._is_config_stale = True

@@ -12,7 +12,7 @@ import logging
 from daemon.jobspec.cron import changed_meanings
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import Trigger
-from daemon.model.errors import Conflict, EncampError, NotFound
+from daemon.model.errors import Conflict, EncampError, InvariantBroken, NotFound
 from daemon.model.fault import Subject
 from daemon.model.job import Job
 from daemon.model.policies import PeriodicConfig
@@ -173,6 +173,8 @@ class LaunchController(Controller):
                 await self.propose(job, launch)
         except (Conflict, NotFound) as error:
             log.info("job %s/%s is not launched: %s", *key, error)
+        except InvariantBroken:
+            raise
         except EncampError as error:
             log.warning("job %s/%s could not be launched and will be retried: %s", *key, error)
             self._push(self._context.clock.wall_ns() + RETRY_NS, key)

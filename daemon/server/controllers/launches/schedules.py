@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import Trigger
-from daemon.model.errors import Conflict, EncampError, NotFound
+from daemon.model.errors import Conflict, EncampError, InvariantBroken, NotFound
 from daemon.model.fault import Subject
 from daemon.model.job import Job
 from daemon.model.launch import Launches
@@ -116,6 +116,8 @@ class ScheduleController(Controller):
         try:
             for launch in due(as_periodic(job, group_name), self._plans[key], now_ns):
                 await self.propose(job, group_name, launch)
+        except InvariantBroken:
+            raise
         except EncampError as error:
             level = logging.INFO if isinstance(error, Conflict | NotFound) else logging.WARNING
             log.log(level, "group %s/%s/%s was not launched: %s", *key, error)

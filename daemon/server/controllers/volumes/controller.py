@@ -271,7 +271,7 @@ class VolumeController(Controller):
     async def _drain(self, node_ids: list[str]) -> None:
         """Begin the next move off these draining nodes, or record in the volume why it cannot move."""
         context = self._context
-        failing = {fault.subject.id for fault in self._isolate.faults()}
+        failing = {subject.id for subject in self._isolate.failing()}
         volume = rules.next_for_drains(context.state, node_ids, context.clock.now_ns(), failing)
         if volume is not None:
             await self._attempt_for(_subject(volume), self._move_for_drain, volume)
