@@ -2,6 +2,7 @@
 
 import random
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Protocol
 
@@ -19,6 +20,7 @@ from daemon.api.volumes import VOLUME_LIST
 from daemon.health.facts import LEVELS, Examined, Facts, Level
 from daemon.health.findings import Finding, findings
 from daemon.model.base import NS_PER_S, Wire
+from daemon.model.crashes import Crashes
 from daemon.model.errors import DeadlineExceeded, NotFound, NotLeader, Unavailable
 
 #: unless all are wanted, nodes are examined in random order for this long.
@@ -40,8 +42,13 @@ class Checkup(Wire, frozen=True, kw_only=True):
     findings: list[Finding]
 
 
-async def check_up(ask: Ask, *, everything: bool) -> Checkup:
-    results = findings(await _gather(ask, everything=everything))
+async def check_up(ask: Ask, *, everything: bool, local: Callable[[], Crashes] = Crashes) -> Checkup:
+    """`local`: reads the crashes of the agent on the command's machine."""
+    facts = await _gather(ask, everything=everything)
+    if not facts.has_leader and not any(each.keeps_crashing for each in facts.agents):
+        # it may have crashed again since it has listed the servers
+        facts.local_crashes = local()
+    results = findings(facts)
     return Checkup(level=max((finding.level for finding in results), key=LEVELS.index), findings=results)
 
 

@@ -29,6 +29,7 @@ from daemon.agent.redact import redact_plugins
 from daemon.agent.relay import relay_to
 from daemon.agent.reload import accept, pending
 from daemon.agent.roles import node_config, server_config
+from daemon.agent.runs import Runs
 from daemon.agent.socket_claim import WellKnownName, socket_path
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
@@ -38,6 +39,7 @@ from daemon.jobspec import driverconfig
 from daemon.model.addresses import host_port
 from daemon.model.base import decode, encode
 from daemon.model.errors import DeadlineExceeded, Unavailable
+from daemon.model.internal_errors import without_secrets
 from daemon.node.config import NodeConfig
 from daemon.node.identity import load_identity
 from daemon.node.ports import ServerPort
@@ -105,7 +107,8 @@ class Agent:
         self._sockets: RaftSockets | None = None
         self.address = ""
         self._http = HttpListener(config)
-        self._diagnosis = NodeDiagnosis(config, data_dir, self._http, lambda: self._node)
+        self.runs = Runs(data_dir)
+        self._diagnosis = NodeDiagnosis(config, data_dir, self._http, self.runs, lambda: self._node)
         self._telemetry = Telemetry(
             config,
             notifier or Notifier({}),
@@ -123,6 +126,7 @@ class Agent:
         self._fatal = asyncio.get_running_loop().create_future()
         self._telemetry.start()
         self._take_data_dir()
+        self.runs.begin()
         self._keys = load_keys(self.config, self.data_dir)
         self._dispatcher.add(
             AgentEndpoints(
@@ -349,8 +353,10 @@ class Agent:
         try:
             done, _ = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
             first = next(iter(done))
-            error = first.exception()
-            return str(error) if error is not None else str(first.result() or "the node role has stopped")
+            if (error := first.exception()) is not None:
+                log.critical("the node role has failed: %s", error, exc_info=error)
+                return without_secrets(error)
+            return str(first.result() or "the node role has stopped")
         finally:
             for wait in waits:
                 wait.cancel()
@@ -381,7 +387,8 @@ class Agent:
 
     async def close(self) -> None:
         """Stop everything, in reverse order. Tasks end only with `-dev`; otherwise they continue to run."""
-        if self._name is not None:
+        # after a crash, the link leads `cluster status` to the data_dir
+        if self._name is not None and not self.runs.has_failed:
             self._name.release()
         await self._http.close()
         drivers_in_use = None

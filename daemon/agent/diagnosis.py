@@ -9,6 +9,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from daemon.agent.http_listener import HttpListener
+from daemon.agent.runs import Runs
 from daemon.api import catalog as api
 from daemon.config.settings import AgentConfig
 from daemon.model.node import BEHIND_NAT
@@ -28,8 +29,14 @@ class NodeDiagnosis:
     """The part that all agents have."""
 
     def __init__(
-        self, config: AgentConfig, data_dir: Path, http: HttpListener, node: Callable[[], NodeAgent | None]
+        self,
+        config: AgentConfig,
+        data_dir: Path,
+        http: HttpListener,
+        runs: Runs,
+        node: Callable[[], NodeAgent | None],
     ) -> None:
+        self._runs = runs
         self._config = config
         self._examination: asyncio.Future[None] | None = None
         self._host_notes: tuple[api.HostNote, ...] = ()
@@ -57,6 +64,7 @@ class NodeDiagnosis:
                 ),
             ),
             host_notes=await self._examine_host(node),
+            crashes=self._runs.crashes,
             failing_loops=failing_loops(),
             faults=node.faults.current() if node else (),
             disk_free_bytes=disk.free,

@@ -24,6 +24,7 @@ from daemon.agent.stacks import stacks
 from daemon.aio.scope import Scope
 from daemon.config.settings import AgentConfig
 from daemon.model.errors import EncampError
+from daemon.model.internal_errors import without_secrets
 from plugins import openfiles, syscalls
 from plugins.folder import Folder
 from plugins.mounts import unmount_below
@@ -183,9 +184,15 @@ async def _main(
             await asyncio.wait([ending, stop], return_when=asyncio.FIRST_COMPLETED)
             if ending.done():
                 log.critical("the agent is exiting: %s", ending.result())
+                agent.runs.end(ending.result())
                 code = 1
             ending.cancel()
+    except Exception as error:
+        agent.runs.end(without_secrets(error))
+        raise
     finally:
+        # before the shutdown, which an impatient operator may cut short
+        agent.runs.end()
         notifier.stopping()
         if not starting.done():
             starting.cancel()

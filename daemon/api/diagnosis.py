@@ -6,6 +6,7 @@ from daemon.api.access import InCluster, Servers, Target
 from daemon.api.base import Answer, IdQuery, Query
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
+from daemon.model.crashes import Crashes
 from daemon.model.fault import Fault
 
 
@@ -44,7 +45,9 @@ class HostNote(Wire, frozen=True, kw_only=True):
 class Diagnosis(Answer, frozen=True, kw_only=True):
     """What only an agent itself knows. Times are by its own clock, and 0 stands for none."""
 
-    newer: ClassVar[dict[str, int]] = dict.fromkeys(("faults", "log_problem", "discarded_entry"), 7)
+    newer: ClassVar[dict[str, int]] = dict.fromkeys(
+        ("faults", "crashes", "log_problem", "discarded_entry"), 7
+    )
 
     wall_ns: int = 0
     disk_free_bytes: int = 0
@@ -52,6 +55,7 @@ class Diagnosis(Answer, frozen=True, kw_only=True):
     #: that disk again, which has the data_dir, and then those of allocations, volumes and images.
     disks: tuple[Disk, ...] = ()
     host_notes: tuple[HostNote, ...] = ()
+    crashes: Crashes = Crashes()
     #: the internal loops that keep failing, with their last errors.
     failing_loops: dict[str, str] = {}
     #: the work for single objects that keeps failing. Of a server, only for the leader.

@@ -271,7 +271,4 @@ def _discarded(entry: Entry, failure: Failure | None) -> InvariantBroken:
     why = (
         failure.text if failure is not None else f"the leader could not apply entry {entry.index} of the log"
     )
-    return InvariantBroken(
-        f"{why}. It was discarded, so nothing has changed. This is a bug in encamp: "
-        "please report it with the traceback in the leader's log"
-    )
+    return InvariantBroken(f"{why}. It was discarded, so nothing has changed")

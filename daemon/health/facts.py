@@ -12,6 +12,7 @@ from daemon.api.rebalance import UnmetSpreadsResponse
 from daemon.model.alert import Alert
 from daemon.model.backup import BackupRepository, BackupTarget
 from daemon.model.base import NS_PER_S
+from daemon.model.crashes import Crashes
 from daemon.model.server import ServerHealth
 from daemon.model.snapshots import BackupWriter
 from daemon.model.volume import DynamicVolume
@@ -36,6 +37,10 @@ class Examined:
     said: Diagnosis
     ahead_s: float = 0.0
 
+    @property
+    def keeps_crashing(self) -> bool:
+        return bool(self.said.crashes.looping_for_ns(self.said.wall_ns))
+
 
 @dataclass
 class Facts:
@@ -49,6 +54,8 @@ class Facts:
     agents: list[Examined] = field(default_factory=list)
     #: name of an agent -> why it could not be examined.
     silent: dict[str, str] = field(default_factory=dict)
+    #: those of the agent on the command's machine, if no examined agent explains why there is no leader.
+    local_crashes: Crashes = field(default_factory=Crashes)
     #: ready nodes that were not asked.
     skipped: int = 0
     ca_expires_ns: int = 0

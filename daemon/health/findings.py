@@ -19,10 +19,12 @@ from daemon.health.facts import (
 )
 from daemon.health.private_network import pairs_of, troubled
 from daemon.model.base import NS_PER_S, Wire
+from daemon.model.crashes import Crashes
 from daemon.model.private_network import PairState
 from daemon.model.rebalance import REPAIR_ADVICE
 from daemon.model.wording import iso, many, some_names, span
 
+THIS_MACHINE = "this machine"
 _SKEW_S = 5.0
 _NODES_MAX = 5
 _SEE_PAIRS = "`encamp cluster network status` shows the pairs, and the remedies."
@@ -100,12 +102,15 @@ def _quorum(facts: Facts) -> Found:
 
 def _for_leader(facts: Facts) -> str:
     """A recovery abandons the other servers, and cures no error that they all have."""
-    if failing := [each.name for each in facts.agents if each.is_server and each.said.log_problem]:
+    servers = (each for each in facts.agents if each.is_server)
+    if failing := [each.name for each in servers if each.said.log_problem or each.keeps_crashing]:
         return f"See the errors of {some_names(failing)} below."
+    if facts.local_crashes.looping_for_ns(facts.now_ns):
+        return f"See the error of {THIS_MACHINE} below, and run `encamp cluster status` on the other servers."
     names = some_names([each.name or each.raft_address for each in facts.servers])
     return (
-        f"Start a majority of the servers ({names}). If their disks are lost, "
-        f"run `encamp operator recover` on a survivor."
+        f"Start a majority of the servers ({names}). If one keeps exiting, `encamp cluster status` on its machine "
+        f"says why. If their disks are lost, run `encamp operator recover` on a survivor."
     )
 
 
@@ -172,6 +177,31 @@ def _agents(facts: Facts) -> Found:
             )
         for loop, error in each.said.failing_loops.items():
             yield "warning", f"on {each.name}, {loop} keeps failing: {error}", f"See {AGENT_LOG}."
+
+
+def _crashes(facts: Facts) -> Found:
+    records = [(each.name, each.said.crashes, each.said.wall_ns) for each in facts.agents]
+    for machine, crashes, now_ns in (*records, (THIS_MACHINE, facts.local_crashes, facts.now_ns)):
+        if finding := crash_finding(machine, crashes, now_ns):
+            yield finding.level, finding.text, finding.advice
+    # the leader may have reached an agent that is down again
+    examined = {each.name for each in facts.agents}
+    for alert in facts.alerts or ():
+        if alert.is_crash_loop and alert.machine not in examined:
+            yield "critical", alert.summary, alert.details[-1]
+
+
+def crash_finding(machine: str, crashes: Crashes, now_ns: int) -> Finding | None:
+    """About an agent that keeps restarting. `now_ns`: by its clock."""
+    if not crashes.looping_for_ns(now_ns):
+        return None
+    first, last = (iso(crashes.times_ns[index], UTC) for index in (0, -1))
+    return Finding(
+        check="Crashes",
+        level="critical",
+        text=f"the agent of {machine} keeps restarting: {crashes.last_error}",
+        advice=f"It has crashed {len(crashes.times_ns)} times from {first} to {last}. See {AGENT_LOG}.",
+    )
 
 
 def _hosts(facts: Facts) -> Found:
@@ -432,6 +462,7 @@ _MAY_DIFFER = ("server.retry_join_wan", "http.hosts", "http.networks", "http.ori
 _RULES: dict[str, Callable[[Facts], Found]] = {
     "Quorum": _quorum,
     "Nodes": _nodes,
+    "Crashes": _crashes,
     "Agents": _agents,
     "Hosts": _hosts,
     "Versions": _versions,

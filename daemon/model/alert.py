@@ -74,6 +74,11 @@ class Alert(Wire, frozen=True, kw_only=True):
         return self.kind == "cluster" and bool(self.namespace)
 
     @property
+    def is_crash_loop(self) -> bool:
+        """Whether it is about an agent that keeps restarting."""
+        return self.kind == "node" and self.id.endswith("/restarting")
+
+    @property
     def machine(self) -> str:
         """The name of the node or server that it is about, or ""."""
         if self.kind == "node":

@@ -20,6 +20,7 @@ from daemon.consensus.log import Log
 from daemon.consensus.membership import Sources
 from daemon.consensus.options import LogOptions
 from daemon.model.errors import NotLeader
+from daemon.model.internal_errors import without_secrets
 from daemon.rpc.dispatch import Dispatcher
 from daemon.server.auth.acl import Acl
 from daemon.server.auth.authorize import find_and_authorize
@@ -412,7 +413,7 @@ class Server:
     def _failed(self, task: str, error: BaseException) -> None:
         log.critical("%s failed: %s", task, error, exc_info=error)
         if self._on_fatal is not None:
-            self._on_fatal(f"{task} failed: {error}")
+            self._on_fatal(f"{task} failed: {without_secrets(error)}")
 
     def diagnosed(self, common: Diagnosis) -> Diagnosis:
         """The diagnosis of its agent, with the failures of the log and of its consumers."""

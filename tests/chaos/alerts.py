@@ -10,7 +10,7 @@ JOB_LAG_S = 210
 QUIET_LAG_S = 300
 
 #: what the leader can say about a machine that it does not hear.
-_SILENT = ("down/*", "flapping", "agent", "ingress")
+_SILENT = ("down/*", "flapping", "restarting", "agent", "ingress")
 _ROUTE_FAILURES = ("unavailable", "errors", "hanging", "unreachable")
 
 QUORUM = (Explained("cluster/quorum", MACHINE_LAG_S),)

@@ -110,7 +110,10 @@ def _failed_requests(timeline: Timeline, job: str) -> Iterator[Violation]:
 def open_alerts(messages: list[Message]) -> list[Message]:
     """The alerts that have fired, and were not resolved since."""
     latest = {message.id: message for message in messages if message.status != "event"}
-    return [message for message in latest.values() if message.status == "firing"]
+    # an agent that was killed three times is reported for longer than a round lasts
+    return [
+        each for each in latest.values() if each.status == "firing" and not each.id.endswith("/restarting")
+    ]
 
 
 def _unreported(timeline: Timeline, outage: Outage) -> Iterator[Violation]:

@@ -1,16 +1,21 @@
 """`encamp cluster status`."""
 
+import time
 from collections.abc import Sequence
 from typing import Any
 
+import click
+
 from daemon.api.operation import Operation
 from daemon.checkup import Checkup, check_up
-from daemon.cli.framework import command, json_option, option
+from daemon.cli import connect
+from daemon.cli.console import Console
+from daemon.cli.framework import command, json_option, option, settings_of
 from daemon.cli.session import Session
 from daemon.cli.text import Cell, Report, Styled, clean, table
-from daemon.cli.with_session import with_session
-from daemon.health.findings import Finding
-from daemon.model.errors import InvariantBroken
+from daemon.health.findings import THIS_MACHINE, Finding, crash_finding
+from daemon.model.errors import DeadlineExceeded, InvariantBroken, Unavailable
+lazy from daemon.cli.cluster.local_crashes import local_crashes
 
 _STYLES = {"ok": "green", "note": "", "warning": "yellow", "critical": "red"}
 
@@ -20,14 +25,25 @@ _STYLES = {"ok": "green", "note": "", "warning": "yellow", "critical": "red"}
     "-all", "everything", is_flag=True, help="Examine every node, and not only as many as respond in 5 s."
 )
 @json_option
-@with_session
-def status(session: Session, everything: bool, as_json: bool) -> int:
+def status(everything: bool, as_json: bool) -> int:
     """Check the quorum, nodes, versions, clocks, ports, disks, certificates, settings, backups, drivers and alerts.
 
     Each finding says what to do. The exit code is 2 if there is a warning or a critical finding.
     """
-    checkup = _check_up(session, everything=everything)
-    session.show(checkup, _report(checkup.findings), as_json=as_json)
+    settings = settings_of(click.get_current_context())
+    try:
+        with connect.session(settings) as session:
+            checkup = _check_up(session, everything=everything)
+    except Unavailable, DeadlineExceeded:
+        finding = crash_finding(THIS_MACHINE, local_crashes(settings.address), time.time_ns())
+        if finding is None:
+            raise
+        checkup = Checkup(level=finding.level, findings=[finding])
+    console = Console(settings.color)
+    if as_json:
+        console.json(checkup)
+    else:
+        console.lines(_report(checkup.findings))
     return 2 if checkup.level in ("warning", "critical") else 0
 
 
@@ -38,7 +54,7 @@ def _check_up(session: Session, *, everything: bool) -> Checkup:
         return session.call(operation, **fields)
 
     try:
-        check_up(ask, everything=everything).send(None)
+        check_up(ask, everything=everything, local=lambda: local_crashes(session.settings.address)).send(None)
     except StopIteration as end:
         checkup: Checkup = end.value
         return checkup

@@ -122,6 +122,17 @@ def test_the_commands(dev_agent, receivers, tmp_path):
     assert [each["Name"] for each in dev_agent.json("notifier", "list", "-json")] == ["hook"]
 
 
+def test_an_agent_that_keeps_being_killed_is_reported_even_while_it_is_down(durable_agent):
+    for _ in range(3):
+        durable_agent.kill()
+        durable_agent.start()
+    assert "keeps restarting: it was killed" in durable_agent.run("alerts").stdout
+    durable_agent.kill()
+    status = durable_agent.run("cluster", "status", check=False)
+    assert status.returncode == 2
+    assert "the agent of this machine keeps restarting: it was killed" in status.stdout
+
+
 async def test_a_redirect_is_a_failure_and_a_helper_that_hangs_is_killed(receivers, monkeypatch):
     assert "302" in (await sender.send({"url": receivers.web.url.replace("//", "//a:b@") + "/moved"})).problem
     assert receivers.web.asked[0][1]["Authorization"] == "Basic YTpi"

@@ -192,6 +192,7 @@ def ids_of_agent(name: str) -> dict[str, str]:
         f"node/{name}/disk": "Disks",
         f"node/{name}/clock": "Clocks",
         f"node/{name}/agent": "Agents",
+        f"node/{name}/restarting": "Crashes",
         f"cluster/ports/{name}": "Ports",
         f"cluster/certificate/{name}": "Certificates",
         f"cluster/snapshot/{name}": "Backups",
@@ -204,7 +205,14 @@ def of_agent(agent: Examined, node_id: str) -> Iterator[Alert]:
     # without a leader, the rules do not judge the backups of the whole cluster
     facts = Facts(agent.said.wall_ns, has_leader=False, agents=[agent], reference_clock="the leader")
     for id_, check in ids_of_agent(agent.name).items():
-        yield from _from_check(id_, check, facts, node_id=node_id)
+        since_ns = _first_crash_ns(agent) if check == "Crashes" else 0
+        yield from _from_check(id_, check, facts, node_id=node_id, since_ns=since_ns)
+
+
+def _first_crash_ns(agent: Examined) -> int:
+    """By the leader's clock; 0: it has had none."""
+    times_ns = agent.said.crashes.times_ns
+    return times_ns[0] - int(agent.ahead_s * NS_PER_S) if times_ns else 0
 
 
 def of_unresponsive(name: str, node_id: str, why: str) -> Iterator[Alert]:

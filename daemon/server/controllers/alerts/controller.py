@@ -14,6 +14,7 @@ from daemon.model.alert import CAUSES_SINCE, ENDS_SINCE, UPTIME_NS, Alert, Repor
 from daemon.model.enums import JobHealth
 from daemon.model.errors import EncampError
 from daemon.model.fault import Subject
+from daemon.model.node import Node
 from daemon.model.server import ServerHealth
 from daemon.model.variable import APPLY_RECORDS
 from daemon.server.cluster.member import MemberInfo
@@ -23,12 +24,12 @@ from daemon.server.controllers.alerts.causes import with_causes
 from daemon.server.controllers.alerts.faults import of_faults
 from daemon.server.controllers.alerts.messages import compose
 from daemon.server.controllers.alerts.rules import Grouping, Tracker, silenced_until
-from daemon.server.controllers.alerts.survey import Examine, Survey
+from daemon.server.controllers.alerts.survey import FOLLOW_UP_S, Examine, Survey, is_up
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.disruptions.waits import Waits
 from daemon.server.controllers.ingress.routes import RouteController
 from daemon.server.controllers.ingress.status import Status as RouteStatus
-from daemon.server.controllers.subscriptions import Subscription, on_keys
+from daemon.server.controllers.subscriptions import Changed, Subscription, on_keys, on_nodes
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.commands import AlertsReport, LeaderAlive
 from daemon.state.job_index import JobKey
@@ -79,7 +80,15 @@ class AlertController(Controller):
         self._set_alerts_index = 0
 
     def subscriptions(self) -> list[Subscription]:
-        return [on_keys(self._context.state.table("notifiers"), self._observe_notifiers)]
+        notifiers = self._context.state.table("notifiers")
+        return [on_keys(notifiers, self._observe_notifiers), on_nodes(self._observe_nodes)]
+
+    def _observe_nodes(self, nodes: Changed[Node]) -> None:
+        """Examine a node as soon as it returns, because its agent may soon crash again."""
+        for before, after in nodes:
+            if before is not None and after is not None and is_up(after) and not is_up(before):
+                self._survey.note_return(after.id)
+                self.wake()
 
     def _observe_notifiers(self, names: Sequence[str]) -> None:
         """Wake for the first notifier."""
@@ -111,7 +120,8 @@ class AlertController(Controller):
         if not state.table("notifiers") or state.volumes.writer.is_rehearsal:
             self._tracker = Tracker()
             self._groupings = {}
-            return None
+            await self._survey.follow_up()
+            return FOLLOW_UP_S if self._survey.has_follow_ups else None
         await self._record_uptime()
         await self._survey.refresh()
         began_s = clock.mono_s()

@@ -132,6 +132,9 @@ class Tracker:
             if alert.status != "firing" or id_ in self.spans:
                 continue
             first_ns = self.pending.get(id_, now_ns)
+            if alert.is_crash_loop:
+                # leaders that crash in turn may each live for less than a notifier's `after`
+                first_ns = min(first_ns, now_ns - (day_ns - alert.since_ns))
             since_ns = alert.since_ns or (day_ns - (now_ns - first_ns))
             span = Span(replace(alert, since_ns=since_ns), first_ns, now_ns, causes_changed_ns=now_ns)
             if id_ in open_ and id_ in self.ended:

@@ -1,11 +1,15 @@
-"""Asks the agents how they are, once a minute, and keeps the alerts that are too costly to derive in each pass."""
+"""Asks the agents how they are, once a minute, and keeps the alerts that are too costly to derive in each pass.
+
+Theory: an agent that keeps crashing is rarely up when its turn comes. So one that was away then, or has just returned,
+is asked again in the next passes, until it has responded.
+"""
 
 import asyncio
 import heapq
 import logging
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from itertools import chain
+from itertools import chain, islice
 from math import inf
 from typing import NamedTuple
 
@@ -13,8 +17,9 @@ from daemon.api.diagnosis import Diagnosis
 from daemon.health.facts import Examined
 from daemon.model.alert import Alert
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import EncampError
+from daemon.model.errors import EncampError, Unavailable
 from daemon.model.fault import Fault
+from daemon.model.node import Node
 from daemon.model.server import ServerHealth
 from daemon.server.context import ServerContext
 from daemon.server.controllers.alerts import cluster_conditions
@@ -29,6 +34,8 @@ Examine = Callable[[str, bool], Awaitable[Diagnosis]]
 _SURVEY_S, _SURVEYED_NODES, _EXAMINE_S = 60.0, 200, 3.0
 #: an agent is reported when it has missed so many examinations in a row.
 _MISSES_MAX = 3
+#: the least time between two rounds for the agents that were missed, and in how many rounds one is asked.
+FOLLOW_UP_S, _FOLLOW_UPS_MAX = 1.0, 30
 
 
 class _Agent(NamedTuple):
@@ -38,6 +45,10 @@ class _Agent(NamedTuple):
     @property
     def node_id(self) -> str:
         return "" if self.is_server else self.id
+
+
+def is_up(node: Node) -> bool:
+    return not node.lost and node.restart is None
 
 
 def _reported_tokens(state: State) -> dict[str, int]:
@@ -79,9 +90,21 @@ class Survey:
         #: the names of the agents that have not responded to this leader yet.
         self._unexamined: set[str] = set()
         self._alerts: list[Alert] = []
+        #: the agents that are asked again before their next turn, and how often at most.
+        self._missed: dict[_Agent, int] = {}
+        self._follow_up_s = -inf
+        #: by name: when an agent's crashes no longer count as a loop, even if it never responds again.
+        self._loop_ends_s: dict[str, float] = {}
+
+    def note_return(self, node_id: str) -> None:
+        """A node is back after a restart or a loss."""
+        self._missed[_Agent(node_id, is_server=False)] = _FOLLOW_UPS_MAX
 
     def alerts(self) -> Iterator[Alert]:
-        yield from self._alerts
+        now_s = self._context.clock.mono_s()
+        for alert in self._alerts:
+            if not alert.is_crash_loop or now_s < self._loop_ends_s.get(alert.machine, inf):
+                yield alert
         yield from cluster_conditions.of_tokens(
             self._context.state, self._token_use, self._context.clock.wall_ns()
         )
@@ -96,24 +119,22 @@ class Survey:
         return any(alert.id in cluster_conditions.ids_of_agent(name) for name in names)
 
     async def refresh(self) -> None:
-        """Examine the servers and the nodes whose turn it is, if that is due."""
+        """Examine the servers and the nodes whose turn it is, if that is due, or else those that were missed."""
         state = self._context.state
         clock = self._context.clock
+        await self.follow_up()
         async with self._lock:
             if clock.mono_s() < self._due_s:
                 return
             members = self._members()
-            known_nodes = (node for node in state.nodes() if not (node.lost and node.is_retired))
-            names = {_Agent(node.id, is_server=False): node.name for node in known_nodes}
-            names |= {_Agent(member.id, is_server=True): member.name for member in members}
+            names = self._names()
             self._asked_s = {agent: self._asked_s.get(agent, -inf) for agent in names}
 
             servers = [_Agent(member.id, is_server=True) for member in members if member.status != "failed"]
-            nodes = [
-                _Agent(node.id, is_server=False)
-                for node in state.nodes()
-                if not node.lost and node.restart is None
-            ]
+            nodes = [_Agent(node.id, is_server=False) for node in state.nodes() if is_up(node)]
+            failed = (_Agent(member.id, is_server=True) for member in members if member.status == "failed")
+            self._missed = {agent: count for agent, count in self._missed.items() if agent in names}
+            self._missed |= dict.fromkeys(failed, _FOLLOW_UPS_MAX)
             longest_unasked = heapq.nsmallest(_SURVEYED_NODES, nodes, key=lambda agent: self._asked_s[agent])
             await asyncio.gather(*(self._ask(agent, names[agent]) for agent in (*servers, *longest_unasked)))
 
@@ -122,13 +143,45 @@ class Survey:
             self._collect_alerts(names)
             self._due_s = clock.mono_s() + _SURVEY_S
 
+    async def follow_up(self) -> None:
+        """Examine the agents that were missed, and seem to be up now."""
+        clock = self._context.clock
+        async with self._lock:
+            if clock.mono_s() < self._follow_up_s:
+                return
+            agents = list(islice(filter(self._may_be_up, self._missed), _SURVEYED_NODES))
+            if not agents:
+                return
+            names = self._names()
+            await asyncio.gather(*(self._ask(agent, names[agent]) for agent in agents))
+            self._collect_alerts(names)
+            self._follow_up_s = clock.mono_s() + FOLLOW_UP_S
+
+    @property
+    def has_follow_ups(self) -> bool:
+        return any(map(self._may_be_up, self._missed))
+
+    def _may_be_up(self, agent: _Agent) -> bool:
+        if agent.is_server:
+            return any(each.id == agent.id and each.status != "failed" for each in self._members())
+        node = self._context.state.node(agent.id)
+        return node is not None and is_up(node)
+
+    def _names(self) -> dict[_Agent, str]:
+        """Of all current agents."""
+        nodes = (node for node in self._context.state.nodes() if not (node.lost and node.is_retired))
+        names = {_Agent(node.id, is_server=False): node.name for node in nodes}
+        return names | {_Agent(member.id, is_server=True): member.name for member in self._members()}
+
     def _collect_alerts(self, names: dict[_Agent, str]) -> None:
         """Forget the agents and tokens that are gone, and list the alerts anew. `names`: of all current agents."""
         state = self._context.state
+        current = set(names.values())
         self._of_agents = {agent: alerts for agent, alerts in self._of_agents.items() if agent in names}
         self._faults = {agent: faults for agent, faults in self._faults.items() if agent in names}
         self._token_use = {id_: at_ns for id_, at_ns in self._token_use.items() if id_ in state.acl.tokens}
         self._unexamined = {name for agent, name in names.items() if agent not in self._of_agents}
+        self._loop_ends_s = {name: at_s for name, at_s in self._loop_ends_s.items() if name in current}
         self._alerts = []
         for alerts in (*self._of_agents.values(), *self._of_silence.values()):
             self._alerts += alerts
@@ -138,6 +191,7 @@ class Survey:
         """Examine one agent, and keep the alerts about its diagnosis or its silence."""
         clock = self._context.clock
         self._asked_s[agent] = clock.mono_s()
+        follow_ups = self._missed.pop(agent, _FOLLOW_UPS_MAX) - 1
         asked_ns = clock.wall_ns()
         try:
             async with asyncio.timeout(_EXAMINE_S):
@@ -151,6 +205,8 @@ class Survey:
         except EncampError as error:
             # the agent may be too old for this request; if it is down, another alert reports that
             log.debug("cannot examine %s: %r", name, error)
+            if follow_ups and isinstance(error, Unavailable) and not error.details.get("too_old"):
+                self._missed[agent] = follow_ups
             return
         self._forget_silence(agent)
         # the agent has read its clock between the request and the response, so any time in that range is correct
@@ -159,6 +215,8 @@ class Survey:
         examined = Examined(name, agent.is_server, diagnosis, ahead_ns / NS_PER_S)
         self._of_agents[agent] = tuple(cluster_conditions.of_agent(examined, agent.node_id))
         self._faults[agent] = tuple(each for each in diagnosis.faults if self._may_report(agent, each))
+        if looping_for_ns := diagnosis.crashes.looping_for_ns(diagnosis.wall_ns):
+            self._loop_ends_s[name] = clock.mono_s() + looping_for_ns / NS_PER_S
         if agent.is_server:
             for accessor, used_ns in diagnosis.token_use.items():
                 self._token_use[accessor] = max(used_ns, self._token_use.get(accessor, 0))

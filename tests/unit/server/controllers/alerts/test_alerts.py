@@ -8,11 +8,13 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
+from daemon.api.nodes import STOPPING
 from daemon.config.settings import ServerSettings
 from daemon.model.acl import Token
 from daemon.model.alert import LostNode, Notifier
 from daemon.model.backup import BackupRepository
 from daemon.model.base import encode
+from daemon.model.crashes import Crashes
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.model.policies import PeriodicConfig, ReschedulePolicy, UpdateStrategy
@@ -381,6 +383,50 @@ async def test_what_an_agent_finds_is_reported(kit, got, said, id_, cause):
     assert await got.within(80) == [{f"node/n1/{id_}": "firing"}]
     assert cause in got.messages[0]["title"]
     assert "`" in got.messages[0]["text"]
+
+
+class CrashingAgent:
+    """Responds only while `is_up`."""
+
+    def __init__(self):
+        self.is_up = True
+        self.crashes = Crashes()
+        for ago_s in (90, 60, 30):
+            self.crashes = self.crashes.with_crash(time_ns() - ago_s * S, "KeyError in a.b, line 1")
+
+    @handles(api.NODE_DIAGNOSE)
+    async def diagnose(self, request, call):
+        if not self.is_up:
+            raise Unavailable("not connected")
+        return api.Diagnosis(wall_ns=time_ns(), disk_free_bytes=1 << 40, crashes=self.crashes)
+
+
+async def test_an_agent_that_is_rarely_up_is_reported_until_its_crashes_are_old(kit, got):
+    agent = CrashingAgent()
+    agent.is_up = False
+    kit.server.to_node.use_local((await kit.node()).id, agent)
+    await notifier(kit)
+    await asyncio.sleep(10)
+    agent.is_up = True
+    await asyncio.sleep(2.5)
+    agent.is_up = False
+    # its crashes have lasted for longer than `after` already
+    assert await got.within(15) == [{"node/n1/restarting": "firing"}]
+    assert "keeps restarting: KeyError in a.b, line 1" in got.messages[0]["title"]
+    assert await got.within(500) == []
+    assert await got.within(100) == [{"node/n1/restarting": "resolved"}]
+
+
+async def test_without_a_notifier_a_node_is_examined_when_it_returns(kit):
+    agent, node = CrashingAgent(), await kit.node()
+    kit.server.to_node.use_local(node.id, agent)
+    stopping = api.NodeHeartbeatRequest(node_id=node.id, secret_id=node.secret_id, status=STOPPING)
+    await kit.call(api.NODE_HEARTBEAT, stopping)
+    await kit.node()
+    await kit.beat(node)
+    await asyncio.sleep(0.5)
+    agent.is_up = False
+    assert [alert.id for alert in (await do(kit, api.ALERT_LIST)).alerts] == ["node/n1/restarting"]
 
 
 async def test_a_loop_counts_as_failing_from_its_fifth_failure_until_it_runs_again():
