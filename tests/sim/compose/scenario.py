@@ -5,6 +5,7 @@ failure are drawn. Half of the failures come just before the trouble's deadline.
 """
 
 import asyncio
+import dataclasses
 
 from tests.sim.compose.developer import USUAL_S, Developer
 from tests.sim.compose.failures import FAILURES
@@ -48,14 +49,14 @@ def compose(cluster):
 
 
 def _draw_project(random, settings):
-    return Project(
+    drawn = Project(
         is_spread=random.random() < 0.5,
         replicas=random.choice((1, 1, 2)),
         has_uploads=random.random() < 0.5,
         order=random.choice(("", "", "start-first", "stop-first")),
         failure_action=random.choice(("", "", "rollback", "pause")),
-        **settings,
     )
+    return dataclasses.replace(drawn, **settings)
 
 
 async def _repair(user):

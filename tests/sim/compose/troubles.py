@@ -31,6 +31,15 @@ async def busy_worker(user):
         await user.expect_running(1)
 
 
+async def rollback_behind_a_busy_worker(user):
+    """The deployment of the rollback reaches its own progress deadline."""
+    worker = _occupy_worker(user, _LONG_S + _SHORT_S)
+    await user.ship(web=Program(start_s=inf))
+    await user.expect("failed", user.project.start_period_s + USUAL_S)
+    await asyncio.sleep(worker.works_until_s - user.observer.now_s)
+    await _expect_rollback(user)
+
+
 async def stuck_worker(user):
     """It ignores its signal."""
     _occupy_worker(user, inf)
@@ -170,6 +179,15 @@ async def migration_past_its_timeout(user):
     await user.expect_running(0)
 
 
+async def release_during_a_migration(user):
+    """The second release waits for it beyond the progress deadline."""
+    await user.ship(migration=Program(run_s=_LONG_S + _SHORT_S))
+    await asyncio.sleep(_SHORT_S / 2)
+    await user.ship()
+    await user.expect("successful", _LONG_S + _SHORT_S + USUAL_S)
+    await user.expect_running(2)
+
+
 async def failed_migration(user):
     await user.ship(migration=Program(run_s=20, exit_code=1))
     await user.expect("failed", USUAL_S)
@@ -198,4 +216,6 @@ TROUBLES = (
     Trouble(long_migration, PROGRESS_DEADLINE_S, {}),
     Trouble(migration_past_its_timeout, _SHORT_S, {"migration_timeout_s": _SHORT_S}),
     Trouble(failed_migration, 20, {}),
+    Trouble(release_during_a_migration, PROGRESS_DEADLINE_S + _SHORT_S / 2, {}),
+    Trouble(rollback_behind_a_busy_worker, PROGRESS_DEADLINE_S + _SHORT_S, {"failure_action": "rollback"}),
 )
