@@ -283,6 +283,23 @@ async def test_what_is_not_the_fault_of_a_release_rolls_nothing_back(user, fault
     assert (await failures(user), images(user)) == ([], ["next"])
 
 
+@thorough
+@story(dataclasses.replace(ONE, deadline_s=30))
+async def test_a_release_that_misses_its_deadline_while_its_database_is_down_is_not_reverted(user):
+    user.observer.on_sample.clear()
+    await begin(user, with_db=True)
+    await user.run_job(release(user.app, "next", with_db=True, is_broken=True))
+    await user.until(lambda: "next" in images(user))
+    for _ in range(90):
+        for task in user.tasks:
+            if task.config.task == "db":
+                task.end(ExitResult(exit_code=3))
+        await asyncio.sleep(1)
+    [description] = await failures(user)
+    assert "not reverted, because this version is not the cause" in description
+    assert (await job_of(user)).reverts_to == -1
+
+
 # ---- data ----
 
 
@@ -326,3 +343,19 @@ async def test_a_later_failure_does_not_revert_converted_data_either(user):
     deployment = await user.latest_deployment(WITH_DATA)
     await user.call(api.DEPLOYMENT_FAIL, api.DeploymentFailRequest(deployment_id=deployment.id))
     assert (await job_of(user)).reverts_to == -1
+
+
+@thorough
+@story(ONE)
+async def test_the_volume_of_an_image_counts_as_data(user):
+    def with_volume(job):
+        return replace(job, task_groups=(replace(job.task_groups[0], keep_anonymous_volumes=True),))
+
+    await user.run_job(with_volume(release(ONE, "good", volumes=("/data",))))
+    await user.until_deployed()
+    await user.run_job(with_volume(release(ONE, "converting", volumes=("/data",), is_broken=True)))
+    await user.until_deployed("failed")
+    await asyncio.sleep(15)
+    [description] = await failures(user)
+    assert 'convert the data in the volume "shop.group.anonymous"' in description
+    assert images(user) == ["converting"]

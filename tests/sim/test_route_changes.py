@@ -157,6 +157,28 @@ async def test_a_job_hands_its_route_to_the_one_that_replaces_it(user):
     assert user.fewest == 2
 
 
+@pytest.mark.thorough
+@story(SHOP)
+async def test_the_protection_of_a_job_that_replaces_another_applies_at_once(user):
+    store = replace(SHOP, name="store", routes=(route(allow=OFFICE),))
+    await user.call(api.JOB_REGISTER, api.JobRegisterRequest(job=service_job(store), replaces=("shop",)))
+    await asyncio.sleep(2)
+    assert user.frontend().route.allow == OFFICE
+    assert set(user.reached()) == set(user.tasks)
+
+
+@pytest.mark.thorough
+@story(replace(SHOP, routes=(route(), route(path="/api", strip_path=True))))
+async def test_a_new_route_below_a_stripped_prefix_begins_with_its_own_instances(user):
+    before = set(user.tasks)
+    await user.deploy(SHOP, routes=(*user.app.routes, route(path="/api/v2")))
+    await asyncio.sleep(2)
+    assert user.frontend(path="/api/v2").route.path == "/api"
+    await user.until(lambda: user.frontend(path="/api/v2").route.path == "/api/v2")
+    reached = set(user.reached(path="/api/v2"))
+    assert reached and not reached & before
+
+
 @story(Application("shop", count=2, start_s=4))
 async def test_a_canary_gets_no_requests_before_its_promotion(user):
     stable = user.tasks

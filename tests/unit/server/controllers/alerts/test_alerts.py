@@ -17,6 +17,7 @@ from daemon.model.base import encode
 from daemon.model.crashes import Crashes
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied, Unavailable
+from daemon.model.node import DISK_PROBLEM
 from daemon.model.policies import PeriodicConfig, ReschedulePolicy, UpdateStrategy
 from daemon.model.scopes import Namespace
 from daemon.model.tasks import STDERR, EventType, TaskEvent
@@ -586,3 +587,10 @@ async def test_scaling_a_job_to_zero_is_no_recovery(kit, got):
     await do(kit, api.JOB_SCALE, job_id="web", count=0)
     assert await got.within(100) == [{"job/default/web": "resolved"}]
     assert "The job was scaled to 0." in got.messages[1]["text"]
+
+
+async def test_a_node_with_a_full_disk_is_reported(kit, got):
+    await notifier(kit)
+    await kit.node(attributes={DISK_PROBLEM: "the disk of /data is full"})
+    assert await got.within(100) == [{"node/n1/disk": "firing"}]
+    assert "/data is full" in got.messages[0]["text"]

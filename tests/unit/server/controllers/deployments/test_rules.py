@@ -21,7 +21,15 @@ from daemon.model.enums import ClientStatus, DeploymentStatus, DesiredStatus
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import ReschedulePolicy, RestartPolicy
 from daemon.model.tasks import EventType, TaskEvent, TaskState
-from daemon.server.controllers.deployments.rules import Fail, Promote, Replace, judge, may_act, needs_allocs
+from daemon.server.controllers.deployments.rules import (
+    Fail,
+    Promote,
+    Replace,
+    hanging_canary,
+    judge,
+    may_act,
+    needs_allocs,
+)
 
 NOW = 1_000 * NS_PER_S
 DEADLINE = 60 * NS_PER_S
@@ -294,3 +302,20 @@ GROUPS = st.builds(
 def test_what_gives_no_reason_to_look_has_nothing_to_be_done(status, groups):
     row = rollout(status, **groups)
     assert may_act(row, NOW) or judge(row, job(), (), NOW) is None
+
+
+def test_a_group_that_waits_for_another_is_not_late():
+    waiting = group(require_progress_by_ns=NOW - 1, waiting='group "db" is not healthy')
+    assert judge(rollout(g=waiting), job(), (), NOW) is None
+
+
+def test_a_group_without_canaries_does_not_hold_up_a_promotion():
+    tried = group(desired_canaries=1, auto_promote=True, healthy_allocs=1, placed_canaries=("a0",))
+    assert judge(rollout(g=tried, plain=group()), job(), [alloc(0, True)], NOW) == Promote()
+
+
+def test_a_canary_that_responds_to_no_request_fails_its_deployment():
+    tried = rollout(g=group(desired_canaries=1, placed_canaries=("a0",), auto_revert=True))
+    assert hanging_canary(tried, frozenset({"a1"})) is None
+    expected = Fail("group 'g': the canary a0 responds to no request", revert=True)
+    assert hanging_canary(tried, frozenset({"a0"})) == expected

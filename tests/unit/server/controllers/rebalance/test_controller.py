@@ -170,3 +170,28 @@ async def test_a_move_to_a_node_that_goes_down_says_so(site):
     await site.until("the loss of the replacement", lambda: len(site.live("web")) == 2)
     assert (await progress(site)).skipped == {MoveOutcome.NODE_DOWN.value: 1}
     assert {each.id for each in site.live("web")} == {each.id for each in before}
+
+
+@pytest.mark.parametrize("event", ["job stop", "drain"])
+async def test_a_move_that_something_else_overtakes_is_skipped(site, event):
+    await grow(site, sized("web", 2, **START_FIRST))
+    await start(site)
+    await site.passes(healthy=None)
+    [new] = [alloc for alloc in site.live("web") if alloc.overlaps]
+    if event == "job stop":
+        await site.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="web"))
+    else:
+        await site.drain(site.state.alloc(new.overlaps).node_id, seconds=-1)
+    await site.passes(10)
+    row = await progress(site)
+    assert (row.status, row.moved, row.skipped) == ("complete", 0, {MoveOutcome.CHANGED.value: 1})
+
+
+async def test_automatic_rebalancing_pauses_after_a_cancellation(site):
+    await grow(site, sized("web", 2, **START_FIRST))
+    await start(site)
+    await site.passes(healthy=None)
+    await site.call(api.REBALANCE_CANCEL, api.Write())
+    await site.call(api.REBALANCE_SET_AUTO, api.RebalanceAutoRequest(moves_per_hour=2))
+    await site.passes()
+    assert "canceled in the last hour" in (await site.call(api.REBALANCE_GET, api.Query())).paused
