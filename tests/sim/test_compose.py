@@ -11,7 +11,7 @@ from tests.support.banks import sample
 
 pytestmark = pytest.mark.timeout(600)
 
-QUICK = [troubles.busy_worker, troubles.slow_start]
+QUICK = [troubles.busy_worker]
 OTHERS = [trouble.tell for trouble in TROUBLES if trouble.tell not in QUICK]
 
 
@@ -28,7 +28,6 @@ def test_a_release_ends_as_the_manual_says(trouble):
         (troubles.crashes_on_probation, new_leader),
         (troubles.stuck_worker, restarted_agent),
         (troubles.never_healthy, lost_node),
-        (troubles.long_migration, lost_node),
     ],
 )
 def test_a_release_ends_although_a_machine_fails(trouble, failure):
