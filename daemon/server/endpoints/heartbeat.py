@@ -69,6 +69,8 @@ class HeartbeatEndpoints:
         registered = self._context.state.node(node.id)
         if registered is not None and registered.status != NodeStatus.READY:
             status = await self._come_back(registered)
+        if before is not None and request.write_id is not None:
+            self._leader().alerts.note_registration(node.id, request.write_id.writer)
         must_report = self._leader().nodes.must_report(node.id) or (before is not None and before.is_absent)
         return self._answer(changes.index, node, status, must_report)
 

@@ -14,7 +14,6 @@ from daemon.model.alert import CAUSES_SINCE, ENDS_SINCE, UPTIME_NS, Alert, Repor
 from daemon.model.enums import JobHealth
 from daemon.model.errors import EncampError
 from daemon.model.fault import Subject
-from daemon.model.node import Node
 from daemon.model.server import ServerHealth
 from daemon.model.variable import APPLY_RECORDS
 from daemon.server.cluster.member import MemberInfo
@@ -24,12 +23,12 @@ from daemon.server.controllers.alerts.causes import with_causes
 from daemon.server.controllers.alerts.faults import of_faults
 from daemon.server.controllers.alerts.messages import compose
 from daemon.server.controllers.alerts.rules import Grouping, Tracker, silenced_until
-from daemon.server.controllers.alerts.survey import FOLLOW_UP_S, Examine, Survey, is_up
+from daemon.server.controllers.alerts.survey import FOLLOW_UP_S, Examine, Survey
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.disruptions.waits import Waits
 from daemon.server.controllers.ingress.routes import RouteController
 from daemon.server.controllers.ingress.status import Status as RouteStatus
-from daemon.server.controllers.subscriptions import Changed, Subscription, on_keys, on_nodes
+from daemon.server.controllers.subscriptions import Subscription, on_keys
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.commands import AlertsReport, LeaderAlive
 from daemon.state.job_index import JobKey
@@ -80,15 +79,12 @@ class AlertController(Controller):
         self._set_alerts_index = 0
 
     def subscriptions(self) -> list[Subscription]:
-        notifiers = self._context.state.table("notifiers")
-        return [on_keys(notifiers, self._observe_notifiers), on_nodes(self._observe_nodes)]
+        return [on_keys(self._context.state.table("notifiers"), self._observe_notifiers)]
 
-    def _observe_nodes(self, nodes: Changed[Node]) -> None:
-        """Examine a node as soon as it returns, because its agent may soon crash again."""
-        for before, after in nodes:
-            if before is not None and after is not None and is_up(after) and not is_up(before):
-                self._survey.note_return(after.id)
-                self.wake()
+    def note_registration(self, node_id: str, run_id: str) -> None:
+        """A known node has registered again. Examine a new run of its agent at once, because it may soon crash."""
+        if self._survey.note_run(node_id, run_id):
+            self.wake()
 
     def _observe_notifiers(self, names: Sequence[str]) -> None:
         """Wake for the first notifier."""

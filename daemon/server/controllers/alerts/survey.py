@@ -1,6 +1,6 @@
 """Asks the agents how they are, once a minute, and keeps the alerts that are too costly to derive in each pass.
 
-Theory: an agent that keeps crashing is rarely up when its turn comes. So one that was away then, or has just returned,
+Theory: an agent that keeps crashing is rarely up when its turn comes. So one that was away then, or has just started,
 is asked again in the next passes, until it has responded.
 """
 
@@ -47,7 +47,7 @@ class _Agent(NamedTuple):
         return "" if self.is_server else self.id
 
 
-def is_up(node: Node) -> bool:
+def _is_up(node: Node) -> bool:
     return not node.lost and node.restart is None
 
 
@@ -93,12 +93,18 @@ class Survey:
         #: the agents that are asked again before their next turn, and how often at most.
         self._missed: dict[_Agent, int] = {}
         self._follow_up_s = -inf
+        self._run_ids: dict[_Agent, str] = {}
         #: by name: when an agent's crashes no longer count as a loop, even if it never responds again.
         self._loop_ends_s: dict[str, float] = {}
 
-    def note_return(self, node_id: str) -> None:
-        """A node is back after a restart or a loss."""
-        self._missed[_Agent(node_id, is_server=False)] = _FOLLOW_UPS_MAX
+    def note_run(self, node_id: str, run_id: str) -> bool:
+        """Returns whether this run of a node's agent is new, and so has to be examined."""
+        agent = _Agent(node_id, is_server=False)
+        if self._run_ids.get(agent) == run_id:
+            return False
+        self._run_ids[agent] = run_id
+        self._missed[agent] = _FOLLOW_UPS_MAX
+        return True
 
     def alerts(self) -> Iterator[Alert]:
         now_s = self._context.clock.mono_s()
@@ -131,7 +137,7 @@ class Survey:
             self._asked_s = {agent: self._asked_s.get(agent, -inf) for agent in names}
 
             servers = [_Agent(member.id, is_server=True) for member in members if member.status != "failed"]
-            nodes = [_Agent(node.id, is_server=False) for node in state.nodes() if is_up(node)]
+            nodes = [_Agent(node.id, is_server=False) for node in state.nodes() if _is_up(node)]
             failed = (_Agent(member.id, is_server=True) for member in members if member.status == "failed")
             self._missed = {agent: count for agent, count in self._missed.items() if agent in names}
             self._missed |= dict.fromkeys(failed, _FOLLOW_UPS_MAX)
@@ -165,7 +171,7 @@ class Survey:
         if agent.is_server:
             return any(each.id == agent.id and each.status != "failed" for each in self._members())
         node = self._context.state.node(agent.id)
-        return node is not None and is_up(node)
+        return node is not None and _is_up(node)
 
     def _names(self) -> dict[_Agent, str]:
         """Of all current agents."""
@@ -177,6 +183,7 @@ class Survey:
         """Forget the agents and tokens that are gone, and list the alerts anew. `names`: of all current agents."""
         state = self._context.state
         current = set(names.values())
+        self._run_ids = {agent: id_ for agent, id_ in self._run_ids.items() if agent in names}
         self._of_agents = {agent: alerts for agent, alerts in self._of_agents.items() if agent in names}
         self._faults = {agent: faults for agent, faults in self._faults.items() if agent in names}
         self._token_use = {id_: at_ns for id_, at_ns in self._token_use.items() if id_ in state.acl.tokens}

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
-from daemon.api.nodes import STOPPING
 from daemon.config.settings import ServerSettings
 from daemon.model.acl import Token
 from daemon.model.alert import LostNode, Notifier
@@ -25,6 +24,7 @@ from daemon.model.volume import BackupPolicy, DynamicVolume
 from daemon.model.write import WriteId
 from daemon.notify.outcome import Fate, Outcome
 from daemon.rpc.dispatch import handles
+from daemon.rpc.write_ids import WriteIds
 from daemon.server.config import ServerConfig
 from daemon.server.controllers.alerts import cluster_conditions
 from plugins.loops import failing_loops, keep_running
@@ -418,13 +418,10 @@ async def test_an_agent_that_is_rarely_up_is_reported_until_its_crashes_are_old(
     assert await got.within(100) == [{"node/n1/restarting": "resolved"}]
 
 
-async def test_without_a_notifier_a_node_is_examined_when_it_returns(kit):
+async def test_without_a_notifier_a_node_is_examined_when_its_agent_has_started_again(kit):
     agent, node = CrashingAgent(), await kit.node()
     kit.server.to_node.use_local(node.id, agent)
-    stopping = api.NodeHeartbeatRequest(node_id=node.id, secret_id=node.secret_id, status=STOPPING)
-    await kit.call(api.NODE_HEARTBEAT, stopping)
-    await kit.node()
-    await kit.beat(node)
+    await kit.call(api.NODE_REGISTER, WriteIds("the next run").sign(api.NodeRegisterRequest(node=node)))
     await asyncio.sleep(0.5)
     agent.is_up = False
     assert [alert.id for alert in (await do(kit, api.ALERT_LIST)).alerts] == ["node/n1/restarting"]
