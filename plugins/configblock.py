@@ -26,7 +26,7 @@ lazy import difflib
 import msgspec
 from msgspec import inspect
 
-from plugins.common import ConfigError
+lazy from plugins.common import ConfigError
 
 Problems = list[tuple[str, str]]
 

@@ -18,7 +18,7 @@ from daemon.model.outlook import GroupOutlook
 from daemon.model.project_files import ProjectFiles
 from daemon.model.scaling import ScalingEvent
 from daemon.model.summary import GroupSummary
-from daemon.model.variable import JOBS
+lazy from daemon.model.variable import JOBS
 
 
 class JobRequest(Write, frozen=True, kw_only=True):

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
 from daemon.model.capabilities import ALL, DENY, IMPLIED_MARK, KIND_OF, KINDS, words_for
-from daemon.model.patterns import matches_parts
+lazy from daemon.model.patterns import matches_parts
 lazy from daemon.model.variable import paths_of_job
 
 if TYPE_CHECKING:

@@ -1,6 +1,6 @@
 """Finds the allocation and the task that a command means, from an id, or from a job with a group and a task."""
 
-import shlex
+lazy import shlex
 
 from daemon.api.allocs import ALLOC_GET, ALLOC_LIST
 from daemon.cli import resolve, targets

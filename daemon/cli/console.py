@@ -15,7 +15,7 @@ from typing import TextIO
 
 from daemon.cli import shaping
 from daemon.cli.settings import wants_color
-from daemon.cli.text import Block, harmless, paint, render, section
+lazy from daemon.cli.text import Block, harmless, paint, render, section
 lazy from daemon.model.base import to_json
 lazy from daemon.model.suggestions import with_options
 

@@ -6,7 +6,7 @@ lazy from datetime import datetime
 
 import click
 
-from plugins.durations import seconds_of
+lazy from plugins.durations import seconds_of
 
 
 def seconds(text: str) -> float | None:

@@ -15,12 +15,12 @@ lazy import difflib
 
 import click
 
-from daemon.cli import complain, shaping
+from daemon.cli import shaping
 from daemon.cli.console import Console, PipeClosed
 from daemon.cli.registry import ALIASES, DEFAULTS, LINUX_ONLY, MISSING, SECTIONS, Entry, child
 from daemon.cli.settings import TLS_OPTIONS, Settings
 from daemon.model.errors import EncampError, InvalidInput
-lazy from daemon.cli import foreign
+lazy from daemon.cli import complain, foreign
 
 GLOBAL_HELP = (
     "Global options: -context -address -key-file -token -region -namespace -stale -no-color -force-color; "
@@ -28,7 +28,22 @@ GLOBAL_HELP = (
 )
 
 
-class Option(click.Option):
+class _QuickOption(click.Option):
+    """Its help is one line. To dedent that, click would import `inspect`, which is slow."""
+
+    def __init__(self, *args: Any, help: str | None = None, **settings: Any) -> None:
+        super().__init__(*args, **settings)
+        self.help = help
+
+
+@cache
+def _help_option(*names: str) -> click.Option:
+    [option] = click.help_option(*names, "wants_help", cls=_QuickOption)(click.Command(None)).params
+    assert isinstance(option, click.Option)
+    return option
+
+
+class Option(_QuickOption):
     """An option that the help shows with a single dash."""
 
     def get_help_record(self, ctx: click.Context) -> tuple[str, str] | None:
@@ -186,6 +201,9 @@ class _Common(click.Command):
     def __init__(self, *args: Any, **settings: Any) -> None:
         super().__init__(*args, **settings)
         self.global_params = _global_params()
+
+    def get_help_option(self, ctx: click.Context) -> click.Option:
+        return _help_option(*self.get_help_option_names(ctx))
 
     def get_params(self, ctx: click.Context) -> list[click.Parameter]:
         """The command's own parameters, then the global ones."""

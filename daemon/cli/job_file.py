@@ -19,13 +19,13 @@ lazy from click.shell_completion import CompletionItem
 from daemon.cli.console import Console
 from daemon.cli.framework import option
 from daemon.cli.settings import Settings
-from daemon.cli.text import clean, many
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.job import Job, JobSource
 from daemon.model.text import NotText, read_text
 lazy from daemon.cli import connect
 lazy from daemon.cli.compose import updates
 lazy from daemon.cli.compose.own_node import find_own_node
+lazy from daemon.cli.text import clean, many
 lazy from daemon.compose.edition import Deployed, LookUp
 lazy from daemon.compose.project import Options
 lazy from daemon.compose.read import ComposeResult, read_compose

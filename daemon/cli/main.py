@@ -10,6 +10,7 @@ import io
 import os
 import sys
 from collections.abc import Sequence
+from importlib import import_module
 
 lazy import click
 
@@ -20,6 +21,7 @@ lazy from daemon.rpc.address import candidates
 
 INTERRUPTED = 130
 PIPE_CLOSED = 141
+_BACKPORT = "typing_extensions"
 
 
 def main(args: Sequence[str] | None = None) -> int:
@@ -34,11 +36,27 @@ def main(args: Sequence[str] | None = None) -> int:
     # short command
     gc.set_threshold(50_000, 10, 10)
     try:
+        _load_libraries()
         return _guarded(sys.argv[1:])
     except KeyboardInterrupt:
         return _interrupted()
     finally:
         gc.freeze()
+
+
+def _load_libraries() -> None:
+    """Import what all commands need, and put off what those libraries import: a command uses little of that."""
+    mode = sys.get_lazy_imports()
+    sys.set_lazy_imports("all")
+    # msgspec uses this slow backport only if it is installed
+    sys.modules.setdefault(_BACKPORT, None)  # type: ignore[arg-type]
+    try:
+        for name in ("click.core", "click.decorators", "msgspec"):
+            import_module(name)
+    finally:
+        sys.set_lazy_imports(mode)
+        if sys.modules[_BACKPORT] is None:
+            del sys.modules[_BACKPORT]
 
 
 def _guarded(args: Sequence[str]) -> int:

@@ -10,16 +10,16 @@ from contextlib import suppress
 lazy import difflib
 
 from daemon.cli.session import Session
-from daemon.cli.text import render, table
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
-from daemon.model.wording import some_names
 lazy from daemon.api.allocs import ALLOC_LIST, EVAL_LIST
 lazy from daemon.api.deployments import DEPLOYMENT_LIST
 lazy from daemon.api.job_list import JOB_LIST, JobStub
 lazy from daemon.api.jobs import JOB_GET
 lazy from daemon.api.node_list import NODE_LIST, NodeStub
+lazy from daemon.cli.text import render, table
 lazy from daemon.model.alloc import Allocation
 lazy from daemon.model.deployment import Deployment
+lazy from daemon.model.wording import some_names
 
 _SHOWN = 20
 _LOOKED_AT = 1000

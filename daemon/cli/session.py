@@ -13,12 +13,12 @@ from daemon.api.base import Write
 from daemon.api.operation import Operation
 from daemon.cli.console import Console
 from daemon.cli.settings import Settings
-from daemon.cli.text import Block
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.rpc.address import Address, split_addresses
 lazy from daemon.api.agent import AGENT_SELF
 lazy from daemon.api.autopilot import SERVER_MEMBERS
+lazy from daemon.cli.text import Block
 lazy from daemon.model.levels import newest
 lazy from daemon.model.server import upgrade_advice
 lazy from daemon.model.variable import is_path_too_new

@@ -1,34 +1,33 @@
 """What `job run` and `deploy` share: provide what a job needs, submit it, and follow it."""
 
-import shlex
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
+lazy import shlex
 lazy from pathlib import Path
 
 from msgspec.structs import replace
 
-from daemon.api.allocs import ALLOC_LIST, EVAL_GET
-from daemon.api.deployments import JOB_DEPLOYMENTS
 from daemon.api.jobs import JOB_GET, JOB_REGISTER, JobRegisterResponse
-from daemon.cli.following import follow
 from daemon.cli.following.judge import Outcome, Verdict, is_under_way
-from daemon.cli.following.watch import Line
 from daemon.cli.session import Session
 from daemon.cli.text import clean
-from daemon.cli.views.launches import next_launch
 from daemon.model.enums import JobStatus, JobType
 from daemon.model.errors import DeadlineExceeded, EncampError, NotLeader, Unavailable
 from daemon.model.job import Job, JobSource
+lazy from daemon.api.allocs import ALLOC_LIST, EVAL_GET
+lazy from daemon.api.deployments import JOB_DEPLOYMENTS
 lazy from daemon.api.ingress import ROUTE_LIST
 lazy from daemon.cli.apply.git import commit_of
 lazy from daemon.cli.apply.resources import needed
 lazy from daemon.cli.compose import local_engine, mount_data, own_node, updates
-lazy from daemon.cli.following import rollout
+lazy from daemon.cli.following import follow, rollout
 lazy from daemon.cli.following.release import ReleaseFollower
+lazy from daemon.cli.following.watch import Line
 lazy from daemon.cli.images.shipment import ImageOptions, Shipment
 lazy from daemon.cli.ports import port_lines
+lazy from daemon.cli.views.launches import next_launch
 lazy from daemon.compose.storage import Needs
 
 _ROUTES_S = 20.0

@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
 from daemon.model.severity import SEVERITY_OF, Severity
-from daemon.model.wording import iso as iso
-from daemon.model.wording import many as many
-from daemon.model.wording import size as size
-from daemon.model.wording import span as span
+lazy from daemon.model.wording import iso as iso
+lazy from daemon.model.wording import many as many
+lazy from daemon.model.wording import size as size
+lazy from daemon.model.wording import span as span
 
 NONE = "<none>"
 _NS = 1_000_000_000

@@ -6,11 +6,11 @@ Anything else at the top level of the file is checked here.
 
 import os
 
-from daemon.jobspec.apijson import body_of_api_job, is_api_job
 from daemon.jobspec.body import Block
 from daemon.jobspec.diagnostics import DiagnosticError, error, nearest
 from daemon.jobspec.read import Document, is_json, read_classic_document, read_hcl
 from daemon.jobspec.source import Folder, Source
+lazy from daemon.jobspec.apijson import body_of_api_job, is_api_job
 lazy from daemon.jobspec.hcl.expand import Expander, misplaced
 lazy from daemon.jobspec.hcl.jsonhcl import TOP, raw_body
 lazy from daemon.jobspec.hcl.nodes import RawBody

@@ -4,7 +4,7 @@ Theory: every part that a reader returns has a `Range`: two offsets into one `So
 only when they are shown to people. Columns count characters from 1.
 """
 
-from bisect import bisect_right
+lazy from bisect import bisect_right
 
 from msgspec import Struct
 

@@ -16,7 +16,6 @@ from daemon.jobspec.rules.constraints import check_constraints
 from daemon.jobspec.rules.dependencies import check_dependencies
 from daemon.jobspec.rules.group import check_group
 from daemon.jobspec.rules.launches import check_launches
-from daemon.jobspec.rules.multiregion import check_multiregion
 from daemon.jobspec.rules.preferences import check_preferences
 from daemon.jobspec.rules.problem import Problem, Report, step
 from daemon.jobspec.rules.routes import check_job_routes
@@ -24,6 +23,7 @@ from daemon.jobspec.support import MESSAGE
 from daemon.model.base import encode
 from daemon.model.enums import JobType
 from daemon.model.job import Job, JobUI, Task, TaskGroup
+lazy from daemon.jobspec.rules.multiregion import check_multiregion
 
 #: problems of a driver's config as (path inside, message); None when the driver is not known on this machine.
 ConfigCheck = Callable[[str, dict[str, Any]], "list[tuple[str, str]] | None"]

@@ -5,19 +5,19 @@ once, and columns for what differs. `AllocBlock.row(i)` creates the i-th allocat
 changes on its own. An allocation refers to (job id, version) and never contains the job.
 """
 
-from array import array
 from collections.abc import Sequence
 from operator import itemgetter
 from typing import Any, ClassVar, Protocol
+lazy from array import array
 
 from daemon.model.base import Wire
 from daemon.model.condition import Cause, Condition
 from daemon.model.enums import CLIENT_TERMINAL, SERVER_TERMINAL, ClientStatus, DesiredStatus
 from daemon.model.metrics import AllocMetric
-from daemon.model.older.stops import stop_reason_of
 from daemon.model.resources import AllocatedPort, AllocatedResources, AllocatedShared
 from daemon.model.stops import RECORDS_SINCE, StopReason, StopRecord
 from daemon.model.tasks import TaskState
+lazy from daemon.model.older.stops import stop_reason_of
 
 
 class DesiredTransition(Wire, frozen=True, kw_only=True):

@@ -33,7 +33,6 @@ from daemon.model.policies import (
     Spread,
     UpdateStrategy,
 )
-from daemon.model.registry_login import CONTAINER_DRIVERS
 from daemon.model.rehearsal import REHEARSALS_SINCE, CopyOf
 from daemon.model.resources import PRIVATE_MODE, Network, Resources
 from daemon.model.route import PORT_PREFIX, REQUEST_DRAIN_NS, Claim
@@ -41,7 +40,8 @@ from daemon.model.scaling import ScalingPolicy, ScalingTarget, TaskScaling
 from daemon.model.service import Service
 from daemon.model.template import Template
 from daemon.model.vault import Vault
-from plugins.images import ImageOwner
+lazy from daemon.model.registry_login import CONTAINER_DRIVERS
+lazy from plugins.images import ImageOwner
 
 #: a task gets at least this long to end.
 _KILL_MIN_NS = 5_000_000_000

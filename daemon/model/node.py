@@ -4,8 +4,8 @@ from typing import ClassVar
 
 from daemon.model.base import Wire
 from daemon.model.enums import Eligibility, NodeEventKind, NodeStatus
-from daemon.model.levels import ATTRIBUTE
-from daemon.model.older import texts as older_texts
+lazy from daemon.model.levels import ATTRIBUTE
+lazy from daemon.model.older import texts as older_texts
 
 #: attributes that begin so say what is wrong with a fingerprinter, a device plugin or a whole plugin. They are unique,
 #: so that they do not put the node into a class of its own.

@@ -6,7 +6,7 @@ image id, it is the same in all engines, and for two builds that have changed no
 """
 
 from daemon.model.base import Wire
-from plugins.images import ImageOwner, PinnedImage
+lazy from plugins.images import ImageOwner, PinnedImage
 
 PINS_SINCE = 6
 

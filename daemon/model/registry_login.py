@@ -7,8 +7,8 @@ from typing import Any
 from daemon.model.acl import Sealed
 from daemon.model.base import Wire
 from daemon.model.errors import InvalidInput
-from plugins.docker_driver.units import DOCKER_HUB, HUB_HOSTS, registry_of
-from plugins.images import UPLOAD_SCHEME
+lazy from plugins.docker_driver.units import DOCKER_HUB, HUB_HOSTS, registry_of
+lazy from plugins.images import UPLOAD_SCHEME
 
 LOGINS_SINCE = 6
 #: in one namespace.

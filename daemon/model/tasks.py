@@ -2,7 +2,7 @@
 
 from daemon.model.base import Wire
 from daemon.model.enums import TaskStateName
-from daemon.model.older import texts as older_texts
+lazy from daemon.model.older import texts as older_texts
 
 
 class TaskEvent(Wire, frozen=True, kw_only=True):

@@ -9,8 +9,8 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from daemon.model.addresses import is_loopback
 from daemon.model.errors import InvalidInput
+lazy from daemon.model.addresses import is_loopback
 
 DEFAULT_PORT = 4647
 SOCKET_NAME = "agent.sock"

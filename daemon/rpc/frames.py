@@ -17,7 +17,7 @@ from typing import Any
 import msgspec
 
 from daemon.model.errors import EncampError, InvalidInput, PeerFault, rebuild
-from daemon.model.older import texts as older_texts
+lazy from daemon.model.older import texts as older_texts
 
 #: frames that a side may send before it needs more credit.
 STREAM_CREDIT = 32

@@ -25,8 +25,8 @@ from daemon.rpc.frames import (
     encode_header,
     frames_of,
 )
-from daemon.rpc.local_agents import live_sockets, others
 from daemon.rpc.write_ids import WriteIds
+lazy from daemon.rpc.local_agents import live_sockets, others
 lazy from daemon.rpc.transport.curve import operator_credentials
 lazy from daemon.rpc.transport.ipc_dealer import IpcDealer
 lazy from daemon.rpc.transport.tcp_dealer import TcpDealer

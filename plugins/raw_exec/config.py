@@ -4,7 +4,7 @@ import os
 
 import msgspec
 
-from plugins.supervisor.users import parse_ranges
+lazy from plugins.supervisor.users import parse_ranges
 
 
 class RawExecConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -17,11 +17,10 @@ REGISTERING = ["@applies", "@command", "@function", "@handles", "@hookimpl", "@h
 #: who uses it -> patterns of `file:name`.
 USED_ELSEWHERE = {
     "Python": [
-        "encamp/__init__.py:__*__",
         "daemon/folders/parts.py:readinto",
         *(f"daemon/{name}.py:__call__" for name in ("checkup", "aio/faults", "model/fault")),
     ],
-    "click": ["daemon/cli/framework.py:format_*"],
+    "click": ["daemon/cli/framework.py:format_*", "daemon/cli/framework.py:get_help_option"],
     "http.server": [
         *(f"daemon/cli/oidc_callback.py:{name}" for name in ("do_GET", "log_message", "handle_error")),
         *(

@@ -20,7 +20,6 @@ from daemon.cli.logs.options import (
     split_count,
     timestamps_option,
 )
-from daemon.cli.logs.pump import Source, pump, read_all, read_tail
 from daemon.cli.node_stream import NodeStream
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
@@ -29,6 +28,7 @@ from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job
 lazy from daemon.cli.commands import job_logs
 lazy from daemon.cli.logs.merged import Output, merge
+lazy from daemon.cli.logs.pump import Source, pump, read_all, read_tail
 
 tail_option = option(
     "-tail", is_flag=True, help="Print only the end: the last 10 lines, or the amount set by -n or -c."

@@ -2,7 +2,6 @@
 
 from functools import partial
 
-from daemon.api.launches import JOB_LAUNCHES
 from daemon.cli import targets
 from daemon.cli.session import Session
 from daemon.cli.shaping import filtered
@@ -11,6 +10,7 @@ from daemon.model.errors import Unavailable
 from daemon.model.job import Job
 from daemon.model.job_kinds import is_parent
 from daemon.model.summary import LaunchCounts
+lazy from daemon.api.launches import JOB_LAUNCHES
 
 
 def show(session: Session, typed: str, outcome: str, *, as_json: bool) -> None:

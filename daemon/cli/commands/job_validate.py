@@ -8,7 +8,7 @@ import click
 from daemon.cli import job_file
 from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of
-from daemon.cli.text import many
+lazy from daemon.cli.text import many
 lazy from daemon.jobspec.diagnostics import to_json as findings
 
 

@@ -14,16 +14,16 @@ from daemon.cli import targets
 from daemon.cli.commands import job_launches
 from daemon.cli.session import Session
 from daemon.cli.text import many
-from daemon.cli.views import deployments as deployment_view
 from daemon.cli.views import jobs as view
 from daemon.cli.views import launches as launch_view
 from daemon.cli.views import runs as run_view
 from daemon.cli.views.failures import recent
-from daemon.cli.views.metrics import failures
 from daemon.model.errors import EncampError
 from daemon.model.job import Job
 lazy from daemon.api.rollouts import ROLLOUT_GET
 lazy from daemon.cli.following import rollout
+lazy from daemon.cli.views import deployments as deployment_view
+lazy from daemon.cli.views.metrics import failures
 lazy from daemon.jobspec.cron import changed_meanings
 
 

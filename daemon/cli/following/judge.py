@@ -8,24 +8,24 @@ start again whenever another allocation becomes healthy. A deployment has its ow
 allocations; during a deployment, a failure is therefore only reported, and does not end the wait.
 """
 
-import shlex
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from enum import StrEnum
+lazy import shlex
 
 from msgspec import Struct, field
 
 from daemon.api.jobs import GroupWhy
-from daemon.cli.following.watch import Line
 from daemon.cli.text import clean, iso, span
-from daemon.cli.views.allocs import last_words
-from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, DesiredStatus, JobType
 from daemon.model.job import Job, TaskGroup
-from daemon.model.migrations import has_healthy_deadline
 from daemon.model.policies import UpdateStrategy
-from daemon.model.wording import some_names
+lazy from daemon.cli.following.watch import Line
+lazy from daemon.cli.views.allocs import last_words
+lazy from daemon.model.alloc import Allocation
 lazy from daemon.model.completion import did_its_work
+lazy from daemon.model.migrations import has_healthy_deadline
+lazy from daemon.model.wording import some_names
 
 #: extra seconds for a node to report the health of tasks that have been seen running for min_healthy_time.
 GRACE_S = 5.0

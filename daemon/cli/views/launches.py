@@ -7,11 +7,11 @@ from datetime import tzinfo
 from msgspec.structs import asdict
 
 from daemon.api.jobs import JobResponse
-from daemon.api.launches import LaunchStub
 from daemon.cli.text import Cell, Report, iso, pairs, span, status, table
 from daemon.model.base import NS_PER_S
 from daemon.model.launch import Run
 from daemon.model.summary import LaunchCounts
+lazy from daemon.api.launches import LaunchStub
 
 _COVERAGE = "Launches that were garbage collected are not counted."
 

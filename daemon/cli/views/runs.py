@@ -9,7 +9,7 @@ from daemon.cli.text import Cell, Report, iso, pairs, section, status, table
 from daemon.cli.views.launches import next_launch, run_table
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job
-from daemon.model.run_result import result_of
+lazy from daemon.model.run_result import result_of
 
 _COMMAND_CHARS = 60
 

@@ -12,11 +12,11 @@ from typing import Any
 
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error
 from daemon.jobspec.hcl import nodes as n
-from daemon.jobspec.hcl.grammar import SyntaxFault, parse_tree
 from daemon.jobspec.hcl.plain import NotPlain, read_plain_body
-from daemon.jobspec.hcl.scan import DEPTH_MAX
-from daemon.jobspec.hcl.template import Piece, assemble, read_heredoc, simple_path, unescape
 from daemon.jobspec.source import Range, Source
+lazy from daemon.jobspec.hcl.grammar import SyntaxFault, parse_tree
+lazy from daemon.jobspec.hcl.scan import DEPTH_MAX
+lazy from daemon.jobspec.hcl.template import Piece, assemble, read_heredoc, simple_path, unescape
 
 _NOISE = frozenset({"new_line_or_comment"})
 

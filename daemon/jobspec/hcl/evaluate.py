@@ -14,7 +14,6 @@ from typing import Any
 
 from daemon.jobspec.body import Value, kind_of, wrap
 from daemon.jobspec.diagnostics import DiagnosticError, nearest
-from daemon.jobspec.hcl import functions
 from daemon.jobspec.hcl import nodes as n
 from daemon.jobspec.hcl.convert import (
     ConversionError,
@@ -30,6 +29,7 @@ from daemon.jobspec.hcl.convert import (
 from daemon.jobspec.hcl.scope import POISON, Scope, fail
 from daemon.jobspec.hcl.types import read_type
 from daemon.jobspec.source import Range
+lazy from daemon.jobspec.hcl import functions
 
 #: limit for the size of a result: a template in nested loops must not use up the memory.
 SIZE_MAX = 4_000_000

@@ -9,8 +9,8 @@ import re
 from collections.abc import Callable
 
 from daemon.jobspec.hcl import nodes as n
-from daemon.jobspec.hcl.template import Piece, assemble, read_heredoc, simple_path, unescape
 from daemon.jobspec.source import Range, Source
+lazy from daemon.jobspec.hcl.template import Piece, assemble, read_heredoc, simple_path, unescape
 
 #: white space within a line; and across lines, with comments.
 _BLANK = re.compile(r"[ \t]*")

@@ -9,8 +9,8 @@ from daemon.jobspec.body import kind_of
 from daemon.jobspec.diagnostics import nearest
 from daemon.jobspec.hcl import nodes as n
 from daemon.jobspec.hcl.convert import ConversionError, to_bool, to_number, to_text
-from daemon.jobspec.hcl.functions.collections import as_set
 from daemon.jobspec.hcl.scope import fail
+lazy from daemon.jobspec.hcl.functions.collections import as_set
 
 _PRIMITIVES = ("string", "number", "bool", "any")
 _COLLECTIONS = ("list", "set", "map")

@@ -3,8 +3,8 @@
 import re
 
 from daemon.jobspec.diagnostics import Diagnostic, warning
-from daemon.jobspec.hcl.scan import HEREDOC
 from daemon.jobspec.source import Source
+lazy from daemon.jobspec.hcl.scan import HEREDOC
 
 #: non-breaking spaces and spaces of another width: they look like plain ones.
 _SPACES = "\u00a0\u2007\u202f\u2009\u200a\u2002\u2003\u3000"

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 
 from daemon.jobspec.diagnostics import nearest
 from daemon.jobspec.rules.problem import Report
-from daemon.model.patterns import compile_re2
 from daemon.model.policies import NODE_TARGETS, Constraint
+lazy from daemon.model.patterns import compile_re2
 
 COMPARISONS = ("=", "==", "is", "!=", "not", "<", "<=", ">", ">=")
 OPERATORS = (

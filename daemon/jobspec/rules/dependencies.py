@@ -1,7 +1,7 @@
 """Rules for `depends_on` blocks, and for groups that run once. Pure."""
 
 from collections.abc import Callable, Iterator
-from graphlib import CycleError, TopologicalSorter
+lazy from graphlib import CycleError, TopologicalSorter
 
 from daemon.jobspec.diagnostics import nearest
 from daemon.jobspec.rules.policies import one_of

@@ -18,14 +18,14 @@ from daemon.jobspec.rules.preferences import check_affinities, check_spreads
 from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.services import check_group_services
 from daemon.jobspec.rules.task import check_task
-from daemon.jobspec.rules.volumes import VOLUME_NAME
-from daemon.model.addresses import parse_ip_without_zone
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup, VolumeRequest
 from daemon.model.resources import Network, Port
-from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MOUNT_FLAGS, anonymous_name
 lazy from daemon.jobspec.rules.csi import check_request
+lazy from daemon.jobspec.rules.volumes import VOLUME_NAME
+lazy from daemon.model.addresses import parse_ip_without_zone
+lazy from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MOUNT_FLAGS, anonymous_name
 
 #: characters that an environment variable cannot have in its name; tasks get an underscore instead.
 ALIAS = re.compile(r"(?=.{1,253}\Z)[\w-]{1,63}(\.[\w-]{1,63})*", re.ASCII)

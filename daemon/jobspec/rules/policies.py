@@ -5,7 +5,6 @@ from daemon.jobspec.rules.problem import Report
 from daemon.model.defaults import default_reschedule
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
-from daemon.model.local_data import exclusive_data
 from daemon.model.policies import (
     SECOND,
     START_FIRST,
@@ -16,8 +15,9 @@ from daemon.model.policies import (
     RestartPolicy,
     UpdateStrategy,
 )
-from daemon.model.wording import many
-from plugins.durations import format_duration
+lazy from daemon.model.local_data import exclusive_data
+lazy from daemon.model.wording import many
+lazy from plugins.durations import format_duration
 
 _RECONCILE = ("best_score", "keep_original", "keep_replacement", "longest_running")
 _FUNCTIONS = ("constant", "exponential", "fibonacci")

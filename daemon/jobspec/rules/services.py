@@ -7,10 +7,10 @@ from collections.abc import Collection, Sequence
 from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.routes import check_service_routes
-from daemon.model.addresses import parse_ip
 from daemon.model.job import Task, TaskGroup
 from daemon.model.policies import SECOND
 from daemon.model.service import ALLOC_MODES, Check, Service
+lazy from daemon.model.addresses import parse_ip
 
 SERVICE_NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?\Z")
 _TYPES = ("http", "tcp", "grpc", "script")

@@ -7,18 +7,18 @@ from typing import Any
 
 from daemon.jobspec.diagnostics import nearest
 from daemon.jobspec.rules.constraints import check_constraints
-from daemon.jobspec.rules.destinations import warn_if_hidden
 from daemon.jobspec.rules.policies import check_restart, one_of
 from daemon.jobspec.rules.preferences import check_affinities
 from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.signals import check_signal
 from daemon.jobspec.rules.templates import check_path, check_secrets_and_actions, check_templates
-from daemon.jobspec.rules.vault import check_vault
 from daemon.model.credentials import Identity
 from daemon.model.job import Task, TaskGroup
 from daemon.model.resources import DeviceRequest, Resources
 lazy from daemon.jobspec.rules.artifacts import check_artifacts
 lazy from daemon.jobspec.rules.csi import check_plugin
+lazy from daemon.jobspec.rules.destinations import warn_if_hidden
+lazy from daemon.jobspec.rules.vault import check_vault
 
 #: with a suffix such as `.stdout.12345`, this still fits into a file name.
 NAME_BYTES_MAX = 240

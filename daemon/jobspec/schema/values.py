@@ -10,7 +10,7 @@ from typing import Any
 
 from daemon.jobspec.body import Value, kind_of
 from daemon.jobspec.hcl.convert import ConversionError, to_bool, to_int, to_number, to_text
-from plugins.durations import MAX_NS, parse_duration
+lazy from plugins.durations import MAX_NS, parse_duration
 
 _SIZE = re.compile(r"(\d+)\s*(B|KB|K|KIB|MB|M|MIB|GB|G|GIB)?", re.IGNORECASE)
 _FACTORS = {"": 1, "B": 1, "K": 1024, "M": 1024**2, "G": 1024**3}

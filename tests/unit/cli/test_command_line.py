@@ -222,10 +222,10 @@ def test_queries_load_nothing_heavy(args: tuple[str, ...]) -> None:
     }
 
 
-#: each of these would add 2-20% to the time of a short command. Some versions of click and msgspec load a few.
+#: each of these would add 2-20% to the time of a short command.
 SLOW = set(
     "zmq inspect dataclasses typing_extensions hashlib ssl socket logging pathlib difflib ipaddress json platform "
-    "gettext textwrap pluggy zoneinfo daemon.model.plan daemon.model.csi".split()
+    "textwrap pluggy zoneinfo daemon.model.plan daemon.model.csi".split()
 )
 
 
@@ -244,10 +244,8 @@ def test_frequent_commands_load_nothing_slow(
     monkeypatch.setenv("ENCAMP_ADDR", f"ipc://{tmp_path}/none")
     # without an agent, `job status` would end before it imports this
     modules = imported(*line.format(file=file).split(), also="daemon.cli.commands.one_job" * ("web" in line))
-    code = "import sys, click, msgspec; print(*sys.modules)"
-    unavoidable = set(subprocess.check_output([sys.executable, "-c", code], text=True, timeout=60).split())
     assert ("plugins.docker_driver.config" in modules) == ("{file}" in line)
-    assert modules & (HEAVY | SLOW) - unavoidable == set()
+    assert modules & (HEAVY | SLOW) == set()
 
 
 def test_the_list_of_jobs_loads_no_message_of_other_subjects() -> None:
