@@ -15,8 +15,9 @@ async def apply_slowly(applier):
     while True:
         await asyncio.sleep(0.03)
         if applier._waiting:
-            applier._apply(applier._waiting.popleft())
-            applier._on_batch()
+            entry = applier._waiting.popleft()
+            applier._publish(entry, applier._apply(entry))
+            applier._owner.on_applied_batch()
             applier.progressed.notify()
 
 

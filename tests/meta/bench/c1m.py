@@ -5,7 +5,8 @@ import time
 from collections import Counter
 from pathlib import Path
 
-from daemon.consensus.restoring import apply_entry, restore
+from daemon.consensus.discards import command_of
+from daemon.consensus.restoring import restore
 from daemon.consensus.sqlite_store import SqliteStore
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.policies import Constraint, EphemeralDisk, LogRotation
@@ -113,7 +114,7 @@ async def verify(directory: Path, wanted: int, *, is_alone: bool) -> None:
     try:
         restored = restore(store, State)
         for entry in restored.entries:
-            apply_entry(restored.state, entry, store.where)
+            restored.state.apply(entry.index, command_of(entry, restored.state))
     finally:
         store.close()
     per_node: Counter[str] = Counter(alloc.node_id for alloc in restored.state.allocs())

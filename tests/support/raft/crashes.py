@@ -7,7 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from daemon.consensus.restoring import apply_entry, restore
+from daemon.consensus.discards import command_of
+from daemon.consensus.restoring import restore
 from daemon.consensus.sqlite_store import SqliteStore
 from daemon.state.state import State
 from tests import ROOT
@@ -66,7 +67,7 @@ def jobs_on_disk(directory: Path) -> dict[str, int]:
     try:
         state, _, entries = restore(store, State)
         for entry in entries:
-            apply_entry(state, entry, store.where)
+            state.apply(entry.index, command_of(entry, state))
         return {job.id: job.create_index for job in state.jobs()}
     finally:
         store.close()

@@ -9,6 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.consensus.discards import command_of
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, EncampError, InvalidInput, Unavailable
@@ -112,24 +113,24 @@ async def test_no_write_is_lost_when_leadership_is_handed_over_under_load(
         await until("all that was acknowledged", lambda host=host: taken <= jobs(host))
 
 
+@pytest.mark.planted_errors
 async def test_a_server_that_cannot_read_an_entry_stops_there_and_says_what_to_do(
-    network: Network, tmp_path: Path
+    network: Network, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     hosts = await network.three(tmp_path)
     leader = await network.leader()
     old = next(host for host in hosts if host is not leader)
     state = old.server.context.state
-    apply = type(state).apply_entry
 
-    def apply_old(index: int, data: bytes) -> object:
-        if b"JobRegister" in data:
+    def read_as_old(entry, of_state, discarded):
+        if of_state is state and b"JobRegister" in entry.data:
             raise InvalidInput("the log entry has schema 2, this version of encamp reads up to 1")
-        return apply(state, index, data)
+        return command_of(entry, of_state, discarded)
 
-    state.apply_entry = apply_old  # type: ignore[method-assign, assignment]
+    monkeypatch.setattr("daemon.consensus.applying.command_of", read_as_old)
     await run_job(leader, "one")
     fault = await asyncio.wait_for(old.log.wait_fault(), 20)
-    assert "not skipped" in str(fault) and "Start the version of encamp that wrote it" in str(fault)
+    assert "reads up to 1" in str(fault) and "the version of encamp that wrote the entry" in str(fault)
     await run_job(leader, "two")
     assert jobs(old) == set()
     stale = await old.call(api.JOB_LIST, api.JobListRequest(allow_stale=True))
