@@ -8,6 +8,7 @@ import inspect
 import json
 import sys
 import types
+from annotationlib import Format
 from typing import Any
 
 MODULES = (
@@ -30,7 +31,7 @@ Call = list[tuple[str, str, bool]]
 def call_of(found: Any) -> Call | None:
     """How it is called; None where it is not, or where nobody can tell."""
     try:
-        parameters = inspect.signature(found).parameters.values()
+        parameters = inspect.signature(found, annotation_format=Format.STRING).parameters.values()
     except NameError, TypeError, ValueError:
         return None
     return [(each.name, each.kind.name, each.default is not each.empty) for each in parameters]

@@ -1,6 +1,8 @@
 """Drivers and programs written for the first release go on working: all names are there and take the same arguments."""
 
 import json
+from enum import EnumType
+from importlib import import_module
 from pathlib import Path
 from typing import Any
 
@@ -40,7 +42,9 @@ def test_what_was_offered_is_there(module: str) -> None:
             broken.append(f"{name} is gone")
             continue
         after = now[name]
-        broken.append(f"{name} {why}" if (why := why_not(before["call"], after["call"])) else "")
+        # Python declares how an enum is called, differently in each version
+        if not isinstance(getattr(import_module(module), name), EnumType):
+            broken.append(f"{name} {why}" if (why := why_not(before["call"], after["call"])) else "")
         for member, call in before["members"].items():
             if member not in after["members"]:
                 broken.append(f"{name}.{member} is gone")
