@@ -3,7 +3,9 @@
 import asyncio
 import shutil
 from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -128,6 +130,9 @@ async def test_a_server_that_cannot_read_an_entry_stops_there_and_says_what_to_d
         return command_of(entry, of_state, discarded)
 
     monkeypatch.setattr("daemon.consensus.applying.command_of", read_as_old)
+    # in virtual time, the store belongs to this thread
+    in_this_thread = SimpleNamespace(submit=lambda *call: SimpleNamespace(result=partial(*call)))
+    old.log.membership.engine._writer = in_this_thread
     await run_job(leader, "one")
     fault = await asyncio.wait_for(old.log.wait_fault(), 20)
     assert "reads up to 1" in str(fault) and "the version of encamp that wrote the entry" in str(fault)
