@@ -212,7 +212,7 @@ def test_one_by_one(upgrade: Upgrade) -> None:
     wait_for("its end", lambda: not processes("98765"))
 
 
-@pytest.mark.parametrize("level", [2, pytest.param(4, marks=SAME_ADDRESSES), 5])
+@pytest.mark.parametrize("level", [2, pytest.param(4, marks=SAME_ADDRESSES), 5, 6])
 def test_services_and_templates_go_on_in_every_mixture_and_with_acls(upgrade: Upgrade, level: int) -> None:
     # the cases may run at the same time
     marker = f"98766{level}"
