@@ -16,6 +16,7 @@ from daemon.node.runner.records import AllocPhase
 from plugins import mounts
 from plugins.docker_driver.pins import check_places
 from tests.support.nodekit import Server, make_job, make_task, running
+from tests.support.other_user import as_user
 
 pytestmark = pytest.mark.root
 
@@ -138,30 +139,23 @@ async def test_ended_allocations_of_the_version_before_are_closed_at_the_start(d
         assert os.stat(root).st_mode & 0o777 == 0o700
 
 
-def as_daemon(work) -> None:
-    """Do something as an agent that is not root would, in a process that cannot become root again."""
-    pid = os.fork()
-    if pid == 0:
-        status = 1
-        try:
-            os.setgroups([])
-            os.setresgid(DAEMON, DAEMON, DAEMON)
-            os.setresuid(DAEMON, DAEMON, DAEMON)
-            work()
-            status = 0
-        finally:
-            os._exit(status)
-    assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0
+def fill_all(alloc_dir):
+    filled(AllocLayout(alloc_dir, "id"), ROOT, OWN, IMAGE)
+
+
+def prepare_and_tear_down(alloc_dir):
+    layout = AllocLayout(alloc_dir, "id")
+    prepare(layout, (ROOT, OWN, IMAGE))
+    check_places(layout.task("image"))
+    tear_down(layout)
 
 
 def test_an_agent_that_is_not_root_keeps_its_own_to_itself(data_dir):
     os.chown(data_dir / "alloc", DAEMON, DAEMON)
     layout = AllocLayout(data_dir / "alloc", "id")
-    as_daemon(lambda: filled(layout, ROOT, OWN, IMAGE))
+    as_user(DAEMON, fill_all, data_dir / "alloc")
     assert who_reads([layout.data / "file", layout.local("image") / "file"]) == {DAEMON}
     # a container has made a directory its own; the agent is restarted, and the task too
     layout.local("image").chmod(0o700)
     os.chown(layout.local("image"), 0, 0)
-    as_daemon(lambda: prepare(layout, (ROOT, OWN, IMAGE)))
-    as_daemon(lambda: check_places(layout.task("image")))
-    as_daemon(lambda: tear_down(layout))
+    as_user(DAEMON, prepare_and_tear_down, data_dir / "alloc")

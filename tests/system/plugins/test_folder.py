@@ -5,6 +5,16 @@ import os
 import pytest
 
 from plugins.folder import Folder
+from tests.support.other_user import as_user
+
+
+def close_and_remove(top):
+    (top / "a" / "b").mkdir(parents=True)
+    (top / "a" / "b" / "file").write_text("x")
+    (top / "a" / "b").chmod(0o555)
+    (top / "a").chmod(0)
+    with Folder.at(top) as folder:
+        folder.remove("a")
 
 
 @pytest.mark.root
@@ -16,19 +26,5 @@ def test_an_agent_that_is_not_root_removes_what_its_tasks_have_closed(tmp_path):
     for parent in (tmp_path, *tmp_path.parents):
         if parent.owner() == "root" and parent != parent.parent:
             parent.chmod(parent.stat().st_mode | 0o011)
-    pid = os.fork()
-    if pid == 0:
-        status = 1
-        try:
-            os.setresgid(65534, 65534, 65534)
-            os.setresuid(65534, 65534, 65534)
-            (top / "a" / "b").mkdir(parents=True)
-            (top / "a" / "b" / "file").write_text("x")
-            (top / "a" / "b").chmod(0o555)
-            (top / "a").chmod(0)
-            with Folder.at(top) as folder:
-                folder.remove("a")
-            status = len(os.listdir(top))
-        finally:
-            os._exit(status)
-    assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0
+    as_user(65534, close_and_remove, top)
+    assert not os.listdir(top)
