@@ -169,6 +169,7 @@ class Controller(ABC):
         except Exception as error:
             if is_refusal(error):
                 raise
+            self._isolate.fail(CLUSTER, error)
             suspects = list(node_ids)
         return [id_ for id_ in suspects if not await self._attempt_for(Subject.node(id_), step, [id_])]
 
