@@ -302,7 +302,8 @@ async def test_output_that_the_engine_has_thrown_away_is_an_event(
     container = handle.state["container_id"]
     pipe = client.attach_socket(container, params={"stdin": 1, "stream": 1})
     pipe._sock.sendall(b"\n")
-    pipe.close()
+    # with only its socket closed, the response would raise whenever it is collected
+    pipe._response.close()
     async with asyncio.timeout(END_S):
         while b"20000" not in client.logs(container, tail=1):
             await asyncio.sleep(0.02)
