@@ -29,13 +29,10 @@ def wheels_in(cache: Path) -> Path:
 
 def download_wheels(cache: Path) -> None:
     """Before the sandbox, which has no network. Raises: Failure."""
-    options = (
-        "--quiet",
-        "--only-binary=:all:",
-        f"--python-version={_version()}",
-        f"--dest={wheels_in(cache)}",
-    )
-    run(sys.executable, "-m", "pip", "download", *options, "pip", "-r", _REQUIREMENTS, timeout_s=600)
+    # pip evaluates markers for the Python that runs it
+    pip = (sys.executable, "-m", "pip", "--python", _PYTHON)
+    options = ("--quiet", "--only-binary=:all:", f"--dest={wheels_in(cache)}")
+    run(*pip, "download", *options, "pip", "-r", _REQUIREMENTS, timeout_s=600)
 
 
 def python_tar(cache: Path) -> bytes:
