@@ -17,6 +17,8 @@ from daemon.model.base import Wire
 
 #: the level of this version. It increases with every change in the form or the meaning of what is stored or sent.
 LEVEL = 7
+#: the level of the oldest agents (version 0.6) that may join a cluster of this version, or stay in it.
+OLDEST_LEVEL = 6
 #: attribute of a node with the level of its agent; a node without it has level 1.
 ATTRIBUTE = "encamp.feature_level"
 
