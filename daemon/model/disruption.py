@@ -4,7 +4,6 @@ from enum import StrEnum
 
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S, Wire
-from daemon.model.node import DrainStrategy
 
 BUDGET_SINCE = 5
 #: how long a grant counts while nothing is heard of its restart.
@@ -77,11 +76,6 @@ class Grant(Wire, frozen=True, kw_only=True):
 
 def _restarts(alloc: Allocation) -> int:
     return sum(task.restarts for task in alloc.task_states.values())
-
-
-def awaits_restart(drain: DrainStrategy | None, feature_level: int) -> bool:
-    """Whether a node with this drain gets time to restart its agent, in which its instances keep serving."""
-    return drain is None or (drain.deadline_ns >= 0 and feature_level >= BUDGET_SINCE)
 
 
 class JobDisruptions(Wire, frozen=True, kw_only=True):

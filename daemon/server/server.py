@@ -19,8 +19,9 @@ from daemon.api.diagnosis import Diagnosis
 from daemon.consensus.log import Log
 from daemon.consensus.membership import Sources
 from daemon.consensus.options import LogOptions
-from daemon.model.errors import NotLeader
+from daemon.model.errors import EncampError, NotLeader
 from daemon.model.internal_errors import without_secrets
+from daemon.model.levels import OLDEST_LEVEL
 from daemon.rpc.dispatch import Dispatcher
 from daemon.server.auth.acl import Acl
 from daemon.server.auth.authorize import find_and_authorize
@@ -77,9 +78,12 @@ from daemon.server.variables.sealing import WrappingKeys
 from daemon.server.views.watching import Views
 from daemon.state.changes import Changes
 from daemon.state.commands import Command
+from daemon.state.commands.cluster import FeatureLevelSet
 lazy from daemon.server.audit.auditor import Auditor
 
 log = logging.getLogger("encamp.server")
+
+_RETRY_S = 1.0
 
 
 class Server:
@@ -311,6 +315,8 @@ class Server:
 
     async def _lead(self, log_: Log) -> None:
         log.info("this server is the leader in term %d", log_.term)
+        if not await self._reach_oldest_level(log_):
+            return
         assert self.blobs is not None
         leader = Leader(
             self.context,
@@ -337,6 +343,21 @@ class Server:
         self._served_term.raise_to(log_.term)
         self._grace.note(self.ports.clock.mono_s(), has_leader=True)
         await leader.start(self._grace.grace_s(self.ports.clock.mono_s(), len(log_.state.servers())))
+
+    async def _reach_oldest_level(self, log_: Log) -> bool:
+        """Raise the level of old data to the lowest that the services work at. False: that has failed.
+
+        It waits for no member: one that is older cannot stay, and one that is dead would hold the level for ever.
+        """
+        if log_.state.feature_level >= OLDEST_LEVEL:
+            return True
+        try:
+            await log_.propose(FeatureLevelSet(time_ns=self.ports.clock.now_ns(), level=OLDEST_LEVEL))
+        except EncampError as error:
+            log.warning("the data of an older version could not be upgraded; trying again: %s", error)
+            await asyncio.sleep(_RETRY_S)
+            return False
+        return True
 
     def _ui_url(self, log_: Log) -> str:
         return own_ui_url(self.page_url(), self.directory.record(log_).rpc_address, self.config.name)

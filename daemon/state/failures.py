@@ -18,6 +18,7 @@ from daemon.model.tasks import (
     EventType,
     TaskEvent,
 )
+from daemon.state import since
 from daemon.state.allocs.task_packing import mentions_failure, unpack_states
 from daemon.state.tables import Tables
 from plugins.signals import signal_text
@@ -27,7 +28,6 @@ _MESSAGE_CHARS, _OUTPUT_CHARS = 400, 2000
 _INSTANCES_KEPT, _RECENT_KEPT = 10, 3
 #: failures of an instance that are closer together count once, such as a failed check and the restart that follows it.
 _SAME_FAILURE_NS = 10 * NS_PER_S
-_RECENT_SINCE = JobFailures.newer["recent"]
 _RECENT_NS = 1800 * NS_PER_S
 
 
@@ -69,7 +69,7 @@ def with_failures(
         kept = _counted(kept, replace(each, first_ns=at_ns, last_ns=at_ns, modify_index=index, **where))
     recent = row.recent if row is not None else ()
     is_service = job.type in (JobType.SERVICE, JobType.SYSTEM)
-    if is_service and found[0].cause != "lost" and tables.feature_level >= _RECENT_SINCE:
+    if is_service and found[0].cause != "lost" and tables.feature_level >= since.RECENT_FAILURES:
         instance = f"{after.name} on {after.node_name}" if job.type is JobType.SYSTEM else after.name
         recent = _with_recent(recent, instance, tables.time_ns)
     return JobFailures(
@@ -79,7 +79,7 @@ def with_failures(
 
 def _reads_all_events(tables: Tables) -> bool:
     """Older servers ignore the events of checks and some of setups, and all servers must derive the same history."""
-    return tables.feature_level >= _RECENT_SINCE
+    return tables.feature_level >= since.RECENT_FAILURES
 
 
 def _with_recent(

@@ -4,7 +4,8 @@ from collections.abc import Iterable, Iterator
 
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
-from daemon.model.usage import HISTORY_S, USAGE_SINCE, FormerNodes
+from daemon.model.usage import HISTORY_S, FormerNodes
+from daemon.state import since
 from daemon.state.tables import Tables
 
 
@@ -12,7 +13,7 @@ def former_nodes(
     tables: Tables, removed: Iterable[tuple[str, Allocation]], day_ns: int
 ) -> Iterator[FormerNodes]:
     """The rows that change. `removed`: each allocation with the id of its top-level job."""
-    if tables.feature_level < USAGE_SINCE:
+    if tables.feature_level < since.FORMER_NODES:
         return
     changed: dict[tuple[str, str], dict[str, int]] = {}
     for job_id, alloc in removed:

@@ -10,10 +10,10 @@ from msgspec.structs import replace
 
 from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
-from daemon.model.batch import BATCH_SINCE
 from daemon.model.completion import did_its_work
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
+from daemon.state import since
 
 
 def _unchanged_counts(old: Job, new: Job) -> dict[str, int]:
@@ -45,7 +45,7 @@ def completed(job: Job, allocs: Iterable[Allocation]) -> list[Allocation]:
 
 def kept(old: Job, new: Job, allocs: Iterable[Allocation], feature_level: int) -> list[Allocation]:
     """The completed allocations of `old` that need not run again for `new`."""
-    counts = _unchanged_counts(old, new) if feature_level >= BATCH_SINCE else {}
+    counts = _unchanged_counts(old, new) if feature_level >= since.KEPT_WORK else {}
     if not counts:
         return []
     return [alloc for alloc in completed(old, allocs) if alloc.index < counts.get(alloc.task_group, 0)]

@@ -4,10 +4,10 @@ Theory: the usage is a table of the state, so a snapshot contains it and nothing
 of allocations is counted once, with its size. An entry's changes are summed up, and written at its end.
 """
 
-from daemon.model.alloc import Allocation
 from daemon.model.budget import Budget, QuotaView
 from daemon.model.quota import Amounts, QuotaUsed, StoredQuota, charge_of
 from daemon.model.resources import AllocatedResources
+from daemon.state import since
 from daemon.state.apply.plain_draft import PlainDraft
 from daemon.state.tables import Tables
 
@@ -23,7 +23,7 @@ def _stored_usage(tables: Tables, name: str) -> QuotaUsed:
 
 def counts_stops(tables: Tables) -> bool:
     """Whether an allocation that is stopped now counts until it has ended. Older servers free it at once."""
-    return tables.feature_level >= Allocation.newer["holds_quota"]
+    return tables.feature_level >= since.QUOTA_OF_STOPS
 
 
 def quota_view(tables: Tables, namespace: str) -> QuotaView | None:

@@ -15,10 +15,8 @@ from daemon.model.enums import ClientStatus, JobStatus, JobType
 from daemon.model.job import Job
 from daemon.model.launch import Launches, Run
 from daemon.model.summary import GroupSummary
+from daemon.state import since
 from daemon.state.tables import Tables
-
-#: the feature level from which only the latest version that each allocation has run counts.
-_LATEST_ONLY_SINCE = 6
 
 
 def with_end(tables: Tables, child: Job, day_ns: int, index: int) -> Launches | None:
@@ -33,7 +31,7 @@ def with_end(tables: Tables, child: Job, day_ns: int, index: int) -> Launches | 
     if place is None:
         return None
     run = replace(row.runs[place], outcome=outcome_of(tables, child), ended_ns=day_ns)
-    if run.outcome == "complete" and tables.feature_level >= Launches.newer["last_success_ns"]:
+    if run.outcome == "complete" and tables.feature_level >= since.LAST_SUCCESS:
         row = replace(row, last_success_ns=day_ns)
     return replace(row, runs=(*row.runs[:place], run, *row.runs[place + 1 :]), modify_index=index)
 
@@ -106,7 +104,7 @@ def _is_done(tables: Tables, child: Job) -> bool:
 
 def outcome_of(tables: Tables, child: Job) -> str:
     """Of a launch that has ended: complete, failed or stopped."""
-    if child.run is not None or tables.feature_level < _LATEST_ONLY_SINCE:
+    if child.run is not None or tables.feature_level < since.LATEST_RUNS:
         # a run has only one version; and all servers must write the same history
         return _outcome_of_all_versions(tables, child)
     if _is_done(tables, child):

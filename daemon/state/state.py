@@ -27,11 +27,10 @@ from daemon.model.one_off import Home
 from daemon.model.scaling import JobScaling
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.server import ServerRecord
-from daemon.model.service import SUSPECTS_SINCE
 from daemon.model.summary import JobSummary
 from daemon.model.upload import TaskResult
 from daemon.model.variable import RootKey, SealedVariable, index_of
-from daemon.state import colocated_runs, job_logs, run_history
+from daemon.state import colocated_runs, job_logs, run_history, since
 from daemon.state import commands as c
 from daemon.state.acl import AclTables
 from daemon.state.allocs.holdings import failed_since, holdings
@@ -93,7 +92,7 @@ class State:
         if draft.replacement is not None:
             self._tables = draft.replacement
             return self.reset_changes()
-        if draft.tables.services.silent and draft.tables.feature_level >= SUSPECTS_SINCE:
+        if draft.tables.services.silent and draft.tables.feature_level >= since.SUSPECTS:
             withdraw_dismissed(draft)
         if draft.tables.job_index.run_ids:
             stop_stranded_runs(draft)

@@ -13,8 +13,6 @@ from daemon.model.snapshots import BackupWriter
 from daemon.model.volume import (
     ANONYMOUS_SUFFIX,
     DELETING,
-    PATHS_SINCE,
-    PAUSES_SINCE,
     SINGLE_WRITER,
     Binding,
     DynamicVolume,
@@ -29,6 +27,7 @@ from daemon.model.volume import (
     requests_of,
     source_of,
 )
+from daemon.state import since
 from daemon.state.csi import CSITables
 from daemon.state.table import Table
 from daemon.state.tables import Tables
@@ -61,7 +60,7 @@ class Volumes:
         return sorted(bound.union(self.path_writers(volume)))
 
     def _has_path_users(self, volume: DynamicVolume) -> bool:
-        return self._tables.feature_level >= PATHS_SINCE and is_reached_by_path(volume)
+        return self._tables.feature_level >= since.PATHS and is_reached_by_path(volume)
 
     def path_users(self, volume: DynamicVolume) -> list[Allocation]:
         """The allocations that mount a registered directory writable by its path, until they have ended on the node."""
@@ -224,7 +223,7 @@ class Volumes:
     def lost_with_their_data(self) -> Iterator[Allocation]:
         """The allocations that can be replaced only when their node returns, or their data is restored."""
         tables = self._tables
-        if tables.feature_level < PAUSES_SINCE:
+        if tables.feature_level < since.PAUSES:
             return
         for row in tables.bindings.values():
             on_lost_nodes = [binding for binding in row.bindings if self._is_node_lost(binding.node_id)]
@@ -260,7 +259,7 @@ class Volumes:
         volumes, or if the parent has none and several of the job's volumes have the same name.
         """
         bindings = self._tables.bindings
-        if not job.dispatched or self._tables.feature_level < PAUSES_SINCE or job.key in bindings:
+        if not job.dispatched or self._tables.feature_level < since.PAUSES or job.key in bindings:
             return bound_id(job)  # the basic rule, in daemon/model/volume.py
         if any(group.sticky_node or group.keep_anonymous_volumes for group in job.task_groups):
             return job.id

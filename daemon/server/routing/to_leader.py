@@ -212,9 +212,6 @@ class LeaderRouter:
         while True:
             try:
                 if self._log.is_leader:
-                    has_started_services = await self._served_term.wait_past(self._log.term - 1, SILENT_S)
-                    if not has_started_services:
-                        raise NotLeader("this server has just become the leader")
                     return await self._as_leader(operation, request)
                 # until the log is replayed, the feature level here may be too low: retry then, instead of refusing
                 if self._log.has_replayed:
@@ -238,6 +235,9 @@ class LeaderRouter:
 
         A read waits for the read barrier. `serve_write` notes the write id for the handler's first log entry.
         """
+        has_started_services = await self._served_term.wait_past(self._log.term - 1, SILENT_S)
+        if not has_started_services:
+            raise NotLeader("this server has just become the leader")
         state = self._log.state
         serve_write(None)
         if not operation.is_write:

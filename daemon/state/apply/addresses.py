@@ -4,15 +4,13 @@ from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
 from daemon.model.node import MOVED_ADDRESSES, PRIVATE_PORTS, Node
+from daemon.state import since
 from daemon.state.apply.draft import Draft
-
-#: the feature level from which on all servers do this.
-_SINCE = 5
 
 
 def follow_addresses(draft: Draft, node: Node) -> None:
     """The node says which address has taken the place of which (daemon/node/addresses.py)."""
-    if MOVED_ADDRESSES not in node.attributes or draft.tables.feature_level < _SINCE:
+    if MOVED_ADDRESSES not in node.attributes or draft.tables.feature_level < since.MOVED_ADDRESSES:
         return
     pairs = (pair.partition("=") for pair in node.attributes[MOVED_ADDRESSES].split(","))
     resources = node.node_resources

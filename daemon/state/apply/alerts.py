@@ -7,7 +7,6 @@ from daemon.model.alert import (
     LOST_NODES_MAX,
     NOTIFIERS_MAX,
     OUTAGE_NS,
-    OUTAGES_SINCE,
     QUEUE_MAX,
     SILENCES_MAX,
     LostNode,
@@ -17,6 +16,7 @@ from daemon.model.alert import (
 from daemon.model.errors import Conflict
 from daemon.model.node import Node
 from daemon.model.older import texts as older_texts
+from daemon.state import since
 from daemon.state.apply.acl import key_fault
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands.alerts import (
@@ -95,7 +95,7 @@ def apply_attempt(draft: Draft, command: NotifierAttempt) -> None:
 
 def _mark_rejected(draft: Draft, notifier: StoredNotifier, message_id: str) -> None:
     """Mark the conditions of a rejected message, so that they are sent again if they last."""
-    if draft.tables.feature_level < OUTAGES_SINCE:
+    if draft.tables.feature_level < since.OUTAGES:
         return
     for message in notifier.queue:
         if message.id != message_id:
@@ -170,7 +170,7 @@ def remember_lost(draft: Draft, node: Node) -> None:
     """Keep the alert of a node that is being garbage-collected."""
     rows = draft.tables.lost_nodes
     was_dismissed = draft.remove(rows, node.id)
-    if was_dismissed or node.is_retired or draft.tables.feature_level < OUTAGES_SINCE:
+    if was_dismissed or node.is_retired or draft.tables.feature_level < since.OUTAGES:
         return
     if len(rows) >= LOST_NODES_MAX:
         oldest = min(rows.values(), key=lambda row: (row.since_ns, row.id))

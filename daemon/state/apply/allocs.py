@@ -10,15 +10,15 @@ up must not bring back what has been replaced.
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocHealth, DesiredTransition
-from daemon.model.disruption import BUDGET_SINCE
 from daemon.model.enums import ClientStatus, EvalStatus
 from daemon.model.errors import NotFound
-from daemon.model.service import SUSPECTS_SINCE, Health, ServiceInstance
+from daemon.model.service import Health, ServiceInstance
 from daemon.model.stops import StopReason
+from daemon.state import since
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.kept_work import keep_if_superseded
 from daemon.state.apply.stops import group_of
-from daemon.state.commands import AllocClientUpdate, AllocTransition, ClientUpdate, EvalsUpsert, JobsPurge
+from daemon.state.commands import AllocClientUpdate, AllocTransition, ClientUpdate, EvalsUpsert
 from daemon.state.commands.allocs import AllocsProbed, ServiceDelete
 
 
@@ -73,7 +73,7 @@ def _restarts_without_http_check(draft: Draft, before: Allocation, after: Alloca
 def _was_withdrawn(draft: Draft, alloc: Allocation) -> bool:
     """Whether it was stopped while its node was away, which may report it before it has heard of that."""
     was_away = alloc.away_since_ns or alloc.stop_reason is StopReason.VOLUME
-    if not (was_away and alloc.server_terminal) or draft.tables.feature_level < SUSPECTS_SINCE:
+    if not (was_away and alloc.server_terminal) or draft.tables.feature_level < since.SUSPECTS:
         return False
     return alloc.id not in draft.tables.services.rows
 
@@ -81,7 +81,7 @@ def _was_withdrawn(draft: Draft, alloc: Allocation) -> bool:
 def _with_pass_times(
     draft: Draft, alloc_id: str, reported: tuple[ServiceInstance, ...]
 ) -> tuple[ServiceInstance, ...]:
-    if draft.tables.feature_level < BUDGET_SINCE:
+    if draft.tables.feature_level < since.BUDGET:
         return reported
     stored = {service.id: service for service in draft.tables.services.of_alloc(alloc_id)}
     return tuple(
@@ -134,7 +134,7 @@ def apply_transition(draft: Draft, command: AllocTransition) -> None:
             modify_time_ns=draft.time_ns,
         )
         is_stopping = before.server_terminal and not before.client_terminal
-        if asked.no_shutdown_delay and is_stopping and draft.tables.feature_level >= JobsPurge.since:
+        if asked.no_shutdown_delay and is_stopping and draft.tables.feature_level >= since.GRACEFUL_PURGES:
             # no plan will follow that tells its node
             after = replace(after, alloc_modify_index=draft.index)
         draft.put_alloc(before, after)

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from daemon.model.errors import Conflict, InvalidInput
-from daemon.model.volume import PAUSES_SINCE
+from daemon.state import since
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import AuthoritySet
 from daemon.state.commands.cluster import (
@@ -30,7 +30,7 @@ def apply_cluster_init(draft: Draft, command: ClusterInit) -> None:
             f"the cluster is {known}, and cannot become {command.cluster_id}", cluster_id=known
         )
         return
-    if command.replaces and draft.tables.feature_level >= PAUSES_SINCE:
+    if command.replaces and draft.tables.feature_level >= since.PAUSES:
         draft.put(draft.tables.backup_writer, Volumes(draft.tables).writer)
     draft.set_cluster_id(command.cluster_id)
     for server in command.servers:

@@ -14,11 +14,11 @@ from msgspec.structs import replace
 from daemon.jobspec.updates import leaves_alone
 from daemon.model.alloc import Allocation, AllocHealth
 from daemon.model.deployment import Deployment, DeploymentChange, GroupDeployment, reverted_to, words_of
-from daemon.model.disruption import BUDGET_SINCE
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.evaluation import Evaluation
 from daemon.model.seeds import hidden_data
+from daemon.state import since
 from daemon.state.allocs.deployment_counts import restarted, stopped
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.jobs import add_version
@@ -282,7 +282,7 @@ def _revert(draft: Draft, row: Deployment, words: str, *, up_to: float = inf) ->
     if why := hidden_data(job, stable):
         return f"{words}; it was not reverted, because {why}", -1
     written, stable = stable, with_current_counts(stable, job, also=row.scaled_groups)
-    if draft.tables.feature_level >= BUDGET_SINCE:
+    if draft.tables.feature_level >= since.BUDGET:
         stable = with_restrictions(stable, job)
     if same_spec(stable, job):
         return (

@@ -14,11 +14,10 @@ from daemon.model.deployment import Deployment
 from daemon.model.encrypted_env import value_keys
 from daemon.model.enums import ClientStatus, EvalStatus, JobStatus, JobType, NodeStatus
 from daemon.model.evaluation import Evaluation
-from daemon.model.failure import FAILURES_SINCE
 from daemon.model.job import Job
 from daemon.model.node import Node
-from daemon.model.pins import PINS_SINCE
-from daemon.model.service import SUSPECTS_SINCE, Health, ServiceInstance
+from daemon.model.service import Health, ServiceInstance
+from daemon.state import since
 from daemon.state.allocs.deployment_counts import DeploymentDelta, counted
 from daemon.state.allocs.rows import without_states
 from daemon.state.allocs.summary import SummaryDelta
@@ -198,7 +197,7 @@ class Draft(PlainDraft):
     def put_alloc(self, before: Allocation, after: Allocation, states: bytes = b"") -> None:
         """Replace an allocation; its task states only when new ones are given (see task_packing)."""
         before, after = without_states(before), without_states(after)
-        if self.tables.feature_level >= FAILURES_SINCE and (
+        if self.tables.feature_level >= since.FAILURES and (
             history := with_failures(self.tables, before, after, states, self.day_ns, self.index)
         ):
             self.put(self.tables.failures, history)
@@ -225,7 +224,7 @@ class Draft(PlainDraft):
         """The instances that stay although their allocation has ended: it was only lost with its node."""
         node = self.tables.nodes.get(ended.node_id)
         is_silent = ended.client_status == ClientStatus.LOST and node is not None and node.lost
-        if not is_silent or self.tables.feature_level < SUSPECTS_SINCE:
+        if not is_silent or self.tables.feature_level < since.SUSPECTS:
             return []
         row = self.tables.services.of_alloc(ended.id)
         return [replace(each, status=Health.PENDING, is_suspected=True) for each in row if each.may_work]
@@ -333,11 +332,11 @@ class Draft(PlainDraft):
         if old is None:
             return
         needed = {*(counts.versions if counts else ())}
-        if tables.feature_level >= PINS_SINCE and len(old) >= VERSIONS_KEPT:
+        if tables.feature_level >= since.PINS and len(old) >= VERSIONS_KEPT:
             # comparing versions takes too long for each report of a node
             releases = last_releases((job, *old)) if key in self._jobs else old
             needed |= {version.version for version in releases if version.stable}
-        kept = trimmed_versions(old, needed, keeps_revert=tables.feature_level >= 4)
+        kept = trimmed_versions(old, needed, keeps_revert=tables.feature_level >= since.KEPT_REVERTS)
         if len(kept) != len(old):
             tables.old_versions.put(key, kept)
             self.forget_values(job, old)

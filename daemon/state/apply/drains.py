@@ -8,12 +8,11 @@ Not here: which allocations move, and when (daemon/server/controllers/drain/rule
 
 from msgspec.structs import replace
 
-from daemon.model.disruption import awaits_restart
 from daemon.model.enums import Eligibility
 from daemon.model.errors import Conflict, NotFound
 from daemon.model.node import DrainMetadata, DrainStrategy, Node, NodeEvent
 from daemon.state.apply.draft import Draft, applies
-from daemon.state.apply.nodes import EVENTS_KEPT, eligibility_event, store_node
+from daemon.state.apply.nodes import EVENTS_KEPT, awaits_restart, eligibility_event, store_node
 from daemon.state.commands import DrainsComplete, NodeDrain
 
 DRAINING, COMPLETE, CANCELED = "draining", "complete", "canceled"

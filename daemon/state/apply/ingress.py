@@ -7,12 +7,11 @@ from msgspec.structs import replace
 from daemon.model.errors import Conflict
 from daemon.model.ingress import Attempts, HostCertificate
 from daemon.model.route import Claim
+from daemon.state import since
 from daemon.state.apply.acl import key_fault
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import CertificatesUpdate, IngressAcmePut, IngressApprove, IngressUiPut
 from daemon.state.routes import Routes
-
-_PURGES_COPIES_SINCE = 5
 
 
 def _set(draft: Draft, **fields: Any) -> None:
@@ -68,14 +67,14 @@ def apply_certificates(draft: Draft, command: CertificatesUpdate) -> None:
 
 def _is_copy_of_purged(draft: Draft, row: HostCertificate) -> bool:
     """Whether its variable was purged while the leader was copying it."""
-    if draft.tables.feature_level < _PURGES_COPIES_SINCE or not row.namespace or not row.issuer:
+    if draft.tables.feature_level < since.PURGED_CERTIFICATES or not row.namespace or not row.issuer:
         return False
     return (row.namespace, row.issuer) not in draft.tables.variables
 
 
 def forget_certificates(draft: Draft, namespace: str, path: str | None = None) -> None:
     """Remove the certificates and keys that were copied from a variable, or from any variable of the namespace."""
-    if draft.tables.feature_level < _PURGES_COPIES_SINCE:
+    if draft.tables.feature_level < since.PURGED_CERTIFICATES:
         return
     rows = draft.tables.certificates
     copies = [row.id for row in rows.values() if path in (None, row.issuer) and row.namespace == namespace]

@@ -6,7 +6,8 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
-from daemon.model.log_archive import LOG_ARCHIVE_SINCE, RETENTION_NS, JobLogs
+from daemon.model.log_archive import RETENTION_NS, JobLogs
+from daemon.state import since
 from daemon.state.apply.draft import Draft
 from daemon.state.job_logs import logs_of, unrecorded_logs
 
@@ -17,7 +18,7 @@ _PURGED_MAX = 1000
 def remember_nodes(draft: Draft, allocs: Iterable[Allocation]) -> None:
     """Call it while their jobs still exist."""
     tables = draft.tables
-    if tables.feature_level < LOG_ARCHIVE_SINCE:
+    if tables.feature_level < since.LOG_ARCHIVE:
         return
     by_job: defaultdict[tuple[str, str], dict[str, int]] = defaultdict(dict)
     for alloc in allocs:
@@ -32,7 +33,7 @@ def remember_nodes(draft: Draft, allocs: Iterable[Allocation]) -> None:
 def purge_logs(draft: Draft, namespace: str, job_id: str) -> None:
     """Nodes delete the logs that belong to no job."""
     row = logs_of(draft.tables, namespace, job_id)
-    if row is None or draft.tables.feature_level < LOG_ARCHIVE_SINCE:
+    if row is None or draft.tables.feature_level < since.LOG_ARCHIVE:
         return
     if row.job_id != job_id:
         purged = (*row.purged, job_id)[-_PURGED_MAX:]

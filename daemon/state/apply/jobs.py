@@ -10,6 +10,7 @@ from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, i
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, JobSource
 from daemon.model.rollout import Phase
+from daemon.state import since
 from daemon.state.allocs.table import JobKey
 from daemon.state.apply.acl import key_fault
 from daemon.state.apply.draft import Draft, applies
@@ -19,7 +20,7 @@ from daemon.state.apply.launches import plan_launches
 from daemon.state.apply.run_stops import stop_run
 from daemon.state.apply.uploads import removed_upload
 from daemon.state.changes import JobRegistered
-from daemon.state.commands import JobDeregister, JobRegister, JobsPurge, NamespaceDelete
+from daemon.state.commands import JobDeregister, JobRegister, JobsPurge
 from daemon.state.job_versions import as_launched, same_spec, with_current_counts, without_unplaced
 from daemon.state.routes import Routes
 from daemon.state.scopes import Scopes
@@ -118,7 +119,7 @@ def carry_source(draft: Draft, before: Job, after: Job) -> None:
     """Give a version that `job scale` or `job stop` has made the source of the one before it."""
     source = (draft.tables.sources.get(before.key) or {}).get(before.version)
     # older servers would apply the same entry without this
-    if source is not None and draft.tables.feature_level >= JobSource.newer["written_counts"]:
+    if source is not None and draft.tables.feature_level >= since.CARRIED_SOURCES:
         _keep_source(draft, after, source.recounted(before, after))
 
 
@@ -179,7 +180,7 @@ def apply_deregister(draft: Draft, command: JobDeregister) -> None:
 
 def _must_stop_first(draft: Draft, job: Job, command: JobDeregister) -> bool:
     """A node kills the tasks of a purged job at once. That is the way out if a stopped job's tasks never end."""
-    if draft.tables.feature_level < JobsPurge.since or (job.stop and command.no_shutdown_delay):
+    if draft.tables.feature_level < since.GRACEFUL_PURGES or (job.stop and command.no_shutdown_delay):
         return False
     return any(is_on_nodes(draft, member) for member in (job, *draft.tables.runs_of(job.key)))
 
@@ -242,7 +243,7 @@ def _refusal(stored: Job | None, command: JobRegister) -> EncampError | None:
 
 def _deleted_place(draft: Draft, job: Job) -> InvalidInput | None:
     """The handler has found the namespace and the pool, but an earlier entry may have deleted one since."""
-    if draft.tables.feature_level < NamespaceDelete.since:
+    if draft.tables.feature_level < since.SCOPE_CHECKS:
         return None
     scopes = Scopes(draft.tables)
     if scopes.namespace(job.namespace) is None:
@@ -317,7 +318,7 @@ def _finish(draft: Draft, job: Job, changed: bool, evaluation: Evaluation | None
 
 def _hurry(draft: Draft, key: JobKey) -> None:
     # older servers leave alone what was asked to stop already
-    is_late = draft.tables.feature_level >= JobsPurge.since
+    is_late = draft.tables.feature_level >= since.GRACEFUL_PURGES
     waiting = [
         a for a in draft.tables.allocs.by_job(key) if not (a.client_terminal if is_late else a.terminal)
     ]

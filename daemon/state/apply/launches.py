@@ -12,10 +12,10 @@ from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.launch import RUNS_KEPT, Launches, Run
+from daemon.state import since
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.changes import Launched
 from daemon.state.commands import JobDispatch, PeriodicLaunch
-from daemon.state.commands.cluster import CalendarStep
 
 
 def plan_launches(draft: Draft, before: Job | None, job: Job, next_ns: int) -> None:
@@ -34,7 +34,7 @@ def plan_launches(draft: Draft, before: Job | None, job: Job, next_ns: int) -> N
     runs = row.runs if row is not None else ()
     planned = next_ns if job.periodic.enabled and not job.stop else 0
     last_ns = draft.day_ns
-    if planned and draft.tables.feature_level >= CalendarStep.since:
+    if planned and draft.tables.feature_level >= since.CALENDAR:
         # the job was planned by the leader's clock, which may be a little behind
         last_ns = min(last_ns, planned - 1)
     draft.put(

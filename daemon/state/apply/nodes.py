@@ -6,12 +6,12 @@ a node is removed and comes back. Plans contain epochs, and a placement that was
 
 from msgspec.structs import replace
 
-from daemon.model.disruption import awaits_restart
 from daemon.model.enums import Eligibility, NodeEventKind, NodeStatus
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
-from daemon.model.node import EVENT_KINDS_SINCE, AgentRestart, Node, NodeEvent, NodeQuarantine, RemovedNode
+from daemon.model.node import AgentRestart, DrainStrategy, Node, NodeEvent, NodeQuarantine, RemovedNode
 from daemon.model.node_class import computed_class
 from daemon.model.scopes import BUILT_IN_POOLS, NodePool
+from daemon.state import since
 from daemon.state.apply.addresses import follow_addresses
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.revival import revive
@@ -84,16 +84,21 @@ def apply_node_register(draft: Draft, command: NodeRegister) -> None:
         follow_addresses(draft, node)
         # the new index says that the record no longer comes from a backup
         is_restored = stored.modify_index <= draft.tables.restored_index
-        if node != stored or (is_restored and draft.tables.feature_level >= NodeRestart.since):
+        if node != stored or (is_restored and draft.tables.feature_level >= since.NODE_RESTARTS):
             store_node(draft, stored, node)
     for evaluation in command.evaluations:
         draft.put_eval(evaluation)
 
 
+def awaits_restart(drain: DrainStrategy | None, feature_level: int) -> bool:
+    """Whether a node with this drain gets time to restart its agent, in which its instances keep serving."""
+    return drain is None or (drain.deadline_ns >= 0 and feature_level >= since.BUDGET)
+
+
 def _disk_events(draft: Draft, before: str, node: Node) -> tuple[NodeEvent, ...]:
     """The event of a disk that has become full or free. Older servers would not record it."""
     problem = node.disk_problem
-    if problem == before or draft.tables.feature_level < NodeRestart.since:
+    if problem == before or draft.tables.feature_level < since.NODE_RESTARTS:
         return ()
     message = f"Node takes no new work: {problem}" if problem else "Node has free disk space again"
     return (NodeEvent(message=message, subsystem="Storage", timestamp_ns=draft.time_ns),)
@@ -118,7 +123,7 @@ def apply_node_status(draft: Draft, command: NodeStatusUpdate) -> None:
         elif not stored.lost:
             held = node_id in command.held
             node = replace(node, held=held, released_at_ns=0 if held else draft.time_ns, restart=None)
-            if draft.tables.feature_level >= NodeRestart.since:
+            if draft.tables.feature_level >= since.NODE_RESTARTS:
                 node = replace(node, absent_since_ns=stored.absent_since_ns or draft.time_ns)
         if command.event is not None:
             node = replace(node, events=(*node.events, command.event)[-EVENTS_KEPT:])
@@ -210,7 +215,7 @@ def _remember_removal(draft: Draft, removed: RemovedNode) -> None:
 
 
 def eligibility_event(draft: Draft, eligibility: Eligibility, subsystem: str) -> NodeEvent:
-    has_kinds = draft.tables.feature_level >= EVENT_KINDS_SINCE
+    has_kinds = draft.tables.feature_level >= since.EVENT_KINDS
     return NodeEvent(
         message=f"Node marked as {eligibility} for scheduling",
         subsystem=subsystem,

@@ -13,7 +13,7 @@ from daemon.model.key import EnrolledKey
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.service import ServiceInstance
 from daemon.model.variable import RootKey, SealedVariable
-from daemon.model.volume import OPERATIONS_SINCE
+from daemon.state import since
 from daemon.state.changes import Changes
 from daemon.state.table import Table
 from daemon.state.tables import Membership, Tables
@@ -122,7 +122,7 @@ class PlainDraft:
 
     def set_feature_level(self, level: int) -> None:
         """Store the newest schema that all servers can read."""
-        if self.tables.feature_level < OPERATIONS_SINCE <= level:
+        if self.tables.feature_level < since.BINDINGS <= level:
             for row in Volumes(self.tables).earlier_bindings():
                 self.put(self.tables.bindings, row)
         self.tables.feature_level = level

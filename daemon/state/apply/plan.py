@@ -17,6 +17,7 @@ from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import AllocMark, AllocStop, InPlaceUpdate
 from daemon.model.resources import AllocatedResources
+from daemon.state import since
 from daemon.state.allocs.block_columns import column_faults, has_repeats, node_rows, only_rows
 from daemon.state.allocs.node_codes import GONE
 from daemon.state.allocs.table import AllocTable
@@ -26,8 +27,7 @@ from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.stops import inherited_stop, pass_on_stop, stop_record
 from daemon.state.apply.volumes import bind, claim_volumes, refused
 from daemon.state.changes import PlanApplied, PlansApplied
-from daemon.state.commands import CSIUpdate, PlanApply, PlansApply
-from daemon.state.commands.nodes import NodeRestart
+from daemon.state.commands import PlanApply, PlansApply
 from daemon.state.quotas import QuotaLedger, counts_stops
 
 
@@ -50,7 +50,7 @@ class _Pass:
         self.with_data: dict[int, list[Allocation]] = {}
         self.full = True
         #: the cluster has ever had a CSI volume.
-        self.has_csi = "csi" in draft.tables.table_indexes and draft.tables.feature_level >= CSIUpdate.since
+        self.has_csi = "csi" in draft.tables.table_indexes and draft.tables.feature_level >= since.CSI
         self.quotas_count_stops = draft.quotas is not None and counts_stops(draft.tables)
         self.quota: QuotaGate | None = None
         if draft.quotas is not None and (command.blocks or command.allocs or command.in_place):
@@ -109,7 +109,7 @@ def _fault(command: PlanApply) -> InvalidInput | None:
 
 
 def _store(draft: Draft, command: PlanApply) -> PlanApplied:
-    if (command.stops or command.presumed_lost) and draft.tables.feature_level >= NodeRestart.since:
+    if (command.stops or command.presumed_lost) and draft.tables.feature_level >= since.NODE_RESTARTS:
         draft.tables.allocs.expect([stop.alloc_id for stop in command.stops])
         if revival.is_stale(draft, command):
             draft.drop(command.eval_id, "a node that the plan takes for lost has returned")

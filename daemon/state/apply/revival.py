@@ -17,7 +17,8 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node
 from daemon.model.resources import usage_of
 from daemon.model.stops import StopReason
-from daemon.model.volume import PAUSES_SINCE, bindings_in_force
+from daemon.model.volume import bindings_in_force
+from daemon.state import since
 from daemon.state.allocs.table import JobKey
 from daemon.state.apply import volumes
 from daemon.state.apply.draft import Draft
@@ -49,7 +50,7 @@ def revive(draft: Draft, node: Node) -> None:
     #: the allocations of each job are read once, because a job may have very many.
     known: dict[JobKey, dict[str, Allocation]] = {}
     candidates = lost_with(node, table.by_node(node.id))
-    if draft.quotas is not None and draft.tables.feature_level >= PAUSES_SINCE:
+    if draft.quotas is not None and draft.tables.feature_level >= since.PAUSES:
         # jobs with data come first, because the free part of their quota was kept for them
         candidates.sort(key=lambda alloc: (alloc.namespace, alloc.job_id) not in draft.tables.bindings)
     for lost in candidates:
@@ -85,7 +86,7 @@ def is_stale(draft: Draft, plan: PlanApply) -> bool:
 def _waits_for_its_data(draft: Draft, node: Node, job: Job, alloc: Allocation) -> bool:
     """An allocation that is bound to a draining node may stay until the deadline, because nothing can replace it."""
     drain, group = node.drain_strategy, job.group(alloc.task_group)
-    if draft.tables.feature_level < PAUSES_SINCE or group is None or alloc.desired_transition.by_user:
+    if draft.tables.feature_level < since.PAUSES or group is None or alloc.desired_transition.by_user:
         return False
     if drain is None or drain.overdue(draft.time_ns):
         return False

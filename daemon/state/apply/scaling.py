@@ -14,11 +14,11 @@ would block the next.
 from msgspec.structs import replace
 
 from daemon.model.deployment import Deployment
-from daemon.model.disruption import BUDGET_SINCE
 from daemon.model.enums import DeploymentStatus, EvalStatus, JobType
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.job import Job, TaskGroup
 from daemon.model.scaling import EVENTS_KEPT, JobScaling, ScalingEvent
+from daemon.state import since
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.jobs import add_version, carry_source
 from daemon.state.changes import JobRegistered
@@ -71,7 +71,7 @@ def apply_scale(draft: Draft, command: JobScale) -> None:
 def _deployment_to_keep(draft: Draft, job: Job, group: TaskGroup, command: JobScale) -> Deployment | None:
     """The unfinished or failed deployment of the job, unless the new count supersedes it."""
     deployment = draft.tables.deployments.latest(job.key)
-    if draft.tables.feature_level < BUDGET_SINCE or job.type is not JobType.SERVICE:
+    if draft.tables.feature_level < since.BUDGET or job.type is not JobType.SERVICE:
         return None
     if deployment is None or deployment.job_version != job.version:
         return None
@@ -100,7 +100,7 @@ def _scaled(deployment: Deployment, group: TaskGroup, count: int) -> Deployment:
 
 def _must_await(draft: Draft, deployment: Deployment, group: TaskGroup, command: JobScale) -> bool:
     """Whether the count cannot change before an active deployment has ended."""
-    if draft.tables.feature_level < BUDGET_SINCE:
+    if draft.tables.feature_level < since.BUDGET:
         return True
     rollout = draft.tables.rollouts.get((deployment.namespace, deployment.job_id))
     if rollout is not None and rollout.is_open:

@@ -9,6 +9,7 @@ from daemon.model.job import Job
 from daemon.model.scheduler_config import ALGORITHMS, QUARANTINE_MODES, QuarantineConfig
 from daemon.model.scopes import BUILT_IN_POOLS, DEFAULT, DeletedNamespace
 from daemon.model.usage import DAY_S, HISTORY_S
+from daemon.state import since
 from daemon.state.apply.acl import detach_policies
 from daemon.state.apply.alerts import end_silences
 from daemon.state.apply.collect import purge_with_evaluations
@@ -30,8 +31,6 @@ from daemon.state.commands import (
 )
 from daemon.state.scopes import Scopes
 
-_TAKES_ENDED_JOBS_SINCE = 4
-_LEAVES_NOTHING_SINCE = 5
 #: longer than any chart reaches back.
 _DELETION_KEPT_NS = (HISTORY_S + DAY_S) * NS_PER_S
 
@@ -78,7 +77,7 @@ def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
         return
     jobs = [job for job in tables.jobs.values() if job.namespace == name]
     ended = sorted((job for job in jobs if job.status == JobStatus.DEAD), key=lambda job: job.id)
-    takes_ended = tables.feature_level >= _TAKES_ENDED_JOBS_SINCE
+    takes_ended = tables.feature_level >= since.DELETED_ENDED_JOBS
     stopping = [job.id for job in ended if takes_ended and _has_tasks(draft, job)]
     contents = {
         "non-terminal jobs": [job.id for job in jobs if job.status != JobStatus.DEAD],
@@ -113,7 +112,7 @@ def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
             draft.remove(tables.bindings, (name, job_id))
         for key in sorted(each.key for each in tables.rollouts.values() if each.namespace == name):
             draft.remove(tables.rollouts, key)
-        if tables.feature_level >= _LEAVES_NOTHING_SINCE:
+        if tables.feature_level >= since.DELETED_LEFTOVERS:
             detach_policies(draft, name)
             forget_certificates(draft, name)
             end_silences(draft, name)

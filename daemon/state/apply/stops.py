@@ -7,7 +7,8 @@ from daemon.model.alloc import Allocation
 from daemon.model.enums import DesiredStatus
 from daemon.model.job import TaskGroup
 from daemon.model.older.conditions import rough_condition
-from daemon.model.stops import RECORDS_SINCE, STOP_DESCRIPTIONS, StopReason, StopRecord
+from daemon.model.stops import STOP_DESCRIPTIONS, StopReason, StopRecord
+from daemon.state import since
 from daemon.state.apply.draft import Draft
 from daemon.state.quotas import counts_stops
 
@@ -32,7 +33,7 @@ def stop_alloc(draft: Draft, alloc: Allocation, reason: StopReason) -> None:
 
 def stop_record(draft: Draft, alloc: Allocation, reason: StopReason | None) -> StopRecord | None:
     """The record for an allocation that this entry stops."""
-    if reason is None or draft.tables.feature_level < RECORDS_SINCE:
+    if reason is None or draft.tables.feature_level < since.STOP_RECORDS:
         return None
     group = group_of(draft, alloc) if reason.is_planned_work and not alloc.client_terminal else None
     if group is None:

@@ -10,7 +10,8 @@ from collections import defaultdict
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job
-from daemon.model.stops import RECORDS_SINCE, StopReason
+from daemon.model.stops import StopReason
+from daemon.state import since
 from daemon.state.apply import volumes
 from daemon.state.apply.draft import Draft
 from daemon.state.job_index import JobKey
@@ -55,7 +56,7 @@ def withdraw_lost(draft: Draft, node_id: str) -> None:
 def _fills_its_slot(draft: Draft, alloc: Allocation) -> bool:
     """A canary has the name of an instance, but does not replace it before its promotion."""
     # older entries must be applied as they were written
-    has_ended = alloc.terminal and draft.tables.feature_level >= RECORDS_SINCE
+    has_ended = alloc.terminal and draft.tables.feature_level >= since.STOP_RECORDS
     return not (alloc.is_canary or has_ended)
 
 

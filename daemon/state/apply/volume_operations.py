@@ -21,8 +21,6 @@ from daemon.model.volume import (
     BACKUP,
     DELETING,
     MOVE,
-    PATHS_SINCE,
-    PAUSES_SINCE,
     READY,
     RESTORE,
     Adoption,
@@ -32,6 +30,7 @@ from daemon.model.volume import (
     VolumeOperation,
     ends_before_move,
 )
+from daemon.state import since
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.jobs import apply_register
 from daemon.state.apply.stops import stop_alloc
@@ -65,7 +64,7 @@ def apply_begin(draft: Draft, command: VolumeOperationBegin) -> None:
 def _with_previous(draft: Draft, volume: DynamicVolume) -> DynamicVolume:
     """The record of a new operation, with the result of the one before it."""
     stored = draft.tables.volumes.get(volume.key)
-    if stored is None or stored.operation is None or draft.tables.feature_level < PAUSES_SINCE:
+    if stored is None or stored.operation is None or draft.tables.feature_level < since.PAUSES:
         return volume
     last = stored.operation
     result = OperationResult(id=last.id, error=last.error, warning=last.warning, snapshot=last.snapshot)
@@ -116,7 +115,7 @@ def apply_step_end(draft: Draft, command: VolumeStepEnd) -> None:
         fail(draft, records, command.error, is_interrupted=command.is_interrupted)
         needs_evaluations = was_offline
     else:
-        if draft.tables.feature_level >= PATHS_SINCE:
+        if draft.tables.feature_level >= since.PATHS:
             command = _with_earlier_warning(command, records[0])
         records = [_with_result(record, command) for record in records]
         if command.awaits_budget:
@@ -281,7 +280,7 @@ def _switch(draft: Draft, records: list[DynamicVolume]) -> None:
             operation=None,
         )
         has_moved = copy.operation is not None and copy.operation.kind == MOVE
-        if has_moved and draft.tables.feature_level >= PAUSES_SINCE:
+        if has_moved and draft.tables.feature_level >= since.PAUSES:
             superseded = replace(superseded, moved_ns=draft.tables.calendar.day_ns(draft.time_ns))
         if old.is_unfilled and old.state == READY:
             superseded = replace(superseded, state=DELETING)

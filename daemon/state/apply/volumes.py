@@ -18,7 +18,6 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.volume import (
     ACCESS_MODES,
     ATTACHMENT_MODES,
-    OPERATIONS_SINCE,
     READY,
     VOLUME_STATES,
     Binding,
@@ -28,11 +27,11 @@ from daemon.model.volume import (
     shut_out,
     source_of,
 )
+from daemon.state import since
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.volume_operations import fail
 from daemon.state.commands import (
     BindingsRelease,
-    NamespaceDelete,
     VolumeClaimRemove,
     VolumesForget,
     VolumesPut,
@@ -162,7 +161,7 @@ def _unbind(draft: Draft, key: tuple[str, str], ends: Callable[[Binding], bool])
 
 def bind(draft: Draft, job: Job, allocs: Iterable[Allocation]) -> None:
     """Record where these allocations have their data."""
-    if draft.tables.feature_level < OPERATIONS_SINCE:
+    if draft.tables.feature_level < since.BINDINGS:
         return
     row = Volumes(draft.tables).updated_bindings(job, allocs)
     if row is not None:
@@ -192,7 +191,7 @@ def refused(draft: Draft, job: Job, group: TaskGroup, node_id: str, index: int) 
     if any(each.node_id != node_id for each in bindings_in_force(job, group, own)):
         return "its data is on another node"
     node = draft.tables.nodes.get(node_id)
-    if node is None or draft.tables.feature_level < OPERATIONS_SINCE:
+    if node is None or draft.tables.feature_level < since.BINDINGS:
         return ""
     for request in group.volumes.values():
         name = source_of(request, index)
@@ -247,7 +246,7 @@ def _fault(draft: Draft, volume: DynamicVolume) -> str:
         return "a volume has an id and a name"
     if draft.tables.nodes.get(volume.node_id) is None:
         return f"there is no node {volume.node_id!r}"
-    checks_namespace = draft.tables.feature_level >= NamespaceDelete.since
+    checks_namespace = draft.tables.feature_level >= since.SCOPE_CHECKS
     if checks_namespace and not Scopes(draft.tables).namespace(volume.namespace):
         return f"there is no namespace {volume.namespace!r}"
     if volume.state not in VOLUME_STATES:

@@ -1,7 +1,5 @@
 """Commands about policies, roles, tokens, auth methods and binding rules. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.acl import AclRole, ParsedPolicy, Sealed, SealedToken
 from daemon.model.login import BindingRule, SealedAuthMethod
 from daemon.state.commands.base import Command
@@ -10,15 +8,11 @@ from daemon.state.commands.base import Command
 class PolicyPut(Command, frozen=True, kw_only=True):
     """Create or replace a policy."""
 
-    since: ClassVar[int] = 3
-
     policy: ParsedPolicy
 
 
 class RolePut(Command, frozen=True, kw_only=True):
     """Create a role, or replace one. `is_update`: it must still exist."""
-
-    since: ClassVar[int] = 3
 
     role: AclRole
     is_update: bool = False
@@ -26,8 +20,6 @@ class RolePut(Command, frozen=True, kw_only=True):
 
 class TokenPut(Command, frozen=True, kw_only=True):
     """Create a token, or replace one. `is_update`: it must still exist."""
-
-    since: ClassVar[int] = 3
 
     token: SealedToken
     is_update: bool = False
@@ -38,8 +30,6 @@ class TokenPut(Command, frozen=True, kw_only=True):
 class AclDelete(Command, frozen=True, kw_only=True):
     """Remove rows that nothing depends on from a table of access control."""
 
-    since: ClassVar[int] = 3
-
     table: str
     keys: tuple[str, ...]
 
@@ -47,15 +37,11 @@ class AclDelete(Command, frozen=True, kw_only=True):
 class SecretsReseal(Command, frozen=True, kw_only=True):
     """Replace secrets by the same ones under a newer root key: table, key, old and new ciphertext."""
 
-    since: ClassVar[int] = 3
-
     secrets: tuple[tuple[str, str, Sealed, Sealed], ...]
 
 
 class AuthMethodPut(Command, frozen=True, kw_only=True):
     """Create or replace an auth method."""
-
-    since: ClassVar[int] = 3
 
     method: SealedAuthMethod
 
@@ -63,15 +49,11 @@ class AuthMethodPut(Command, frozen=True, kw_only=True):
 class AuthMethodDelete(Command, frozen=True, kw_only=True):
     """Remove an auth method with its binding rules."""
 
-    since: ClassVar[int] = 3
-
     name: str
 
 
 class BindingRulePut(Command, frozen=True, kw_only=True):
     """Create a binding rule, or replace one. `is_update`: it must still exist."""
-
-    since: ClassVar[int] = 3
 
     rule: BindingRule
     is_update: bool = False

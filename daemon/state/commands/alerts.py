@@ -1,13 +1,7 @@
 """Commands about notifiers, their queues, and silences. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.acl import Sealed
 from daemon.model.alert import (
-    ALERTS_SINCE,
-    ENDS_SINCE,
-    OUTAGES_SINCE,
-    REJECTIONS_SINCE,
     Message,
     Notifier,
     Reported,
@@ -20,8 +14,6 @@ from daemon.state.commands.base import Command
 class NotifierPut(Command, frozen=True, kw_only=True):
     """Create or replace a notifier."""
 
-    since: ClassVar[int] = ALERTS_SINCE
-
     spec: Notifier
     secret: Sealed | None = None
 
@@ -29,15 +21,11 @@ class NotifierPut(Command, frozen=True, kw_only=True):
 class NotifierDelete(Command, frozen=True, kw_only=True):
     """Delete a notifier."""
 
-    since: ClassVar[int] = ALERTS_SINCE
-
     name: str
 
 
 class AlertsReport(Command, frozen=True, kw_only=True):
     """Queue a message and record what it reports in one entry, so that a failover loses neither."""
-
-    since: ClassVar[int] = ALERTS_SINCE
 
     name: str
     message: Message | None = None
@@ -49,9 +37,6 @@ class AlertsReport(Command, frozen=True, kw_only=True):
 class NotifierAttempt(Command, frozen=True, kw_only=True):
     """The result of sending a message or, without `message_id`, a heartbeat."""
 
-    since: ClassVar[int] = ALERTS_SINCE
-    newer: ClassVar[dict[str, int]] = {"is_rejected": REJECTIONS_SINCE}
-
     name: str
     message_id: str = ""
     error: str = ""
@@ -62,24 +47,17 @@ class NotifierAttempt(Command, frozen=True, kw_only=True):
 class SilencePut(Command, frozen=True, kw_only=True):
     """Create or replace a silence."""
 
-    since: ClassVar[int] = ALERTS_SINCE
-
     silence: Silence
 
 
 class LostNodesDismiss(Command, frozen=True, kw_only=True):
     """End the alerts of lost nodes."""
 
-    since: ClassVar[int] = OUTAGES_SINCE
-
     node_ids: tuple[str, ...]
 
 
 class LeaderAlive(Command, frozen=True, kw_only=True):
     """Shows that there is a leader with a quorum, so that a time without one can be reported afterwards."""
-
-    since: ClassVar[int] = OUTAGES_SINCE
-    newer: ClassVar[dict[str, int]] = {"ended": ENDS_SINCE}
 
     #: the time of day. It counts only for the first entry of a leader: cluster time stands still without servers.
     day_ns: int = 0
@@ -91,7 +69,5 @@ class LeaderAlive(Command, frozen=True, kw_only=True):
 
 class FailingRoutesPut(Command, frozen=True, kw_only=True):
     """Replace the failing routes of some jobs."""
-
-    since: ClassVar[int] = OUTAGES_SINCE
 
     rows: tuple[FailingRoutes, ...]

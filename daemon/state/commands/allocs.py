@@ -1,22 +1,17 @@
 """Commands about allocations and their services. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.alloc import AllocHealth, DesiredTransition, NetworkStatus
 from daemon.model.base import Strict
 from daemon.model.condition import Condition
-from daemon.model.disruption import BUDGET_SINCE, Grant
+from daemon.model.disruption import Grant
 from daemon.model.enums import ClientStatus
 from daemon.model.evaluation import Evaluation
 from daemon.model.service import ServiceInstance
-from daemon.model.stops import RECORDS_SINCE
 from daemon.state.commands.base import Command
 
 
 class ClientUpdate(Strict, frozen=True, kw_only=True):
     """A node's report about one of its allocations."""
-
-    newer: ClassVar[dict[str, int]] = {"services": 2, "condition": RECORDS_SINCE}
 
     alloc_id: str
     client_status: ClientStatus
@@ -50,15 +45,11 @@ class AllocTransition(Command, frozen=True, kw_only=True):
 class AllocsProbed(Command, frozen=True, kw_only=True):
     """These allocations have responded to an ingress node, or none can ask them."""
 
-    since: ClassVar[int] = RECORDS_SINCE
-
     alloc_ids: tuple[str, ...]
 
 
 class DisruptionGrant(Command, frozen=True, kw_only=True):
     """Count allocations as stopping, before something other than a plan stops or restarts them."""
-
-    since: ClassVar[int] = BUDGET_SINCE
 
     namespace: str
     #: by job id, and then by allocation id.
@@ -69,8 +60,6 @@ class DisruptionGrant(Command, frozen=True, kw_only=True):
 
 class ServiceDelete(Command, frozen=True, kw_only=True):
     """Remove one instance by hand. It comes back when its node reports a change of it."""
-
-    since: ClassVar[int] = 2
 
     namespace: str
     name: str

@@ -9,7 +9,7 @@ and a default that is empty and means "as before" (daemon/model/levels.py).
 from typing import ClassVar
 
 from daemon.model.base import Strict
-from daemon.model.levels import LEVEL, newest_level
+from daemon.model.levels import LEVEL, OLDEST_LEVEL, newest_level
 from daemon.model.write import WriteId
 
 #: the newest schema that this version reads.
@@ -40,5 +40,5 @@ class Command(Strict, frozen=True, kw_only=True, tag_field="Kind", tag=True):
 
 
 def level_of(command: Command) -> int:
-    """The first schema that can read a command as it is."""
-    return max(command.since, newest_level(command))
+    """The first schema that can read a command as it is. What older schemas lack is not marked."""
+    return max(OLDEST_LEVEL, command.since, newest_level(command))

@@ -1,8 +1,5 @@
 """Commands about batch work: retries, and results. Pure."""
 
-from typing import ClassVar
-
-from daemon.model.batch import BATCH_SINCE
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.upload import TaskResult
@@ -11,8 +8,6 @@ from daemon.state.commands.base import Command
 
 class JobRetry(Command, frozen=True, kw_only=True):
     """Make `job` a new version, which takes over all allocations that run or have completed."""
-
-    since: ClassVar[int] = BATCH_SINCE
 
     job: Job
     #: the `job_modify_index` that must be current.
@@ -24,7 +19,5 @@ class JobRetry(Command, frozen=True, kw_only=True):
 
 class ResultPut(Command, frozen=True, kw_only=True):
     """Store a result whose blob a majority of the servers has."""
-
-    since: ClassVar[int] = BATCH_SINCE
 
     result: TaskResult

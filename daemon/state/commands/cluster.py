@@ -78,10 +78,6 @@ class RestorePart(Command, frozen=True, kw_only=True):
 class RestoreEnd(Command, frozen=True, kw_only=True):
     """The end of a restore: the parts become the state from here on. If it is not complete, they are dropped."""
 
-    newer: ClassVar[dict[str, int]] = Command.newer | dict.fromkeys(
-        ("is_rehearsal", "rehearsed_jobs", "revives_tokens"), 5
-    )
-
     restore_id: str
     is_complete: bool
     is_rehearsal: bool = False
@@ -91,8 +87,6 @@ class RestoreEnd(Command, frozen=True, kw_only=True):
 
 class Collect(Command, frozen=True, kw_only=True):
     """Garbage collection: delete what is listed. An id that no longer exists is not an error."""
-
-    newer: ClassVar[dict[str, int]] = {"failures": 4, "expired_logs": 5, "purged_logs": 5}
 
     evals: tuple[str, ...] = ()
     allocs: tuple[str, ...] = ()
@@ -110,15 +104,11 @@ class Collect(Command, frozen=True, kw_only=True):
 class AuthoritySet(Command, frozen=True, kw_only=True):
     """Remember the cluster of the authoritative region. None: accept whichever cluster responds next."""
 
-    since: ClassVar[int] = 4
-
     authority: AuthorityRecord | None = None
 
 
 class CalendarStep(Command, frozen=True, kw_only=True):
     """From `from_ns` of the cluster's time on, the time of day is `ahead_ns` ahead of it."""
-
-    since: ClassVar[int] = 2
 
     from_ns: int
     ahead_ns: int
@@ -126,8 +116,6 @@ class CalendarStep(Command, frozen=True, kw_only=True):
 
 class LaunchesReplan(Command, frozen=True, kw_only=True):
     """The time of day was set back: these periodic jobs have new due times, computed from `day_ns` on."""
-
-    since: ClassVar[int] = 2
 
     day_ns: int
     #: (namespace, job id, when it is due next).

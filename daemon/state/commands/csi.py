@@ -1,7 +1,5 @@
 """Commands about CSI volumes. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.csi import ControllerCall, CSIAttachment, CSIVolume
 from daemon.model.evaluation import Evaluation
 from daemon.state.commands.base import Command
@@ -9,8 +7,6 @@ from daemon.state.commands.base import Command
 
 class CSIUpdate(Command, frozen=True, kw_only=True):
     """Change the records of one volume, unless they have changed since `volume.modify_index`; 0: it is new."""
-
-    since: ClassVar[int] = 3
 
     volume: CSIVolume
     #: otherwise the stored one stays: a rotation of the root keys replaces it without changing the index.

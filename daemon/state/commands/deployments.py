@@ -1,7 +1,5 @@
 """Commands about deployments, and about this region's part in the rollout of a multiregion job. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.deployment import DeploymentChange, KeptData
 from daemon.model.evaluation import Evaluation
 from daemon.model.rollout import Phase, Rollout
@@ -40,16 +38,12 @@ class DeploymentHealth(Command, frozen=True, kw_only=True):
 class DeploymentWait(Command, frozen=True, kw_only=True):
     """Exactly these groups wait for their dependencies. The deadline of a group that no longer waits begins again."""
 
-    since: ClassVar[int] = 3
-
     deployment_id: str
     groups: tuple[str, ...] = ()
 
 
 class ReleaseFail(Command, frozen=True, kw_only=True):
     """Fail a deployment that has a probation, also after its success, and revert its job in the same entry."""
-
-    since: ClassVar[int] = 6
 
     deployment_id: str
     #: as the leader has seen them. A further placement may have put data at risk, so the entry is then refused.
@@ -64,8 +58,6 @@ class ReleaseFail(Command, frozen=True, kw_only=True):
 class RolloutStage(Command, frozen=True, kw_only=True):
     """Store a pending rollout in place of the job's last one. A repetition changes nothing."""
 
-    since: ClassVar[int] = 3
-
     rollout: Rollout
 
 
@@ -74,8 +66,6 @@ class RolloutAdvance(Command, frozen=True, kw_only=True):
 
     From pending to running, the job is registered. `evaluation`: for the job or the deployment that changes.
     """
-
-    since: ClassVar[int] = 3
 
     namespace: str
     job_id: str

@@ -1,8 +1,5 @@
 """The command about the overrides of a job that does not exist yet. Pure."""
 
-from typing import ClassVar
-
-from daemon.model.enclosure import ENCRYPTED_ENV_SINCE
 from daemon.model.encrypted_env import EncryptedValue
 from daemon.model.env_overrides import WaitingEnv
 from daemon.state.commands.base import Command
@@ -10,8 +7,6 @@ from daemon.state.commands.base import Command
 
 class WaitingEnvPut(Command, frozen=True, kw_only=True):
     """Replace them; a row without overrides is removed. `values`: those that the state lacks."""
-
-    since: ClassVar[int] = ENCRYPTED_ENV_SINCE
 
     row: WaitingEnv
     values: tuple[EncryptedValue, ...] = ()

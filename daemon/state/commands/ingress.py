@@ -1,17 +1,13 @@
 """Commands about ingress nodes and the certificates of routes. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.acl import Sealed
 from daemon.model.ingress import AcmeSettings, Attempts, HostCertificate
-from daemon.model.route import ROUTES_SINCE, Route
+from daemon.model.route import Route
 from daemon.state.commands.base import Command
 
 
 class IngressApprove(Command, frozen=True, kw_only=True):
     """Approve a node or, without `proof`, revoke its approval."""
-
-    since: ClassVar[int] = ROUTES_SINCE
 
     node_id: str
     proof: str = ""
@@ -19,8 +15,6 @@ class IngressApprove(Command, frozen=True, kw_only=True):
 
 class IngressAcmePut(Command, frozen=True, kw_only=True):
     """Set or remove the ACME account."""
-
-    since: ClassVar[int] = ROUTES_SINCE
 
     acme: AcmeSettings | None = None
     secret: Sealed | None = None
@@ -30,15 +24,11 @@ class IngressAcmePut(Command, frozen=True, kw_only=True):
 class IngressUiPut(Command, frozen=True, kw_only=True):
     """Set or remove the route of the web UI."""
 
-    since: ClassVar[int] = ROUTES_SINCE
-
     route: Route | None = None
 
 
 class CertificatesUpdate(Command, frozen=True, kw_only=True):
     """Store and delete certificates, and record attempts to get one."""
-
-    since: ClassVar[int] = ROUTES_SINCE
 
     issued: tuple[HostCertificate, ...] = ()
     attempts: dict[str, Attempts] = {}

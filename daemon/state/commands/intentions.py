@@ -1,7 +1,5 @@
 """Commands about the intentions of the service mesh. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.intention import Intention
 from daemon.state.commands.base import Command
 
@@ -9,16 +7,12 @@ from daemon.state.commands.base import Command
 class IntentionUpsert(Command, frozen=True, kw_only=True):
     """Create an intention; with `replace`, also one that exists."""
 
-    since: ClassVar[int] = 3
-
     intention: Intention
     replace: bool = False
 
 
 class IntentionDelete(Command, frozen=True, kw_only=True):
     """Remove an intention. Both names are `NAMESPACE/SERVICE`."""
-
-    since: ClassVar[int] = 3
 
     source: str
     destination: str

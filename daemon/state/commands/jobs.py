@@ -1,12 +1,10 @@
 """Commands about jobs, their versions and their launches. Pure."""
 
-from typing import Any, ClassVar
+from typing import Any
 
-from daemon.model.enclosure import ENCRYPTED_ENV_SINCE
 from daemon.model.encrypted_env import EncryptedValue
 from daemon.model.evaluation import Evaluation
-from daemon.model.job import SUBMITTER_SINCE, Job, JobSource
-from daemon.model.one_off import RUNS_SINCE
+from daemon.model.job import Job, JobSource
 from daemon.state.commands.base import Command
 
 
@@ -16,8 +14,6 @@ class JobRegister(Command, frozen=True, kw_only=True):
     The evaluation is created in any case. `enforce_index`: None, or the job_modify_index that must be current
     (0: must not exist); otherwise Conflict.
     """
-
-    newer: ClassVar[dict[str, int]] = {**Command.newer, "replaces": 5, "values": ENCRYPTED_ENV_SINCE}
 
     job: Job
     #: the jobs of its namespace whose routes it may claim.
@@ -37,8 +33,6 @@ class JobDeregister(Command, frozen=True, kw_only=True):
     From the level of `JobsPurge` on, a job whose tasks still run is only stopped and marked for that command.
     """
 
-    newer: ClassVar[dict[str, int]] = {**Command.newer, "submitted_by": SUBMITTER_SINCE}
-
     namespace: str
     job_id: str
     submitted_by: str = ""
@@ -49,8 +43,6 @@ class JobDeregister(Command, frozen=True, kw_only=True):
 
 class JobsPurge(Command, frozen=True, kw_only=True):
     """Purge these jobs, unless they were submitted again since their purge was requested."""
-
-    since: ClassVar[int] = 4
 
     jobs: tuple[tuple[str, str], ...]
 
@@ -78,8 +70,6 @@ class JobDispatch(Command, frozen=True, kw_only=True):
 class OneOffLaunch(Command, frozen=True, kw_only=True):
     """Register a one-off run. `values`: the encrypted values that its parent lacks."""
 
-    since: ClassVar[int] = RUNS_SINCE
-
     run: Job
     evaluation: Evaluation
     values: tuple[EncryptedValue, ...] = ()
@@ -87,8 +77,6 @@ class OneOffLaunch(Command, frozen=True, kw_only=True):
 
 class ScheduledLaunch(Command, frozen=True, kw_only=True):
     """Register the run of a group's schedule for one time. A forced one does not change the schedule's times."""
-
-    since: ClassVar[int] = RUNS_SINCE
 
     run: Job
     evaluation: Evaluation
@@ -100,21 +88,11 @@ class ScheduledLaunch(Command, frozen=True, kw_only=True):
 class RunsRemove(Command, frozen=True, kw_only=True):
     """Stop these one-off runs, and remove them."""
 
-    since: ClassVar[int] = RUNS_SINCE
-
     runs: tuple[tuple[str, str], ...]
 
 
 class JobScale(Command, frozen=True, kw_only=True):
     """Change the count of a group, which makes a new version. Without a count, only an event is stored."""
-
-    newer: ClassVar[dict[str, int]] = {
-        **Command.newer,
-        "submitted_by": SUBMITTER_SINCE,
-        "data": 3,
-        "enforce_index": 3,
-        "is_automatic": 4,
-    }
 
     namespace: str
     job_id: str

@@ -1,9 +1,7 @@
 """Commands about keys of nodes and operators, join tokens and certificate authorities. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.authority import Authority
-from daemon.model.join_token import SINCE, JoinToken
+from daemon.model.join_token import JoinToken
 from daemon.model.key import EnrolledKey
 from daemon.state.commands.base import Command
 
@@ -23,15 +21,11 @@ class KeysRevoke(Command, frozen=True, kw_only=True):
 class AuthorityPut(Command, frozen=True, kw_only=True):
     """Create or replace an authority, if the stored one still has its `modify_index`; 0: there must be none."""
 
-    since: ClassVar[int] = 3
-
     authority: Authority
 
 
 class JoinTokenPut(Command, frozen=True, kw_only=True):
     """Store a new join token."""
-
-    since: ClassVar[int] = SINCE
 
     token: JoinToken
     wall_ns: int
@@ -40,15 +34,11 @@ class JoinTokenPut(Command, frozen=True, kw_only=True):
 class JoinTokenRevoke(Command, frozen=True, kw_only=True):
     """Refuse a join token from now on."""
 
-    since: ClassVar[int] = SINCE
-
     id: str
 
 
 class JoinTokenUse(Command, frozen=True, kw_only=True):
     """A machine joins. The leader has checked the secret."""
-
-    since: ClassVar[int] = SINCE
 
     id: str
     wall_ns: int

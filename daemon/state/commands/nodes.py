@@ -32,8 +32,6 @@ class NodeRestart(Command, frozen=True, kw_only=True):
     """The agent of a node is restarting, until it registers again. `grace_ns`: how long it may be silent from now on.
     `is_absent`: its heartbeats are overdue."""
 
-    since: ClassVar[int] = 4
-
     node_id: str
     grace_ns: int = 0
     is_absent: bool = False
@@ -43,8 +41,6 @@ class NodeRestart(Command, frozen=True, kw_only=True):
 class NodesRelease(Command, frozen=True, kw_only=True):
     """The work of these lost nodes was held, and is replaced from now on."""
 
-    since: ClassVar[int] = 2
-
     node_ids: tuple[str, ...]
     evaluations: tuple[Evaluation, ...] = ()
 
@@ -52,7 +48,6 @@ class NodesRelease(Command, frozen=True, kw_only=True):
 class NodePurge(Command, frozen=True, kw_only=True):
     """Remove a node, whatever it runs."""
 
-    since: ClassVar[int] = 3
     newer: ClassVar[dict[str, int]] = {"removed": 5}
 
     node_id: str

@@ -18,8 +18,6 @@ class EvalsUpsert(Command, frozen=True, kw_only=True):
 class PlanApply(Command, frozen=True, kw_only=True):
     """The accepted part of a plan, with the evaluation's outcome if the whole plan was accepted."""
 
-    newer: ClassVar[dict[str, int]] = {**Command.newer, "presumed_lost": 4, "budget_index": 5}
-
     eval_id: str
     namespace: str
     job_id: str

@@ -1,15 +1,11 @@
 """Commands about the private network. Pure."""
 
-from typing import ClassVar
-
-from daemon.model.private_network import PRIVATE_NETWORK_SINCE, Attachment, NetworkSettings, Peer, Sighting
+from daemon.model.private_network import Attachment, NetworkSettings, Peer, Sighting
 from daemon.state.commands.base import Command
 
 
 class NetworkEnable(Command, frozen=True, kw_only=True):
     """Turn the private network on."""
-
-    since: ClassVar[int] = PRIVATE_NETWORK_SINCE
 
     settings: NetworkSettings
 
@@ -17,13 +13,9 @@ class NetworkEnable(Command, frozen=True, kw_only=True):
 class NetworkDisable(Command, frozen=True, kw_only=True):
     """Turn it off, unless jobs use it."""
 
-    since: ClassVar[int] = PRIVATE_NETWORK_SINCE
-
 
 class NetworkReport(Command, frozen=True, kw_only=True):
     """What a node has in the network, and how it sees others. The slot of `peer` is only a wish."""
-
-    since: ClassVar[int] = PRIVATE_NETWORK_SINCE
 
     peer: Peer
     known_index: int = 0

@@ -1,15 +1,11 @@
 """Commands about quotas. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.quota import QuotaSpec
 from daemon.state.commands.base import Command
 
 
 class QuotaUpsert(Command, frozen=True, kw_only=True):
     """Create or replace a quota. `region`: this cluster's, which the state does not know otherwise."""
-
-    since: ClassVar[int] = 3
 
     quota: QuotaSpec
     region: str
@@ -18,14 +14,10 @@ class QuotaUpsert(Command, frozen=True, kw_only=True):
 class QuotaDelete(Command, frozen=True, kw_only=True):
     """Remove a quota that no namespace uses."""
 
-    since: ClassVar[int] = 3
-
     name: str
 
 
 class QuotaRegionSet(Command, frozen=True, kw_only=True):
     """Enforce the limits of this region from now on, in all quotas."""
-
-    since: ClassVar[int] = 3
 
     region: str

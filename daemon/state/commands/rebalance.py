@@ -1,16 +1,12 @@
 """Commands about rebalancing. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.evaluation import Evaluation
-from daemon.model.rebalance import REBALANCE_SINCE, Move
+from daemon.model.rebalance import Move
 from daemon.state.commands.base import Command
 
 
 class RebalanceStart(Command, frozen=True, kw_only=True):
     """Store the moves of a plan, unless another rebalance is running."""
-
-    since: ClassVar[int] = REBALANCE_SINCE
 
     moves: tuple[Move, ...]
     is_automatic: bool = False
@@ -18,8 +14,6 @@ class RebalanceStart(Command, frozen=True, kw_only=True):
 
 class RebalanceStep(Command, frozen=True, kw_only=True):
     """Begin and end moves of the rebalance with this `create_index`."""
-
-    since: ClassVar[int] = REBALANCE_SINCE
 
     create_index: int
     begin: tuple[Move, ...] = ()
@@ -33,12 +27,8 @@ class RebalanceStep(Command, frozen=True, kw_only=True):
 class RebalanceCancel(Command, frozen=True, kw_only=True):
     """Begin no further move. The controller then withdraws those that have begun."""
 
-    since: ClassVar[int] = REBALANCE_SINCE
-
 
 class RebalanceAutoSet(Command, frozen=True, kw_only=True):
     """Set the budget of automatic rebalancing."""
-
-    since: ClassVar[int] = REBALANCE_SINCE
 
     moves_per_hour: int

@@ -1,19 +1,15 @@
 """Commands about rehearsals. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.encrypted_env import EncryptedValue
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
-from daemon.model.rehearsal import REHEARSALS_SINCE, Rehearsal, Stage
+from daemon.model.rehearsal import Rehearsal, Stage
 from daemon.model.volume import DynamicVolume
 from daemon.state.commands.base import Command
 
 
 class RehearsalBegin(Command, frozen=True, kw_only=True):
     """Store a rehearsal with all that it must delete again: its stopped copy, and that one's volumes and values."""
-
-    since: ClassVar[int] = REHEARSALS_SINCE
 
     rehearsal: Rehearsal
     copy: Job
@@ -24,8 +20,6 @@ class RehearsalBegin(Command, frozen=True, kw_only=True):
 class RehearsalUpdate(Command, frozen=True, kw_only=True):
     """Replace a rehearsal that is still at the stage `before`. With an evaluation, its copy starts."""
 
-    since: ClassVar[int] = REHEARSALS_SINCE
-
     rehearsal: Rehearsal
     before: Stage
     evaluation: Evaluation | None = None
@@ -33,8 +27,6 @@ class RehearsalUpdate(Command, frozen=True, kw_only=True):
 
 class RehearsalsSchedule(Command, frozen=True, kw_only=True):
     """Count a job's schedules from this time of day on. A job that is gone loses its history."""
-
-    since: ClassVar[int] = REHEARSALS_SINCE
 
     namespace: str
     job_id: str

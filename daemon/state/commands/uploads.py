@@ -1,15 +1,11 @@
 """Commands about the manifests of uploads. Pure."""
 
-from typing import ClassVar
-
-from daemon.model.upload import UPLOADS_SINCE, Upload
+from daemon.model.upload import Upload
 from daemon.state.commands.base import Command
 
 
 class UploadPut(Command, frozen=True, kw_only=True):
     """Store a manifest whose blobs a majority of the servers has, or renew it."""
-
-    since: ClassVar[int] = UPLOADS_SINCE
 
     upload: Upload
     #: where the servers have put the blobs; see `Uploads.space`.
@@ -19,13 +15,9 @@ class UploadPut(Command, frozen=True, kw_only=True):
 class UploadDelete(Command, frozen=True, kw_only=True):
     """Remove an upload, unless it is in use."""
 
-    since: ClassVar[int] = UPLOADS_SINCE
-
     namespace: str
     id: str
 
 
 class UploadsCollect(Command, frozen=True, kw_only=True):
     """Note which uploads are unused, and remove those that have been so for a day."""
-
-    since: ClassVar[int] = UPLOADS_SINCE

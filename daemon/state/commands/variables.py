@@ -1,16 +1,11 @@
 """Commands about variables. Their items are encrypted before they are proposed. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.variable import RootKey, SealedVariable, VariableLock
 from daemon.state.commands.base import Command
 
 
 class VariablePut(Command, frozen=True, kw_only=True):
     """Insert or replace a variable. Its indexes, times and lock are set when the entry is applied."""
-
-    since: ClassVar[int] = 2
-    newer: ClassVar[dict[str, int]] = {**Command.newer, "keeps_jobs": 3}
 
     variable: SealedVariable
     #: the jobs that may read it stay as they are stored.
@@ -24,8 +19,6 @@ class VariablePut(Command, frozen=True, kw_only=True):
 class VariableDelete(Command, frozen=True, kw_only=True):
     """Remove a variable. An unknown one is no error."""
 
-    since: ClassVar[int] = 2
-
     namespace: str
     path: str
     check_index: int = -1
@@ -34,9 +27,6 @@ class VariableDelete(Command, frozen=True, kw_only=True):
 
 class VariableAcquire(Command, frozen=True, kw_only=True):
     """Lock a variable. An unknown one is created without items."""
-
-    since: ClassVar[int] = 2
-    newer: ClassVar[dict[str, int]] = {**Command.newer, "items": 3}
 
     namespace: str
     path: str
@@ -48,8 +38,6 @@ class VariableAcquire(Command, frozen=True, kw_only=True):
 class VariableRelease(Command, frozen=True, kw_only=True):
     """Unlock a variable. `expired`: its holder did not renew the lock in time."""
 
-    since: ClassVar[int] = 2
-
     namespace: str
     path: str
     lock_id: str
@@ -59,8 +47,6 @@ class VariableRelease(Command, frozen=True, kw_only=True):
 class RootKeysPut(Command, frozen=True, kw_only=True):
     """Replace all root keys, if they are still those of `before_index`."""
 
-    since: ClassVar[int] = 2
-
     keys: tuple[RootKey, ...]
     #: index of the last change of the root keys that the writer knew.
     before_index: int
@@ -68,7 +54,5 @@ class RootKeysPut(Command, frozen=True, kw_only=True):
 
 class VariablesReseal(Command, frozen=True, kw_only=True):
     """Replace the ciphertext of variables after a change of the root key. One that was written meanwhile stays."""
-
-    since: ClassVar[int] = 2
 
     variables: tuple[SealedVariable, ...]

@@ -1,15 +1,9 @@
 """Commands about dynamic host volumes. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.backup import BackupRepository
 from daemon.model.evaluation import Evaluation
 from daemon.model.snapshots import Snapshot
 from daemon.model.volume import (
-    INTERRUPTIONS_SINCE,
-    OPERATIONS_SINCE,
-    PATHS_SINCE,
-    PAUSES_SINCE,
     DynamicVolume,
     ReservedRoom,
     Step,
@@ -32,8 +26,6 @@ class VolumesPut(Command, frozen=True, kw_only=True):
 class VolumesForget(Command, frozen=True, kw_only=True):
     """Remove records of dynamic host volumes, with the claims on them."""
 
-    newer: ClassVar[dict[str, int]] = {**Command.newer, "evaluations": 2}
-
     volume_ids: tuple[str, ...]
     evaluations: tuple[Evaluation, ...] = ()
 
@@ -41,16 +33,12 @@ class VolumesForget(Command, frozen=True, kw_only=True):
 class VolumeClaimRemove(Command, frozen=True, kw_only=True):
     """Remove one claim of a sticky group."""
 
-    since: ClassVar[int] = 3
-
     claim: VolumeClaim
     evaluations: tuple[Evaluation, ...] = ()
 
 
 class BindingsRelease(Command, frozen=True, kw_only=True):
     """Remove a job's bindings and claims to the volumes of one name; "": its bindings to host paths."""
-
-    since: ClassVar[int] = OPERATIONS_SINCE
 
     namespace: str
     job_id: str
@@ -61,9 +49,6 @@ class BindingsRelease(Command, frozen=True, kw_only=True):
 class VolumeOperationBegin(Command, frozen=True, kw_only=True):
     """Begin an operation. Each record has the `modify_index` of the one that it was made from; a copy has 0."""
 
-    since: ClassVar[int] = OPERATIONS_SINCE
-    newer: ClassVar[dict[str, int]] = {**Command.newer, "room": PAUSES_SINCE}
-
     volumes: tuple[DynamicVolume, ...]
     room: ReservedRoom | None = None
 
@@ -71,15 +56,11 @@ class VolumeOperationBegin(Command, frozen=True, kw_only=True):
 class RoomRelease(Command, frozen=True, kw_only=True):
     """End the reservation of a move or restore."""
 
-    since: ClassVar[int] = PAUSES_SINCE
-
     key: tuple[str, str, str]
 
 
 class VolumeSwitch(Command, frozen=True, kw_only=True):
     """Copies that were found on a node replace their volumes. All have the `modify_index` at which that was decided."""
-
-    since: ClassVar[int] = PAUSES_SINCE
 
     records: tuple[DynamicVolume, ...]
     evaluations: tuple[Evaluation, ...] = ()
@@ -87,16 +68,6 @@ class VolumeSwitch(Command, frozen=True, kw_only=True):
 
 class VolumeStepEnd(Command, frozen=True, kw_only=True):
     """One record has performed a step, or the operation has failed. `step` None: at whichever step."""
-
-    since: ClassVar[int] = OPERATIONS_SINCE
-    newer: ClassVar[dict[str, int]] = {
-        **Command.newer,
-        "awaits_budget": 5,
-        "snapshots": 5,
-        "warning": 5,
-        "is_interrupted": INTERRUPTIONS_SINCE,
-        "revert": PATHS_SINCE,
-    }
 
     operation_id: str
     volume_id: str = ""
@@ -117,18 +88,11 @@ class VolumeStepEnd(Command, frozen=True, kw_only=True):
 class BackupRepositoryCreate(Command, frozen=True, kw_only=True):
     """Store a repository with its password."""
 
-    since: ClassVar[int] = OPERATIONS_SINCE
-
     repository: BackupRepository
 
 
 class BackupRepositoryUpdate(Command, frozen=True, kw_only=True):
     """Change the fields of a repository that are not None."""
-
-    since: ClassVar[int] = OPERATIONS_SINCE
-    newer: ClassVar[dict[str, int]] = Command.newer | dict.fromkeys(
-        ("details", "warning", "verified_day", "shrunk", "is_damaged"), PAUSES_SINCE
-    )
 
     key: str
     snapshots: dict[str, int] | None = None
@@ -143,8 +107,6 @@ class BackupRepositoryUpdate(Command, frozen=True, kw_only=True):
 
 class BackupTargetTakeOver(Command, frozen=True, kw_only=True):
     """From this time of day on, this cluster manages the snapshots of its predecessors in a target."""
-
-    since: ClassVar[int] = PAUSES_SINCE
 
     name: str
     day_ns: int

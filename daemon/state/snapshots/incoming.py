@@ -11,11 +11,10 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from daemon.model.acl import SealedToken
-from daemon.model.authority import HTTPS, HTTPS_SINCE
+from daemon.model.authority import HTTPS
 from daemon.model.errors import EncampError, InvalidInput
-from daemon.model.log_archive import LOG_ARCHIVE_SINCE
 from daemon.model.variable import RootKey
-from daemon.model.volume import OPERATIONS_SINCE, PAUSES_SINCE
+from daemon.state import since
 from daemon.state.commands.base import LEAP
 from daemon.state.commands.cluster import RestoreEnd
 from daemon.state.job_logs import keep_log_owners, note_recovery
@@ -88,18 +87,18 @@ class Incoming:
         new.time_ns = max(new.time_ns, time_ns)
         new.calendar = new.calendar.since(time_ns, old.calendar.ahead_ns(time_ns))
         new.table_indexes = dict.fromkeys(TOPICS, new.index)
-        if new.feature_level < OPERATIONS_SINCE <= old.feature_level:
+        if new.feature_level < since.BINDINGS <= old.feature_level:
             for each in Volumes(new).earlier_bindings():
                 new.bindings.put(new.bindings.key_of(each), each)
-        if old.feature_level >= PAUSES_SINCE:
+        if old.feature_level >= since.PAUSES:
             keep_present(old, new, command)
-        if new.cluster_id == old.cluster_id and old.feature_level >= HTTPS_SINCE:
+        if new.cluster_id == old.cluster_id and old.feature_level >= since.HTTPS:
             _keep_https_root(old, new)
             _keep_what_was_sent(old, new)
             _keep_ingress(old, new)
-        if new.cluster_id == old.cluster_id and old.feature_level >= LOG_ARCHIVE_SINCE:
+        if new.cluster_id == old.cluster_id and old.feature_level >= since.LOG_ARCHIVE:
             keep_log_owners(old, new)
-        elif old.feature_level >= LOG_ARCHIVE_SINCE:
+        elif old.feature_level >= since.LOG_ARCHIVE:
             note_recovery(new, snapshot_index)
         new.cluster_id = old.cluster_id
         new.membership = old.membership

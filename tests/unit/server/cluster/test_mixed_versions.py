@@ -6,13 +6,13 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.model.condition import Condition, Phase
-from daemon.model.enums import ClientStatus
+from daemon.consensus.bootstrap import first_entries
 from daemon.model.errors import Unavailable
 from daemon.model.job import Job, Task
-from tests.support.clusterkit import Network, until
+from daemon.model.server import ServerRecord
+from tests.support.clusterkit import Host, Network, until
 from tests.support.newer import newer
-from tests.support.serverkit import make_job, make_node
+from tests.support.serverkit import make_job
 
 NAMES = ("a", "b", "c")
 
@@ -20,7 +20,7 @@ NAMES = ("a", "b", "c")
 @pytest.fixture
 async def network() -> AsyncIterator[Network]:
     network = Network()
-    with newer(Task, "kill_signal", 2):
+    with newer(Task, "kill_signal", 7):
         yield network
         await network.close()
 
@@ -31,7 +31,7 @@ def asking() -> Job:
 
 async def test_a_block_that_one_server_does_not_know_is_refused_by_all(network: Network) -> None:
     for name in NAMES:
-        await network.host(name, level=1 if name == "c" else 2, retry_join=NAMES, bootstrap_expect=3)
+        await network.host(name, level=6 if name == "c" else 7, retry_join=NAMES, bootstrap_expect=3)
     await network.leader()
     for name in ("a", "b"):
         state = network.hosts[name].server.context.state
@@ -45,14 +45,14 @@ async def test_a_block_that_one_server_does_not_know_is_refused_by_all(network: 
 
 async def test_it_is_taken_once_the_last_server_is_upgraded(network: Network) -> None:
     for name in NAMES:
-        await network.host(name, level=1, retry_join=NAMES, bootstrap_expect=3)
+        await network.host(name, level=6, retry_join=NAMES, bootstrap_expect=3)
     for name in NAMES:
         await network.leader()
-        await network.hosts[name].restart(feature_level=2)
+        await network.hosts[name].restart(feature_level=7)
     # whoever leads by then must know it
     for name in NAMES:
         state = network.hosts[name].server.context.state
-        await until("the level", lambda state=state: state.feature_level == 2)
+        await until("the level", lambda state=state: state.feature_level == 7)
     leader = await network.leader()
     request = api.JobRegisterRequest(job=asking())
     await network.hosts["a"].call(api.JOB_REGISTER, request)
@@ -60,24 +60,27 @@ async def test_it_is_taken_once_the_last_server_is_upgraded(network: Network) ->
     assert stored is not None and replace(stored.task_groups[0].tasks[0]).kill_signal == "SIGINT"
 
 
-async def test_a_follower_passes_on_the_report_of_a_node_that_is_newer_than_the_cluster(
-    network: Network,
-) -> None:
-    hosts = [await network.host(name, level=5, retry_join=NAMES, bootstrap_expect=3) for name in NAMES]
+@pytest.mark.parametrize("old_level", [1, 5])
+async def test_a_dead_server_does_not_hold_the_level_of_old_data(network: Network, old_level: int) -> None:
+    hosts = [Host(network, name, retry_join=NAMES, bootstrap_expect=3) for name in NAMES]
+    records = [
+        ServerRecord(
+            id=host.store.server_id, rpc_address=host.name, raft_address=host.name, feature_level=old_level
+        )
+        for host in hosts
+    ]
+    initial = first_entries("old", records, 1)
+    for host in hosts:
+        host.store.append(initial.entries, hard_state=initial.hard_state, cluster_id=initial.cluster_id)
+    for host in hosts[:2]:
+        network.hosts[host.name] = await host.start()
+
     leader = await network.leader()
-    follower = next(host for host in hosts if host is not leader)
-    state = follower.server.context.state
-    await until("the level", lambda: state.feature_level == 5)
-    node = make_node()
-    await follower.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=node))
-    await follower.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("web")))
-    placed = await until("an allocation", lambda: next(state.allocs_by_node(node.id), None))
+    state = leader.log.state
+    assert state.feature_level == 6
+    await leader.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("web")))
+    with pytest.raises(Unavailable, match="finish the upgrade"):
+        await leader.call(api.JOB_REGISTER, api.JobRegisterRequest(job=asking()))
 
-    ready = Condition(phase=Phase.READY, since_ns=placed.create_time_ns)
-    update = replace(placed, client_status=ClientStatus.RUNNING, condition=ready)
-    report = api.NodeUpdateAllocRequest(node_id=node.id, secret_id=node.secret_id, updates=(update,))
-    await follower.call(api.NODE_UPDATE_ALLOC, report)
-
-    stored = (await follower.call(api.ALLOC_GET, api.IdQuery(id=placed.id))).allocation
-    assert stored.client_status is ClientStatus.RUNNING
-    assert stored.condition is None
+    network.hosts["c"] = await hosts[2].start()
+    await until("the level", lambda: state.feature_level == 7)

@@ -143,20 +143,6 @@ async def test_who_cannot_go_elsewhere_is_served_by_way_of_another_server(networ
         await lost.call(api.JOB_REGISTER, marked("B"))
 
 
-async def test_while_servers_of_two_versions_work_together_no_entry_bears_an_identity(
-    network: Network,
-) -> None:
-    """The older ones could not read it."""
-    names = ("a", "b", "c")
-    for name in names:
-        await network.host(name, level=1 if name == "c" else 2, retry_join=names, bootstrap_expect=3)
-    leader = await network.leader()
-    for host in network.hosts.values():
-        await host.call(api.JOB_REGISTER, marked(host.name))
-    assert leader.server.context.state.feature_level == 1
-    assert len(leader.server.context.state.writes.rows) == 0
-
-
 # ---- every method --------------------------------------------------------------------------------------------
 
 

@@ -86,22 +86,22 @@ async def test_an_entry_that_one_server_cannot_read_is_not_written(
     network: Network, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     names = ("a", "b", "c")
-    levels = {"a": 2, "b": 2, "c": 1}
+    levels = {"a": 7, "b": 7, "c": 6}
     hosts = [
         await network.host(name, level=levels[name], retry_join=names, bootstrap_expect=3) for name in names
     ]
     leader = await network.leader()
-    monkeypatch.setattr(NamespaceUpsert, "since", 2)
+    monkeypatch.setattr(NamespaceUpsert, "since", 7)
     state = leader.server.context.state
-    assert state.feature_level == 1
+    assert state.feature_level == 6
     command = NamespaceUpsert(time_ns=1, namespace=state.scopes.namespace("default"))
     with pytest.raises(Unavailable, match=r"finish the upgrade of server c \(version"):
         await leader.log.propose(command)
     await leader.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("one")))
     # what all know is written on; then the upgrade is finished
-    await hosts[2].restart(feature_level=2)
-    await until("the level", lambda: hosts[0].server.context.state.feature_level == 2)
-    old = await network.host("d", level=1, retry_join=names, bootstrap_expect=0)
+    await hosts[2].restart(feature_level=7)
+    await until("the level", lambda: hosts[0].server.context.state.feature_level == 7)
+    old = await network.host("d", level=6, retry_join=names, bootstrap_expect=0)
     request = api.ServerRegisterRequest(
         server=old.server.bootstrap._record, cluster_id=leader.log.cluster_id, is_new=True
     )
