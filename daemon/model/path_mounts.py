@@ -6,7 +6,7 @@ from pathlib import PurePosixPath
 
 from daemon.model.job import TaskGroup
 from daemon.model.local_data import data_paths
-from daemon.model.volume import DELETING, FOLDER_SUFFIX, READY, DynamicVolume
+from daemon.model.volume import DELETING, READY, DynamicVolume, VolumeKind
 
 
 def is_reached_by_path(volume: DynamicVolume) -> bool:
@@ -63,6 +63,6 @@ def written_subpaths(group: TaskGroup, volume: DynamicVolume) -> set[str]:
         mounts = [mount for task in group.tasks for mount in task.volume_mounts if mount.volume == label]
         subpaths |= {"/".join(PurePosixPath(mount.subpath).parts) for mount in mounts if not mount.read_only}
         # raw_exec mounts nothing, and uses the path. A project also requests its folder only to stay on that node
-        if not mounts and not volume.name.endswith(FOLDER_SUFFIX):
+        if not mounts and volume.kind is not VolumeKind.FOLDER:
             subpaths.add("")
     return subpaths

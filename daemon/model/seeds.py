@@ -16,8 +16,6 @@ from daemon.model.job import COMPOSE_META, Job, Task, TaskGroup
 SEEDS_SINCE = 5
 #: the file or folder in a seeded volume that tasks mount. The volume's other entries are the node's.
 DATA = "data"
-#: ends the name of such a volume of a Compose project.
-SEEDED_SUFFIX = "..seeded"
 #: in place of a digest.
 ABSENT = ""
 _ENCODED = re.compile(r'\{\{ base64Decode "([\w+/=]*)" \}\}')

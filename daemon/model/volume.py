@@ -17,6 +17,7 @@ from enum import StrEnum
 from typing import Any, ClassVar
 lazy import hashlib
 
+from msgspec import field
 from msgspec.structs import replace
 
 from daemon.model.base import Wire
@@ -39,8 +40,9 @@ UNFILLED = "unfilled"
 VOLUME_STATES = (PENDING, READY, UNAVAILABLE, DELETING)
 #: the plugin that every node has.
 MKDIR = "mkdir"
-#: ends the name of the volume that is the folder of a Compose project.
+#: these end the names that encamp makes from a job's id; see `VolumeKind`.
 FOLDER_SUFFIX = "..folder"
+SEEDED_SUFFIX = "..seeded"
 ANONYMOUS_SUFFIX = ".anonymous"
 MOUNTED_AT_MAX = 50
 #: the kinds of operations, and the feature level that has added them and bindings.
@@ -89,6 +91,24 @@ class Step(StrEnum):
     @property
     def uses_restic(self) -> bool:
         return self not in (Step.COPY, Step.SYNC, Step.WAIT, Step.STOP, Step.SWAP)
+
+
+class VolumeKind(StrEnum):
+    """What a volume is for."""
+
+    ORDINARY = "ordinary"
+    #: the whole folder of a Compose project.
+    FOLDER = "folder"
+    #: a job's files are its first content; see daemon/model/seeds.py.
+    SEEDED = "seeded"
+    #: it has the anonymous volumes of a group's containers.
+    ANONYMOUS = "anonymous"
+
+    @classmethod
+    def of_name(cls, name: str) -> VolumeKind:
+        """The kind that a volume of this name gets. Job files and requests have only names."""
+        suffixes = {FOLDER_SUFFIX: cls.FOLDER, SEEDED_SUFFIX: cls.SEEDED, ANONYMOUS_SUFFIX: cls.ANONYMOUS}
+        return next((kind for suffix, kind in suffixes.items() if name.endswith(suffix)), cls.ORDINARY)
 
 
 class Role(StrEnum):
@@ -212,16 +232,7 @@ class BackupPolicy(Wire, frozen=True, kw_only=True):
 class DynamicVolume(Wire, frozen=True, kw_only=True):
     """One volume. `capabilities`: the pairs of access mode and attachment mode that it supports."""
 
-    #: only records with a revision have the fields after it.
-    newer: ClassVar[dict[str, int]] = (
-        {"revision": 2}
-        | dict.fromkeys(
-            ("backup", "backup_tried_ns", "operation", "directory", "copy_of", "superseded_by"),
-            OPERATIONS_SINCE,
-        )
-        | dict.fromkeys(("identity", "adoption", "is_unfilled", "mounted_at", "moved_ns"), PAUSES_SINCE)
-        | dict.fromkeys(("beside", "restored_in_place"), PATHS_SINCE)
-    )
+    newer: ClassVar[dict[str, int]] = {"recorded_kind": 7, "recorded_owner": 7}
 
     id: str
     name: str
@@ -268,6 +279,19 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
     beside: str = ""
     #: the id of the last restore in place that has succeeded. Its node undoes the swap of any other.
     restored_in_place: str = ""
+    #: read `kind` and `owner` instead: requests lack these, and so do all records until every server can store them.
+    recorded_kind: VolumeKind | None = field(default=None, name="Kind")
+    recorded_owner: str = field(default="", name="Owner")
+
+    @property
+    def kind(self) -> VolumeKind:
+        """A copy has the kind of its volume."""
+        return self.recorded_kind or VolumeKind.of_name(self.copy_of or self.name)
+
+    @property
+    def owner(self) -> str:
+        """The id of the job that has created it; "": nothing shows that one job has."""
+        return self.recorded_owner if self.recorded_kind else _creator(self)
 
     @property
     def key(self) -> tuple[str, str, str]:
@@ -337,6 +361,20 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
     def offers(self, request: VolumeRequest) -> bool:
         """True when the volume supports the requested modes."""
         return modes(request) in self.capabilities
+
+
+def _creator(volume: DynamicVolume) -> str:
+    if volume.mounted_at:
+        projects = {place.partition(" ")[0] for place in volume.mounted_at}
+        return projects.pop() if len(projects) == 1 else ""
+    if volume.kind is VolumeKind.ORDINARY:
+        return ""
+    # a job from whose id encamp makes names has no dot in it
+    return (volume.copy_of or volume.name).partition(".")[0]
+
+
+def with_kind_and_owner(volume: DynamicVolume) -> DynamicVolume:
+    return replace(volume, recorded_kind=volume.kind, recorded_owner=volume.owner)
 
 
 def node_changes(stored: DynamicVolume, wanted: DynamicVolume) -> list[str]:

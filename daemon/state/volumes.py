@@ -11,7 +11,6 @@ from daemon.model.local_data import leaves_anonymous_volume_unused
 from daemon.model.path_mounts import is_reached_by_path, written_by_path, written_subpaths
 from daemon.model.snapshots import BackupWriter
 from daemon.model.volume import (
-    ANONYMOUS_SUFFIX,
     DELETING,
     SINGLE_WRITER,
     Binding,
@@ -19,6 +18,7 @@ from daemon.model.volume import (
     JobBindings,
     ReservedRoom,
     VolumeClaim,
+    VolumeKind,
     VolumeWriter,
     anonymous_name,
     bindings_in_force,
@@ -126,7 +126,7 @@ class Volumes:
 
     def is_vacant(self, volume: DynamicVolume) -> bool:
         """Whether it was created for anonymous volumes that no container has, and all its backups are empty."""
-        if not volume.name.endswith(ANONYMOUS_SUFFIX):
+        if volume.kind is not VolumeKind.ANONYMOUS:
             return False
         rows = (row for row in self.repositories.values() if row.volume_id == volume.id)
         snapshots = [snapshot for row in rows for snapshot in row.listed]

@@ -29,9 +29,16 @@ from daemon.model.errors import Conflict, NotFound, PermissionDenied
 from daemon.model.job import Job, JobSource, Task, TaskGroup
 from daemon.model.local_data import anonymous_paths, leaves_anonymous_volume_unused
 from daemon.model.rollout import for_region
-from daemon.model.seeds import SEEDED_SUFFIX, writable_copies
+from daemon.model.seeds import writable_copies
 from daemon.model.shared_volumes import HAS_DOCKER, circle_of, volume_constraints, without_volumes
-from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume, anonymous_name, node_changes
+from daemon.model.volume import (
+    MKDIR,
+    SEEDED_SUFFIX,
+    USUAL_CAPABILITIES,
+    DynamicVolume,
+    anonymous_name,
+    node_changes,
+)
 lazy from daemon.cli.compose.local_engine import Nodes, require_not_in_compose, require_settings
 lazy from daemon.cli.compose.mount_data import archive_of, check_edits
 lazy from daemon.cli.compose.updates import has_new_images

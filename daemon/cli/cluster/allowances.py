@@ -10,7 +10,7 @@ from daemon.config.allowed import united
 from daemon.config.settings import AgentConfig
 from daemon.model.job import Job, Task
 from daemon.model.local_data import written_host_paths
-from daemon.model.volume import FOLDER_SUFFIX, DynamicVolume
+from daemon.model.volume import DynamicVolume, VolumeKind
 from plugins.configblock import decode
 from plugins.docker_driver.config import DockerConfig
 from plugins.docker_driver.grants import missing_settings
@@ -57,7 +57,7 @@ def lacking(
             additions[f"{DOCKER}.{key}"] = new
     roots = config.client.host_volume_roots
     for volume in _registered(job, volumes):
-        is_folder = volume.name.endswith(FOLDER_SUFFIX)
+        is_folder = volume.kind is VolumeKind.FOLDER
         if not is_below(volume.host_path, (*roots, *(settings.volumes.allowed_paths if is_folder else ()))):
             key = ALLOWED_PATHS if is_folder else _ROOTS
             additions = united(additions, {key: [volume.host_path]})

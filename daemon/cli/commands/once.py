@@ -26,7 +26,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.enums import EvalStatus
 from daemon.model.errors import EncampError, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.model.one_off import CLIENT_GRACE_NS
-from daemon.model.volume import ANONYMOUS_SUFFIX
+from daemon.model.volume import VolumeKind
 lazy from daemon.cli.views.metrics import failures
 
 _NO_ROOM = 2
@@ -134,7 +134,8 @@ def once(
 
 def _exclusive_note(names: tuple[str, ...], *, is_mounted: bool) -> str:
     what = ", ".join(
-        "its anonymous volumes" if name.endswith(ANONYMOUS_SUFFIX) else f'"{name}"' for name in names
+        "its anonymous volumes" if VolumeKind.of_name(name) is VolumeKind.ANONYMOUS else f'"{name}"'
+        for name in names
     )
     danger = "a second database there would destroy the data"
     if is_mounted:

@@ -25,7 +25,7 @@ from daemon.cli.views import volumes as view
 from daemon.cli.with_session import with_session
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, PermissionDenied
 from daemon.model.private_network import PairState
-from daemon.model.volume import ANONYMOUS_SUFFIX, DELETING, FOLDER_SUFFIX, DynamicVolume
+from daemon.model.volume import DELETING, DynamicVolume, VolumeKind
 lazy from daemon.cli import backup_files
 lazy from daemon.cli.pinned_jobs import following_their_data
 
@@ -337,7 +337,7 @@ def _warn_of_other_folder(
     session: Session, volumes: Sequence[DynamicVolume], *, in_place: bool, yes: bool
 ) -> None:
     """A project that has left its folder does not return by itself, so a person is asked. Raises: click.Abort."""
-    for volume in (volume for volume in volumes if volume.name.endswith(FOLDER_SUFFIX)):
+    for volume in (volume for volume in volumes if volume.kind is VolumeKind.FOLDER):
         path = clean(volume.host_path)
         if in_place and volume.plugin_id:
             session.console.warn(
@@ -409,7 +409,7 @@ def _one_of_each_set(session: Session, volumes: Iterable[DynamicVolume]) -> list
     representatives = []
     covered: set[tuple[str, str, str]] = set()
     # the result names this volume, which should be one that the user knows
-    named_first = sorted(volumes, key=lambda volume: volume.name.endswith(ANONYMOUS_SUFFIX))
+    named_first = sorted(volumes, key=lambda volume: volume.kind is VolumeKind.ANONYMOUS)
     for volume in sorted(named_first, key=lambda each: not (each.backup and each.backup.stop_tasks)):
         if volume.key not in covered:
             representatives.append(volume)

@@ -43,8 +43,8 @@ from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, EncampError, NotFound
 from daemon.model.job import Job, JobSource
 from daemon.model.policies import Constraint
-from daemon.model.seeds import DATA, SEEDED_SUFFIX
-from daemon.model.volume import anonymous_name
+from daemon.model.seeds import DATA
+from daemon.model.volume import SEEDED_SUFFIX, anonymous_name
 from plugins.docker_driver.mounts import anonymous_folder
 
 _LABEL = "com.docker.compose."

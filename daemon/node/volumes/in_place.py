@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 from daemon.aio.threads import in_thread
 from daemon.model.errors import Conflict, InvalidInput
-from daemon.model.volume import FOLDER_SUFFIX, DynamicVolume
+from daemon.model.volume import DynamicVolume, VolumeKind
 from daemon.node.volumes.plugins import VolumePlugins
 lazy from daemon.node.volumes import swap
 
@@ -27,7 +27,7 @@ class InPlace:
         file = self._plugins.journal_of(volume)
         journal = await in_thread(swap.read, file)
         if journal is None:
-            is_project = volume.name.endswith(FOLDER_SUFFIX)
+            is_project = volume.kind is VolumeKind.FOLDER
             journal = await in_thread(
                 swap.plan, volume.operation.id, volume.host_path, copy, written, is_project=is_project
             )

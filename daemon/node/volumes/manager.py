@@ -44,9 +44,7 @@ from daemon.model.job import TaskGroup
 from daemon.model.node import HostVolume, Node
 from daemon.model.path_mounts import reads_by_path, written_by_path, written_subpaths
 from daemon.model.volume import (
-    ANONYMOUS_SUFFIX,
     DELETING,
-    FOLDER_SUFFIX,
     MKDIR,
     READY,
     RESTORE,
@@ -54,6 +52,7 @@ from daemon.model.volume import (
     DynamicVolume,
     Role,
     Step,
+    VolumeKind,
     VolumeOutcome,
     anonymous_name,
     requests_of,
@@ -248,7 +247,7 @@ class VolumeManager:
         for volume in self._volumes.values():
             record = volume.record
             name = record.copy_of or record.name
-            is_folder = name.endswith(FOLDER_SUFFIX) and not record.plugin_id
+            is_folder = record.kind is VolumeKind.FOLDER and not record.plugin_id
             if is_folder and record.namespace == copy.namespace and name == copy.copy_of:
                 return record.host_path
         return ""
@@ -437,7 +436,7 @@ class VolumeManager:
     async def is_vacant(self, storage_id: str) -> bool:
         """Whether a volume for anonymous volumes has no data, and gets none. Raises: Unavailable, Conflict."""
         record = self.record(storage_id)
-        if not record.name.endswith(ANONYMOUS_SUFFIX) or record.is_unfilled or record.step:
+        if record.kind is not VolumeKind.ANONYMOUS or record.role is not Role.ACTIVE or record.step:
             return False
         # a running container may write to its empty folder at any time, and some do so only when they are stopped
         depth = 0 if self._site.users(record) else _ANONYMOUS_DEPTH

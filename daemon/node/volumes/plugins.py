@@ -21,12 +21,12 @@ from daemon.aio.threads import in_thread
 from daemon.model.backup import RESTIC_ATTRIBUTE
 from daemon.model.directories import COPY_MARK, Directory, is_inner_copy
 from daemon.model.volume import (
-    FOLDER_SUFFIX,
     MKDIR,
     PENDING,
     Adoption,
     DynamicVolume,
     Role,
+    VolumeKind,
     outdated,
     plugin_attribute,
 )
@@ -191,7 +191,7 @@ class VolumePlugins:
         """Check that a registered path is a real directory below an allowed root. Raises: VolumeProblem."""
         path = volume.host_path
         roots = list(self._roots)
-        if (volume.copy_of or volume.name).endswith(FOLDER_SUFFIX):
+        if volume.kind is VolumeKind.FOLDER:
             roots += configblock.decode(DockerSettings, self._docker).volumes.allowed_paths
         if not any(Path(path).is_relative_to(os.path.realpath(root)) for root in roots):
             known = ", ".join(self._roots) or "none"

@@ -14,7 +14,7 @@ from daemon.model.enums import JobStatus, Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job_kinds import is_parent
 from daemon.model.node import Node
-from daemon.model.seeds import DATA, SEEDED_SUFFIX
+from daemon.model.seeds import DATA
 from daemon.model.volume import (
     MKDIR,
     MOVE,
@@ -25,6 +25,7 @@ from daemon.model.volume import (
     Adoption,
     DynamicVolume,
     Role,
+    VolumeKind,
     anonymous_name,
 )
 from daemon.rpc.dispatch import Call, handles
@@ -254,7 +255,7 @@ class VolumeDataEndpoints:
     async def check_seed(self, request: api.SeedRequest, call: Call) -> api.SeedResponse:
         """Pass on the node's comparison. Raises: InvalidInput."""
         volume = self._volume(request)
-        if request.digests and not volume.name.endswith(SEEDED_SUFFIX):
+        if request.digests and (volume.kind is not VolumeKind.SEEDED or volume.copy_of):
             raise InvalidInput(f'volume "{volume.name}" has no such mount of a Compose project')
         if not all(path.split("/")[0] == DATA and ".." not in path.split("/") for path in request.digests):
             raise InvalidInput(f"the paths of a seed must be below {DATA}")

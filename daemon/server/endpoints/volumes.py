@@ -23,6 +23,7 @@ from daemon.model.volume import (
     UNAVAILABLE,
     Adoption,
     DynamicVolume,
+    VolumeKind,
     settled,
 )
 from daemon.rpc.dispatch import Call, handles
@@ -72,7 +73,7 @@ class VolumeEndpoints:
         space = state.scopes.namespace(wanted.namespace)
         if space is None:
             raise InvalidInput(f"there is no namespace {wanted.namespace!r}")
-        if wanted.name.endswith(FOLDER_SUFFIX) and wanted.host_path:
+        if wanted.kind is VolumeKind.FOLDER and wanted.host_path:
             _check_may_mount(space, call)
         if wanted.backup is not None:
             find_target(state, wanted.backup.target)
@@ -108,6 +109,8 @@ class VolumeEndpoints:
             beside="",
             restored_in_place="",
             identity="",
+            recorded_kind=None,
+            recorded_owner="",
             mounted_at=tuple(place[:1000] for place in request.volume.mounted_at[:MOUNTED_AT_MAX]),
             adoption=Adoption.NONE,
             backup_tried_ns=self._context.clock.wall_ns() if request.volume.backup else 0,
@@ -121,7 +124,7 @@ class VolumeEndpoints:
                 return Empty(index=state.index)  # a copy of this request was here first
             if any(each.directory == wanted.id for each in state.volumes.all()):
                 raise InvalidInput(f"the id {wanted.id} belongs to the directory of another volume")
-            if wanted.name.endswith(FOLDER_SUFFIX) and wanted.host_path:
+            if wanted.kind is VolumeKind.FOLDER and wanted.host_path:
                 place = wanted.node_id, wanted.host_path
                 if any((each.node_id, each.host_path) == place for each in state.volumes.all()):
                     raise InvalidInput(

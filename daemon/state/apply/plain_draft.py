@@ -13,6 +13,7 @@ from daemon.model.key import EnrolledKey
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.service import ServiceInstance
 from daemon.model.variable import RootKey, SealedVariable
+from daemon.model.volume import DynamicVolume, with_kind_and_owner
 from daemon.state import since
 from daemon.state.changes import Changes
 from daemon.state.table import Table
@@ -110,6 +111,12 @@ class PlainDraft:
         if changed := services.put(alloc_id, instances, self.index):
             self.note(services.rows, changed)
             self.pair(services.rows, before, services.offered(alloc_id))
+
+    def put_volume(self, volume: DynamicVolume) -> None:
+        """Insert or replace a record that a command brings, which may lack its kind and its owner."""
+        if self.tables.feature_level >= since.VOLUME_KINDS:
+            volume = with_kind_and_owner(volume)
+        self.upsert(self.tables.volumes, volume)
 
     def set_cluster_id(self, cluster_id: str) -> None:
         self.tables.cluster_id = cluster_id

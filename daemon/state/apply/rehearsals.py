@@ -30,7 +30,7 @@ def apply_begin(draft: Draft, command: RehearsalBegin) -> None:
     for value in command.values:
         draft.put(tables.encrypted_values, value)
     for volume in command.volumes:
-        draft.upsert(tables.volumes, volume)
+        draft.put_volume(volume)
     row = replace(row, rehearsals=trimmed((rehearsal, *row.rehearsals)))
     if rehearsal.is_scheduled:
         row = replace(row, counted_from_ns=rehearsal.day_ns)

@@ -56,7 +56,7 @@ def apply_begin(draft: Draft, command: VolumeOperationBegin) -> None:
     if not _are_current(draft, command.volumes):
         return
     for volume in command.volumes:
-        draft.upsert(draft.tables.volumes, _with_previous(draft, volume))
+        draft.put_volume(_with_previous(draft, volume))
     if command.room is not None:
         draft.put(draft.tables.reserved_room, command.room)
 

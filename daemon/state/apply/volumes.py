@@ -61,7 +61,7 @@ def apply_volumes_put(draft: Draft, command: VolumesPut) -> None:
             draft.changes.result = Conflict(f'volume "{volume.name}" {obstacle}', volume_id=volume.id)
             return
     for volume in command.volumes:
-        draft.upsert(draft.tables.volumes, volume)
+        draft.put_volume(volume)
         is_new = not volume.modify_index
         # a new record for an existing directory may hold the anonymous volumes of running allocations
         if is_new and volume.directory:

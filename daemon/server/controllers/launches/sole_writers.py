@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from daemon.model.job import Job, Task, TaskGroup, VolumeMount, VolumeRequest
 from daemon.model.local_data import written_host_paths
-from daemon.model.volume import ANONYMOUS_SUFFIX, anonymous_name, source_of
+from daemon.model.volume import VolumeKind, anonymous_name, source_of
 from daemon.state.state import State
 
 
@@ -94,5 +94,6 @@ def _written(job_id: str, group: TaskGroup, index: int) -> set[Storage]:
     if group.keep_anonymous_volumes and index == 0:
         written.add(anonymous_storage(job_id, group))
     # a run requests that volume, and its engine makes the mounts
-    written |= {Storage(label, "host") for label in group.volumes if label.endswith(ANONYMOUS_SUFFIX)}
+    anonymous = (label for label in group.volumes if VolumeKind.of_name(label) is VolumeKind.ANONYMOUS)
+    written |= {Storage(label, "host") for label in anonymous}
     return written

@@ -23,7 +23,6 @@ from daemon.model.node import Node
 from daemon.model.quota import charge_of
 from daemon.model.volume import (
     DELETING,
-    FOLDER_SUFFIX,
     MKDIR,
     MOVE,
     PATHS_SINCE,
@@ -35,6 +34,7 @@ from daemon.model.volume import (
     DynamicVolume,
     ReservedRoom,
     Step,
+    VolumeKind,
     VolumeOperation,
     bindings_in_force,
 )
@@ -556,7 +556,7 @@ def _require_visible_restore(state: State, volume: DynamicVolume, *, in_place: b
         )
     if not in_place or volume.plugin_id or out_of_reach(state, volume):
         return
-    if volume.name.endswith(FOLDER_SUFFIX) and not state.volumes.jobs_with_data_in(volume):
+    if volume.kind is VolumeKind.FOLDER and not state.volumes.jobs_with_data_in(volume):
         raise Conflict(
             f"no job uses {volume.host_path}, so it is unknown which files are data; run the project first, or leave "
             f"the folder out with -exclude {volume.name}"

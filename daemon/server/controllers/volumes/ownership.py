@@ -1,17 +1,14 @@
 """Decides which volumes are deleted together with a job. Pure.
 
-Theory: only a record proves that a job has created a volume: the volume's `mounted_at`, or one of the names that encamp
-makes from the job's id. Both outlast the job, so an interrupted purge can be repeated.
+Theory: only a record proves that a job has created a volume: the volume's `owner`. It outlasts the job, so an
+interrupted purge can be repeated.
 """
 
 from daemon.api.volumes import JobVolume
 from daemon.model.job import Job
-from daemon.model.seeds import SEEDED_SUFFIX
-from daemon.model.volume import ANONYMOUS_SUFFIX, DELETING, FOLDER_SUFFIX, DynamicVolume
+from daemon.model.volume import DELETING, DynamicVolume
 from daemon.server.controllers.volumes.placement import out_of_reach
 from daemon.state.state import State
-
-_GENERATED_SUFFIXES = (ANONYMOUS_SUFFIX, FOLDER_SUFFIX, SEEDED_SUFFIX)
 
 
 def volumes_of_job(state: State, namespace: str, job_id: str) -> list[JobVolume]:
@@ -53,10 +50,8 @@ def _named_by(state: State, job: Job | None) -> tuple[DynamicVolume, ...]:
 
 
 def _is_created_by(volume: DynamicVolume, job_id: str, named: set[str]) -> bool:
-    if volume.mounted_at:
-        return all(place.partition(" ")[0] == job_id for place in volume.mounted_at)
-    name = _name(volume)
-    return name in named and name.startswith(f"{job_id}.") and name.endswith(_GENERATED_SUFFIXES)
+    """Anybody can give a volume a name like those that encamp makes, so a name counts only if the job uses it."""
+    return volume.owner == job_id and (bool(volume.mounted_at) or _name(volume) in named)
 
 
 def _other_users(state: State, namespace: str, job_id: str) -> dict[str, str]:

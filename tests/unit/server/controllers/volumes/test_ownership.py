@@ -3,7 +3,7 @@
 import pytest
 
 from daemon.api import catalog as api
-from daemon.model.volume import Step
+from daemon.model.volume import Step, VolumeKind
 from tests.unit.server.endpoints.test_volume_data import using
 
 OF_DB = ("db g:/data",)
@@ -51,3 +51,34 @@ async def test_a_lost_node_holds_up_the_deletion(site):
     await site.lose("a")
     [row] = await plan(site)
     assert "is down" in row.obstacle
+
+
+@pytest.mark.parametrize(
+    ("name", "mounted_at", "kind", "owner"),
+    [
+        ("db-data", OF_DB, "ordinary", "db"),
+        ("db-data", (*OF_DB, "other g:/data"), "ordinary", ""),
+        ("db.data", (), "ordinary", ""),
+        ("db.g.anonymous", (), "anonymous", "db"),
+        ("db.etc.conf..seeded", (), "seeded", "db"),
+        ("db..folder", (), "folder", "db"),
+        ("db..folder", ("other g:/data",), "folder", "other"),
+    ],
+)
+async def test_the_servers_record_kind_and_owner_whatever_the_request_claims(
+    site, name, mounted_at, kind, owner
+):
+    await site.volume(name, mounted_at=mounted_at, recorded_kind=VolumeKind.SEEDED, recorded_owner="liar")
+    await site.call(api.VOLUME_MOVE, id=name, node_id="b")
+    volume, copy = (await site.call(api.VOLUME_LIST)).volumes
+    assert (volume.recorded_kind, volume.recorded_owner) == (kind, owner)
+    assert (copy.recorded_kind, copy.recorded_owner) == (kind, owner)
+
+
+@pytest.mark.parametrize("is_used", [False, True])
+async def test_a_name_proves_the_owner_only_of_a_volume_that_the_job_uses(site, is_used):
+    await site.volume("db.conf..seeded")
+    await site.volume("pg")
+    await site.kit.run_and_settle(using("db.conf..seeded" if is_used else "pg"))
+    deleted = [row.volume.name for row in await plan(site) if not row.why_kept]
+    assert deleted == (["db.conf..seeded"] if is_used else [])
