@@ -13,6 +13,7 @@ from daemon.fleet.tracker import FleetTracker
 from daemon.model.enums import NodeStatus, Trigger
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.node import DriverInfo, Node, NodeReserved, NodeResources
 from daemon.model.plan import EvalInput
 from daemon.model.policies import Constraint, EphemeralDisk
@@ -30,7 +31,12 @@ def node(i: int, racks: int, classes: int) -> Node:
         computed_class=f"v1:{i % 2}:{i % racks}:{i % classes}",
         status=NodeStatus.READY,
         epoch=1,
-        attributes={"consul.version": "1.11.3", "kernel.name": "linux", "cpu.arch": "amd64"},
+        attributes={
+            "consul.version": "1.11.3",
+            "kernel.name": "linux",
+            "cpu.arch": "amd64",
+            ATTRIBUTE: str(LEVEL),
+        },
         meta={"rack": f"r{i % racks}"},
         drivers={"mock_driver": DriverInfo(detected=True, healthy=True)},
         node_resources=NodeResources(cpu_shares=14000, memory_mb=32000, disk_mb=102400),

@@ -50,7 +50,7 @@ class JoinCheckRequest(Query, frozen=True, kw_only=True):
     listeners: tuple[str, ...] = ()
     #: of a server: where the leader shall send a datagram.
     udp_listener: str = ""
-    #: False from an older version, which would accept that setting and ignore it.
+    #: servers of version 0.6 with private ports refuse a request without it.
     knows_private_ports: bool = False
 
 

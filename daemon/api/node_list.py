@@ -52,7 +52,7 @@ def node_stub(node: Node) -> NodeStub:
         node_class=node.node_class,
         node_pool=node.node_pool,
         address=node.attributes.get("unique.network.ip-address", ""),
-        version=node.attributes.get("nomad.version", ""),
+        version=node.version,
         drain=node.drain_strategy is not None,
         scheduling_eligibility=node.scheduling_eligibility.value,
         quarantine=node.quarantine.reason if node.quarantine is not None and node.quarantined else "",

@@ -102,7 +102,7 @@ def state_of(node: Node) -> int:
         return STATE_WORDS.index("draining")
     if node.scheduling_eligibility != Eligibility.ELIGIBLE:
         return STATE_WORDS.index("ineligible")
-    if node.restart is not None:
+    if node.awaits_agent:
         return STATE_WORDS.index("restarting")
     if node.disk_problem:
         return DISK_FULL

@@ -20,8 +20,10 @@ from daemon.health.facts import (
 from daemon.health.private_network import pairs_of, troubled
 from daemon.model.base import NS_PER_S, Wire
 from daemon.model.crashes import Crashes
+from daemon.model.levels import OLDEST_VERSION, TOO_OLD_ADVICE
 from daemon.model.private_network import PairState
 from daemon.model.rebalance import REPAIR_ADVICE
+from daemon.model.server import ServerHealth, is_too_old
 from daemon.model.wording import iso, many, some_names, span
 
 THIS_MACHINE = "this machine"
@@ -227,7 +229,11 @@ def _versions(facts: Facts) -> Found:
         (each.name, each.version) for each in facts.nodes if each.status == "ready"
     ]:
         names.setdefault(version or "unknown", set()).add(name)
-    if len(names) == 1:
+    agents: list[ServerHealth | NodeStub] = [*facts.servers, *facts.nodes]
+    if refused := {each.name for each in agents if is_too_old(each.version)}:
+        text = f"too old, and refused until upgraded: {some_names(list(refused))}"
+        yield "warning", text, f"For versions before {OLDEST_VERSION}: {TOO_OLD_ADVICE}."
+    elif len(names) == 1:
         yield "ok", f"all agents run {next(iter(names))}", ""
     elif names:
         yield (

@@ -17,10 +17,18 @@ from daemon.model.base import Wire
 
 #: the level of this version. It increases with every change in the form or the meaning of what is stored or sent.
 LEVEL = 7
-#: the level of the oldest agents (version 0.6) that may join a cluster of this version, or stay in it.
+#: the level and the version of the oldest agents that may join a cluster of this version, or stay in it.
 OLDEST_LEVEL = 6
+OLDEST_VERSION = "0.6"
+#: what to do about an agent that is older.
+TOO_OLD_ADVICE = f"upgrade through version {OLDEST_VERSION}, or stop all agents and upgrade them together"
 #: attribute of a node with the level of its agent; a node without it has level 1.
 ATTRIBUTE = "encamp.feature_level"
+
+
+def too_old(agent: str, version: str) -> str:
+    """Why an agent below OLDEST_LEVEL is refused, and the remedy."""
+    return f"{agent} has version {version or 'unknown'} of encamp, which is too old: {TOO_OLD_ADVICE}"
 
 
 class Newer(NamedTuple):

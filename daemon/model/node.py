@@ -4,7 +4,7 @@ from typing import ClassVar
 
 from daemon.model.base import Wire
 from daemon.model.enums import Eligibility, NodeEventKind, NodeStatus
-lazy from daemon.model.levels import ATTRIBUTE
+lazy from daemon.model.levels import ATTRIBUTE, OLDEST_LEVEL
 lazy from daemon.model.older import texts as older_texts
 
 #: attributes that begin so say what is wrong with a fingerprinter, a device plugin or a whole plugin. They are unique,
@@ -327,6 +327,21 @@ class Node(Wire, frozen=True, kw_only=True):
         return int(reported) if reported.isdecimal() and len(reported) < 10 else 1
 
     @property
+    def version(self) -> str:
+        """That of its agent."""
+        return self.attributes.get("nomad.version", "")
+
+    @property
+    def is_too_old(self) -> bool:
+        """True when its agent is refused. A stored record says so until an upgraded agent has registered."""
+        return self.feature_level < OLDEST_LEVEL
+
+    @property
+    def awaits_agent(self) -> bool:
+        """True when its agent must register again before the node takes new work."""
+        return self.restart is not None or self.is_too_old
+
+    @property
     def disk_problem(self) -> str:
         """Why the node has no disk space for new work; "" if it has. Its allocations stay."""
         return self.attributes.get(DISK_PROBLEM, "")
@@ -361,7 +376,7 @@ class Node(Wire, frozen=True, kw_only=True):
         """Like `ready`, but ignores a quarantine and a full disk."""
         return (
             self.status == NodeStatus.READY
-            and self.restart is None
+            and not self.awaits_agent
             and self.drain_strategy is None
             and self.scheduling_eligibility == Eligibility.ELIGIBLE
         )

@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from daemon.model.base import Wire
+from daemon.model.levels import OLDEST_LEVEL, OLDEST_VERSION, too_old
 
 #: shown for a server without a key file, which opens no RPC port. To Nomad's clients, no address means no leader.
 UNOPENED_ADDRESS = "127.0.0.1:4647"
@@ -28,6 +29,12 @@ class ServerRecord(Wire, frozen=True, kw_only=True):
     feature_level: int = 1
     create_index: int = 0
     modify_index: int = 0
+
+    @property
+    def age_refusal(self) -> str:
+        """Why this server is refused for its version; "" if it is not."""
+        is_refused = self.feature_level < OLDEST_LEVEL
+        return too_old(f"server {self.name or self.id}", self.version) if is_refused else ""
 
     def says_same(self, other: ServerRecord | None) -> bool:
         """True when both records have the same content."""
@@ -78,6 +85,11 @@ def upgrade_advice(servers: tuple[ServerHealth, ...]) -> str:
     if not named:
         return "finish the upgrade of all servers first"
     return f"finish the upgrade of server {named} (version {oldest or 'unknown'}) first"
+
+
+def is_too_old(version: str) -> bool:
+    """Whether an agent of this version is refused. False if the version is not known."""
+    return [] < _version_key(version) < _version_key(OLDEST_VERSION)
 
 
 def _version_key(version: str) -> list[int]:

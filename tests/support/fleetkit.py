@@ -22,6 +22,7 @@ from daemon.model.enums import (
 )
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.node import DriverInfo, Node, NodeNetwork, NodeResources
 from daemon.model.plan import Attempt, EvalInput, NodeView, Plan
 from daemon.model.policies import EphemeralDisk
@@ -53,6 +54,7 @@ def make_node(name: str, *, cpu: int = 4000, memory: int = 8192, disk: int = 100
             max_dynamic_port=port_range[1],
         ),
     }
+    fields["attributes"] = {ATTRIBUTE: str(LEVEL)} | facts.pop("attributes", {})
     return Node(**(fields | facts))
 
 

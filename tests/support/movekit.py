@@ -26,7 +26,7 @@ class Site(Kit):
 
     async def join(self, nodes):
         for _ in range(nodes):
-            await self.node(f"n{self.state.node_count}", attributes={"encamp.feature_level": "4"})
+            await self.node(f"n{self.state.node_count}")
 
     async def passes(self, seconds=4, healthy=True):
         """New allocations get this health (None: they stay pending). Returns the fewest healthy ones of each job."""

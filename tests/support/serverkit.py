@@ -15,6 +15,7 @@ from daemon.model.alloc import Allocation, AllocHealth
 from daemon.model.base import decode, encode
 from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.node import DriverInfo, Node, NodeNetwork, NodeResources
 from daemon.model.policies import EphemeralDisk, LogRotation
 from daemon.model.resources import Resources
@@ -183,7 +184,8 @@ def make_node(name: str = "n1", **changes: Any) -> Node:
             networks=(NodeNetwork(device="eth0", ip="10.0.0.1"),),
         ),
     )  # fmt: skip
-    return msgspec.structs.replace(node, **changes)
+    node = msgspec.structs.replace(node, **changes)
+    return msgspec.structs.replace(node, attributes={ATTRIBUTE: str(LEVEL)} | node.attributes)
 
 
 def make_job(id_: str = "web", *, count: int = 1, group: dict[str, Any] | None = None,

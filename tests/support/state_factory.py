@@ -8,6 +8,7 @@ from daemon.model.alloc import Allocation, AllocBlock, u32_column
 from daemon.model.enums import EvalStatus, JobType, NodeStatus, Trigger
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.node import Node
 from daemon.model.plan import AllocStop
 from daemon.model.resources import AllocatedResources, AllocatedTask
@@ -24,6 +25,7 @@ def uid(number: int, kind: int = 0) -> str:
 
 
 def node(number: int, **facts: Any) -> Node:
+    facts["attributes"] = {ATTRIBUTE: str(LEVEL)} | facts.get("attributes", {})
     return Node(id=uid(number, 1), name=f"node-{number}", status=NodeStatus.READY, **facts)
 
 

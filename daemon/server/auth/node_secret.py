@@ -4,14 +4,27 @@ import hmac
 
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, TaskStateName
-from daemon.model.errors import NotFound, PermissionDenied
+from daemon.model.errors import NotFound, PermissionDenied, Unavailable
 from daemon.model.job import Task
+from daemon.model.levels import too_old
 from daemon.model.node import Node
 from daemon.rpc.dispatch import require
 from daemon.state.state import State
 
 
 def authenticate(state: State, node_id: str, secret_id: str) -> Node:
+    """Like `identify`, if its agent is not too old. Raises: NotFound, PermissionDenied, Unavailable.
+
+    Such an agent gets what a node without servers gets: it keeps its tasks, and learns of no new ones. An upgraded
+    agent tries again, and has registered by then.
+    """
+    node = identify(state, node_id, secret_id)
+    if node.is_too_old:
+        raise Unavailable(too_old(f"node {node.name}", node.version))
+    return node
+
+
+def identify(state: State, node_id: str, secret_id: str) -> Node:
     """The node, if this is its secret and its key allows its pool. Raises: NotFound, PermissionDenied."""
     node = check_secret(state, node_id, secret_id)
     if why := state.scopes.node_refusal(node.id, node.node_pool):

@@ -47,6 +47,8 @@ def next_step(
         if answer is not None and answer.server.id != me.server.id
     }
     for answer in others.values():
+        if why := answer.server.age_refusal:
+            return Wait(why)
         if answer.region and me.region and answer.region != me.region:
             return Wait(
                 f"server {answer.server.name} is in region {answer.region!r}, but this server is in "

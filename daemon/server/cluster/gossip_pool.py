@@ -142,7 +142,7 @@ class GossipPool:
         )
 
     def _objection(self, other: Member) -> str | None:
-        found = (
+        found = info_of(other).record.age_refusal or (
             objection_across(self._log.cluster_id, self._region, other)
             if self._is_wide
             else objection(self._log.cluster_id, other)
@@ -235,9 +235,12 @@ class GossipPool:
             status = await self._peers.status(address)
             if status.server.id == self._record.id:
                 return JoinOutcome()
+            if why := status.server.age_refusal:
+                self._warn(status.server.id, f"another server is refused in the gossip: {why}")
+                return JoinOutcome(why)
             address = status.gossip_wan_address if self._is_wide else status.gossip_address
             if not address:
-                return JoinOutcome("it does not gossip (yet): it may run an older version")
+                return JoinOutcome("it does not gossip (yet)")
             if not self._is_wide and status.region not in ("", self._region):
                 problem = (
                     f"it is in region {status.region!r}, but this server is in {self._region!r}: `-wan` and "

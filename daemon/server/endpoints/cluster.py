@@ -53,6 +53,8 @@ class ClusterEndpoints:
                 f"server {server.id} ({server.name}) belongs to cluster {request.cluster_id}, this is "
                 f"{self._log.cluster_id}: to move it here, stop it, move its data_dir away, and start it again"
             )
+        if why := server.age_refusal:
+            raise PermissionDenied(why)
         if server.feature_level < state.feature_level:
             raise PermissionDenied(
                 f"server {server.id} ({server.name}) runs version {server.version}, which cannot read the log "

@@ -12,12 +12,12 @@ from daemon.model.base import NS_PER_S
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import Conflict, InvalidInput, PermissionDenied
 from daemon.model.evaluation import Evaluation
-from daemon.model.levels import ATTRIBUTE
+from daemon.model.levels import too_old
 from daemon.model.node import Node, NodeEvent
 from daemon.model.scopes import ALL
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.rpc.timeouts import BEAT_S, beat_interval_s, report_interval_s
-from daemon.server.auth.node_secret import authenticate, check_secret, runs_on
+from daemon.server.auth.node_secret import check_secret, identify, runs_on
 from daemon.server.context import ServerContext
 from daemon.server.controllers.heartbeats.liveness import is_starting_too_long, status_of_returning
 from daemon.server.leader import Leader
@@ -25,7 +25,6 @@ from daemon.server.nodes import evals
 from daemon.server.nodes.connections import NodeConnections
 from daemon.server.nodes.duplicate_agents import takeover_after_s
 from daemon.state.commands import NodeRegister, NodeStatusUpdate
-from daemon.state.commands.nodes import NodeRestart
 
 log = logging.getLogger("encamp.server")
 
@@ -43,6 +42,8 @@ class HeartbeatEndpoints:
         self._context = context
         self._leader = leader
         self._connections = connections
+        #: ids of the nodes whose refusal for their age was logged.
+        self._refused: set[str] = set()
 
     @handles(api.NODE_REGISTER)
     async def register(self, request: api.NodeRegisterRequest, call: Call) -> api.NodeHeartbeatResponse:
@@ -57,6 +58,7 @@ class HeartbeatEndpoints:
         before = self._context.state.node(node.id)
         if before is not None:
             check_secret(self._context.state, node.id, node.secret_id)
+        self._check_age(node)
         self._check_pool(node, before)
         self._record_heartbeat(node.id, request, call.caller)
         self._leader().nodes.end_restart(node.id)
@@ -72,7 +74,7 @@ class HeartbeatEndpoints:
         if before is not None and request.write_id is not None:
             self._leader().alerts.note_registration(node.id, request.write_id.writer)
         must_report = self._leader().nodes.must_report(node.id) or (before is not None and before.is_absent)
-        return self._answer(changes.index, node, status, must_report)
+        return self._answer(changes.index, status, must_report)
 
     def _evaluations_for_registration(self, before: Node | None, node: Node) -> tuple[Evaluation, ...]:
         """The evaluations that a registration causes. A lost node gets its own when it is ready again."""
@@ -84,6 +86,16 @@ class HeartbeatEndpoints:
         if before.status == NodeStatus.READY and has_restarted_or_changed:
             return evals.for_system_jobs(self._context, node)
         return ()
+
+    def _check_age(self, node: Node) -> None:
+        """Raises PermissionDenied, if the node's agent is too old."""
+        if not node.is_too_old:
+            return
+        why = too_old(f"node {node.name}", node.version)
+        if node.id not in self._refused:
+            self._refused.add(node.id)
+            log.warning("a node is refused: %s", why)
+        raise PermissionDenied(why)
 
     def _check_pool(self, node: Node, before: Node | None) -> None:
         """Raises PermissionDenied, if the node was removed, or its key does not allow the pool that it asks for."""
@@ -141,17 +153,9 @@ class HeartbeatEndpoints:
         )
         return status
 
-    def _interval_s(self, node: Node, status: NodeStatus) -> float:
-        """When the node shall send its next heartbeat. The first release of the agent expects one every BEAT_S."""
-        if status != NodeStatus.READY:
-            return RETURN_S
-        return self._leader().nodes.heartbeats.interval_s if ATTRIBUTE in node.attributes else BEAT_S
-
-    def _answer(
-        self, index: int, node: Node, status: NodeStatus, report_all: bool = False
-    ) -> api.NodeHeartbeatResponse:
+    def _answer(self, index: int, status: NodeStatus, report_all: bool) -> api.NodeHeartbeatResponse:
         ready = status == NodeStatus.READY
-        ttl_s = self._interval_s(node, status)
+        ttl_s = self._leader().nodes.heartbeats.interval_s if ready else RETURN_S
         report_s = report_interval_s(beat_interval_s(len(self._leader().nodes.heartbeats)))
         servers = (server.rpc_address for server in self._context.state.servers())
         return api.NodeHeartbeatResponse(
@@ -168,9 +172,12 @@ class HeartbeatEndpoints:
         node = self._context.state.node(request.node_id)
         if node is None:
             return _REGISTER_AGAIN
-        authenticate(self._context.state, request.node_id, request.secret_id)
+        identify(self._context.state, request.node_id, request.secret_id)
         if request.status in (STARTING, STOPPING):
             await self._note_agent_restart(node, is_stopping=request.status == STOPPING)
+            return _REGISTER_AGAIN
+        if node.is_too_old:
+            # only a registration says which version the agent has now
             return _REGISTER_AGAIN
         self._record_heartbeat(node.id, request, call.caller)
         # only a registration ends a restart: this heartbeat may be a late one of the agent that has stopped
@@ -179,7 +186,7 @@ class HeartbeatEndpoints:
         status = node.status
         if status != NodeStatus.READY:
             status = await self._come_back(node)
-        return self._answer(self._context.state.index, node, status, report_all=node.is_absent)
+        return self._answer(self._context.state.index, status, report_all=node.is_absent)
 
     async def _note_agent_restart(self, node: Node, *, is_stopping: bool) -> None:
         """The node's agent is stopping or starting. That keeps a node alive, but does not bring a lost one back."""
@@ -188,5 +195,5 @@ class HeartbeatEndpoints:
         if node.lost or is_starting_too_long(node, clock.now_ns()):
             return
         nodes.heartbeats.beat(node.id, clock.mono_s())
-        if node.restart is None and self._context.state.feature_level >= NodeRestart.since:
+        if node.restart is None:
             await nodes.begin_restart(node.id, is_stopping=is_stopping)

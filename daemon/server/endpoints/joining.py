@@ -114,10 +114,6 @@ class JoinEndpoints:
         token = self._valid_token(request)
         state = self._context.state
         config = self._config
-        if WILDCARD in config.inherited and not request.knows_private_ports:
-            raise InvalidInput(
-                "this cluster keeps its ports private, which needs encamp 0.5 or newer on this machine"
-            )
         offer = api.JoinOffer(
             index=state.index,
             role=token.role,

@@ -14,6 +14,7 @@ from daemon.fleet.tracker import FleetTracker
 from daemon.model.enums import NodeStatus, Trigger
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.node import DriverInfo, Node, NodeReserved, NodeResources
 from daemon.model.plan import EvalInput
 from daemon.model.policies import Constraint, EphemeralDisk, Spread
@@ -37,7 +38,7 @@ def make_node(number: int, racks: int) -> Node:
         computed_class=f"v1:{number % 2}:{number % racks}",
         status=NodeStatus.READY,
         epoch=1,
-        attributes={"consul.version": "1.11.3", "kernel.name": "linux"},
+        attributes={"consul.version": "1.11.3", "kernel.name": "linux", ATTRIBUTE: str(LEVEL)},
         meta={"rack": f"r{number % racks}"},
         drivers={"mock_driver": DriverInfo(detected=True, healthy=True)},
         node_resources=NodeResources(cpu_shares=14_000, memory_mb=32_000, disk_mb=102_400),

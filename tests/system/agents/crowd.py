@@ -23,6 +23,7 @@ from daemon.aio.retry import backoff_s
 from daemon.aio.scope import Scope
 from daemon.api import catalog as api
 from daemon.model.errors import EncampError
+from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.node import Node, NodeResources
 from daemon.rpc.address import Address, parse_address
 from daemon.rpc.client import patience_s
@@ -66,6 +67,7 @@ class Crowd:
             name=f"crowd-{number}",
             datacenter="dc1",
             node_pool=POOL,
+            attributes={ATTRIBUTE: str(LEVEL)},
             node_resources=NodeResources(cpu_shares=1000, total_cores=1, memory_mb=1000, disk_mb=1000),
         )
         source, tries, place = random.Random(number), 0, 0

@@ -57,6 +57,8 @@ def problems(server=(), node=(), agent=(), state=(), volume=(), ahead_s=100, **m
         ({"server": {"gossip": "failed"}}, "Ports", "gossip"),
         ({"node": {"status": "down"}}, "Nodes", "down: n"),
         ({"node": {"version": "2"}}, "Versions", "2 on n"),
+        ({"node": {"version": "0.5.0"}}, "Versions", "too old, and refused until upgraded: n"),
+        ({"server": {"version": "0.4.0"}}, "Versions", "too old"),
         ({"node": {"disk_problem": "full"}}, "Disks", "full"),
         ({"node": {"network_problem": "it is down"}}, "Networks", "on n does not work: it is down"),
         ({"node": {"drivers": {}}}, "Drivers", "no driver"),

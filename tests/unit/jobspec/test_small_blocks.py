@@ -109,7 +109,7 @@ def test_a_hostname_with_raw_exec_or_in_host_mode_is_refused_at_submission():
 
 def test_an_unknown_mode_is_refused_and_a_network_that_no_node_has_is_waited_for():
     assert 'no network mode "foo"' in refusal(group='network { mode = "foo" }')
-    node = make_node("a", attributes={"encamp.feature_level": "2", "driver.exec": "1"})
+    node = make_node("a", attributes={"encamp.feature_level": "6", "driver.exec": "1"})
     failed = MiniWorld([node]).run(accepted(group=CNI % "x")).evaluation.failed_tg_allocs["g"]
     assert failed.constraint_filtered == {'network mode "cni/x" missing': 1}
 

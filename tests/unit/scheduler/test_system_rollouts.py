@@ -164,7 +164,7 @@ def test_a_sysbatch_allocation_that_is_over_stays_so_until_the_spec_changes() ->
         w.change(alloc.id, client_status=status)
     assert w.run(job).plan.empty
     for node in list(w.nodes.values()):
-        w.set_node(msgspec.structs.replace(node, attributes={"new": "1"}))
+        w.set_node(msgspec.structs.replace(node, attributes=node.attributes | {"new": "1"}))
     assert w.run(job, evaluation=make_eval(job, id="n", node_id="node-0")).plan.empty
     job = changed(job, 600)
     w.run(job)

@@ -230,7 +230,7 @@ async def test_failing_connections_count_unless_the_job_of_the_upstream_explains
     kit, how, is_offered, expected
 ):
     node = await kit.node(
-        attributes={"encamp.feature_level": "5", "kernel.name": "linux", "network.bridge": "10.0.0.0/24"},
+        attributes={"encamp.feature_level": "6", "kernel.name": "linux", "network.bridge": "10.0.0.0/24"},
         node_resources=replace(
             make_node("n").node_resources,
             networks=(
@@ -303,7 +303,7 @@ async def test_a_requested_restart_is_no_crash_loop(kit, story, expected):
 
 
 async def test_failing_checks_count(kit):
-    node = await kit.node(attributes={"encamp.feature_level": "5", "kernel.name": "linux"})
+    node = await kit.node(attributes={"encamp.feature_level": "6", "kernel.name": "linux"})
     check = Check(name="c", type="tcp", interval_ns=NS_PER_S, timeout_ns=NS_PER_S)
     checked = {
         "networks": (Network(dynamic_ports=(Port(label="http"),)),),

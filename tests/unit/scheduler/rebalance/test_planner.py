@@ -82,7 +82,7 @@ def test_system_jobs_do_not_keep_a_node_from_being_emptied():
     ],
 )
 def test_what_never_moves(changes, reason):
-    first = node(0, attributes={"encamp.feature_level": "4"})
+    first = node(0, attributes={"encamp.feature_level": "6"})
     plan = rebalanced(grown([first], [make_job(count=4, **changes)], [node(1)]), "even")
     assert not plan.moves and plan.staying == {reason: 4}
 
@@ -91,7 +91,7 @@ def test_what_never_moves(changes, reason):
 def test_among_equal_moves_those_without_downtime_are_chosen(replicated):
     starts_first = {"migrate": MigrateStrategy(order="start-first")}
     jobs = [sized("m", 1), sized("n", 1), sized(replicated, 2), sized(replicated * 2, 1, **starts_first)]
-    nodes = [node(number, attributes={"encamp.feature_level": "4"}) for number in range(2)]
+    nodes = [node(number, attributes={"encamp.feature_level": "6"}) for number in range(2)]
     plan = plan_rebalance(grown(nodes[:1], jobs, nodes[1:]).state, ["even"], 1)
     assert [move.interrupts for move in plan.moves] == [False, False]
 

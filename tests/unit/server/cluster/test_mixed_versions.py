@@ -6,15 +6,17 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.consensus.bootstrap import first_entries
-from daemon.model.errors import Unavailable
+from daemon.model.errors import PermissionDenied, Unavailable
 from daemon.model.job import Job, Task
 from daemon.model.server import ServerRecord
-from tests.support.clusterkit import Host, Network, until
+from tests.support.clusterkit import Network, until
 from tests.support.newer import newer
 from tests.support.serverkit import make_job
 
 NAMES = ("a", "b", "c")
+TOO_OLD = (
+    "of encamp, which is too old: upgrade through version 0.6, or stop all agents and upgrade them together"
+)
 
 
 @pytest.fixture
@@ -60,27 +62,23 @@ async def test_it_is_taken_once_the_last_server_is_upgraded(network: Network) ->
     assert stored is not None and replace(stored.task_groups[0].tasks[0]).kill_signal == "SIGINT"
 
 
-@pytest.mark.parametrize("old_level", [1, 5])
-async def test_a_dead_server_does_not_hold_the_level_of_old_data(network: Network, old_level: int) -> None:
-    hosts = [Host(network, name, retry_join=NAMES, bootstrap_expect=3) for name in NAMES]
-    records = [
-        ServerRecord(
-            id=host.store.server_id, rpc_address=host.name, raft_address=host.name, feature_level=old_level
-        )
-        for host in hosts
-    ]
-    initial = first_entries("old", records, 1)
-    for host in hosts:
-        host.store.append(initial.entries, hard_state=initial.hard_state, cluster_id=initial.cluster_id)
-    for host in hosts[:2]:
-        network.hosts[host.name] = await host.start()
-
+async def test_a_server_that_is_too_old_cannot_join(network: Network) -> None:
+    await network.host("a", retry_join=("a",), bootstrap_expect=1)
     leader = await network.leader()
-    state = leader.log.state
-    assert state.feature_level == 6
-    await leader.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("web")))
-    with pytest.raises(Unavailable, match="finish the upgrade"):
-        await leader.call(api.JOB_REGISTER, api.JobRegisterRequest(job=asking()))
+    old = ServerRecord(id="old", name="b", version="0.5.0", feature_level=5)
+    request = api.ServerRegisterRequest(
+        server=old, cluster_id=leader.server.bootstrap.status().cluster_id, is_new=True
+    )
+    with pytest.raises(PermissionDenied, match=f"server b has version 0.5.0 {TOO_OLD}"):
+        await leader.call(api.SERVER_REGISTER, request)
+    assert [each.name for each in (await leader.call(api.SERVER_MEMBERS, api.Query())).servers] == ["a"]
 
-    network.hosts["c"] = await hosts[2].start()
-    await until("the level", lambda: state.feature_level == 7)
+
+async def test_no_cluster_is_founded_with_a_server_that_is_too_old(network: Network) -> None:
+    hosts = [
+        await network.host(name, level=5 if name == "c" else 7, retry_join=NAMES, bootstrap_expect=3)
+        for name in NAMES
+    ]
+    await until("the refusal", lambda: "server c has version" in hosts[0].server.bootstrap.waits_for)
+    assert TOO_OLD in hosts[0].server.bootstrap.waits_for
+    assert not hosts[0].server.bootstrap.status().cluster_id

@@ -34,7 +34,7 @@ from tests.support.serverkit import cancelled, make_job, make_node
 
 ATTRIBUTES = {
     **make_node().attributes,
-    ATTRIBUTE: "4",
+    ATTRIBUTE: "6",
     RESTIC_ATTRIBUTE: "true",
     plugin_attribute("mkdir"): "1",
 }

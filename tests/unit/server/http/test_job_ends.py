@@ -17,7 +17,7 @@ NIGHTLY = {"periodic": PeriodicConfig(specs=("0 3 * * *",)), "type": JobType.BAT
 @pytest.fixture
 async def kit():
     kit = await Kit().start()
-    await kit.node(attributes={"encamp.feature_level": "4"})
+    await kit.node(attributes={"encamp.feature_level": "6"})
     kit.http, kit.state = HttpKit(kit), kit.server.context.state
     yield kit
     await kit.close()

@@ -191,7 +191,7 @@ async def test_an_update_that_fits_nowhere_does_not_prevent_a_replacement(site, 
         del site.nodes[old.node_id]
     await site.passes(40)
     assert [(each.job_version, each.previous_allocation) for each in site.live("web")] == [(0, old.id)]
-    await site.node("new", datacenter="new", attributes={"encamp.feature_level": "4"})
+    await site.node("new", datacenter="new", attributes={"encamp.feature_level": "6"})
     await site.passes(8)
     assert [each.job_version for each in site.live("web")] == [1] and site.state.job("default", "web").stable
 
