@@ -81,7 +81,7 @@ async def _gather(ask: Ask, *, everything: bool) -> Facts:
     await _examine_nodes(ask, facts, everything=everything)
     volume_pages = await _pages(ask, VOLUME_LIST, namespace="*")
     facts.volumes = [volume for page in volume_pages for volume in page.volumes]
-    # older servers do not offer these operations
+    # what is known is reported, also if the leader is lost meanwhile
     with suppress(Unavailable):
         facts.ca_expires_ns = (await ask(HTTPS_ROOT)).root_expires_ns
         facts.targets = (await ask(TARGET_LIST)).targets
@@ -119,9 +119,7 @@ async def _examine(ask: Ask, facts: Facts, id_: str, name: str, *, is_server: bo
         else:
             diagnosis = await ask(NODE_DIAGNOSE, id=id_, timeout_s=_NODES_S)
     except _FAILURES as error:
-        facts.silent[name] = (
-            "it, or the leader, needs an upgrade" if error.details.get("too_old") else error.message
-        )
+        facts.silent[name] = error.message
     else:
         clock_ahead_s = (diagnosis.wall_ns - time.time_ns()) / NS_PER_S
         facts.agents.append(Examined(name, is_server, diagnosis, clock_ahead_s))

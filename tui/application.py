@@ -21,7 +21,7 @@ from daemon.api.views import ViewFrame, ViewSpec
 from daemon.api.volumes import VOLUME_SUMMARIES
 from daemon.cli.text import clean
 from daemon.model.enums import JobType
-from daemon.model.errors import EncampError, NotFound, PermissionDenied, Unavailable
+from daemon.model.errors import EncampError, NotFound, PermissionDenied
 from tui import frame as draw
 from tui.actions import by_id
 from tui.application_facts import Application, facts, failed_inputs, launches_others, ruled_out, services
@@ -42,14 +42,10 @@ _FOOT = {
 
 
 async def _listed(app: Host, method: Operation[Any, Any], namespace: str, **fields: Any) -> list[Any]:
-    """Nothing, if the token may not read these, or the servers do not know them yet."""
+    """Nothing, if the token may not read these."""
     try:
         pages = await app.runner.pages(method, namespace, **fields)
     except PermissionDenied:
-        return []
-    except Unavailable as error:
-        if not error.details.get("too_old"):
-            raise
         return []
     return [item for page in pages for item in payload(page)]
 

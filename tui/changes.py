@@ -8,7 +8,7 @@ from os.path import expanduser
 
 from daemon.api.jobs import JOB_GET, JOB_VERSIONS
 from daemon.cli.text import Report, Styled, clean, span
-from daemon.model.errors import EncampError, InvalidInput, Unavailable
+from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.job import Job
 from daemon.model.suggestions import in_namespace
 from tui.actions import Action
@@ -177,15 +177,7 @@ async def _revert(app: Host, target: Target) -> Prepared:
 
 
 async def _revert_plan(app: Host, current: Job, version: int) -> Report:
-    """Nothing, if the servers are too old to say."""
-    try:
-        plan = await app.runner.ask(
-            JOB_REVERT_PLAN, current.namespace, job_id=current.id, job_version=version
-        )
-    except Unavailable as error:
-        if not error.details.get("too_old"):
-            raise
-        return []
+    plan = await app.runner.ask(JOB_REVERT_PLAN, current.namespace, job_id=current.id, job_version=version)
     warnings = [
         Styled(clean(f"Warning: {text}"), "yellow") for text in rollback_warnings(plan, with_data=False)
     ]

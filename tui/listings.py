@@ -13,12 +13,12 @@ from daemon.api.operation import Operation
 from daemon.api.quotas import QUOTA_USAGE_LIST, QUOTAS
 from daemon.api.resource import Resource, payload
 from daemon.api.variables import VARIABLE_GET, VARIABLE_LIST
-from daemon.api.volumes import VOLUME_LIST, VOLUME_SUMMARIES, VolumeSummary
+from daemon.api.volumes import VOLUME_SUMMARIES, VolumeSummary
 from daemon.cli.text import clean
 from daemon.cli.views.alerts import ALERTS
 from daemon.cli.views.listing import Listing
 from daemon.cli.views.listings import LISTINGS
-from daemon.model.errors import EncampError, NotFound, PermissionDenied, Unavailable
+from daemon.model.errors import EncampError, NotFound, PermissionDenied
 from daemon.model.quota import QuotaResources
 from tui.details import facts
 from tui.grid import Grid
@@ -170,14 +170,7 @@ async def _variables(app: Host) -> list[Row]:
 
 
 async def volume_summaries(app: Host, namespace: str) -> list[VolumeSummary]:
-    """Older servers list only the volumes, and the number of snapshots is then -1."""
-    try:
-        pages = await _permitted(app, VOLUME_SUMMARIES, namespace)
-    except Unavailable as error:
-        if not error.details.get("too_old"):
-            raise
-        lists = await _permitted(app, VOLUME_LIST, namespace)
-        return [VolumeSummary(volume=each, snapshots=-1) for page in lists for each in page.volumes]
+    pages = await _permitted(app, VOLUME_SUMMARIES, namespace)
     return [each for page in pages for each in page.summaries]
 
 

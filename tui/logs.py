@@ -90,7 +90,6 @@ class Log(Output):
         """A search that has worked once is repeated when it breaks off, as when its server is lost."""
         await self._search_once()
         if not self._is_loaded:
-            await self._follow_unsearched()
             return
         while self._errors:
             self._errors = [*self._errors[-1:], "The search will be repeated."]
@@ -111,16 +110,6 @@ class Log(Output):
         if not self._is_loaded:
             self._errors, self.placeholder = self._errors or ["The search has ended early."], ""
             self.redraw()
-
-    async def _follow_unsearched(self) -> None:
-        """Servers of version 0.5 cannot search."""
-        if not self.pane.fallback:
-            return
-        self._errors.append("These are only the last lines of each task.")
-        self.post_message(self.Changed())
-        async with aclosing(self.app.runner.follow(self.pane.fallback, self._namespace)) as batches:
-            async for lines in batches:
-                self.add([without_controls(line.encode()).decode() for line in lines])
 
     def take(self, lines: list[str]) -> bool:
         """Keep the frames. The past is drawn once it is complete."""
@@ -240,18 +229,9 @@ class LogsPage(Page):
         words += filter(None, [self._output, "-invert" if self.spec.invert else ""])
         return ("job", "grep", *options, *words, "--", self.subject["job"], clean(self.spec.search))
 
-    def _unsearched(self) -> tuple[str, ...]:
-        """The command for the last lines, if no more is asked for."""
-        if self.spec.search or self._period.name:
-            return ()
-        options = [*filter(None, [self._output]), "-f", "-timestamps", "-n", "200"]
-        if self._task_name:
-            return ("alloc", "logs", *options, "-task", self._task_name, self.subject["alloc"])
-        return ("job", "logs", *options, "-group", self._group, "--", self.subject["job"])
-
     def _prepare(self) -> None:
         log, command = self._lines, self._search("-json", "-f", "-n", str(LAST_LINES))
-        log.pane, log.follows = log.pane._replace(command=command, fallback=self._unsearched()), True
+        log.pane, log.follows = log.pane._replace(command=command), True
         absent = "no output in this period" if self._period.name else "no output yet"
         log.nothing = "no line matches" if self.spec.search else absent
         notes = [self._group and f"group {self._group}", self._period.name, self._output.removeprefix("-")]

@@ -7,7 +7,7 @@ request beyond the basic routes is never answered without a server's consent.
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from typing import Any
 
 from msgspec.structs import replace
@@ -18,7 +18,7 @@ from daemon.api.acl import ACL_CHECK, CheckRequest
 from daemon.api.base import Query
 from daemon.api.catalog import OPERATIONS
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import EncampError, NotFound, PermissionDenied, Unavailable
+from daemon.model.errors import EncampError, PermissionDenied, Unavailable
 from daemon.rpc.client import Client
 from daemon.rpc.dispatch import Call, Dispatcher
 from daemon.rpc.peer import CALLS_MAX
@@ -49,8 +49,6 @@ class Relay:
         self._node = node
         self._operator = operator
         self._http_calls = 0
-        #: number of the last connection whose server is known to judge HTTP requests.
-        self._judging = -1
 
     async def forward(self, request: Any, call: Call) -> Any:
         """The server's answer."""
@@ -89,27 +87,8 @@ class Relay:
         raise lost
 
     async def _forward_http(self, request: Any, call: Call) -> Any:
-        if not _is_beyond_basic(call):
-            return await call.forward(self._operator, request, call.timeout_s)
-        # nothing may wait between this check and the forwarding, or the server could be another one
-        while not (self._node.connected and self._judging == self._node.connections):
-            await self._need_judge(call)
-        return await call.forward(self._node, request, call.timeout_s)
-
-    async def _need_judge(self, call: Call) -> None:
-        """Raises PermissionDenied for an older server, which would give the request the rights of this agent's key."""
-        number = self._node.connections
-        asked = call.on_behalf(CheckRequest(operation=ACL_CHECK.name, allow_stale=True))
-        try:
-            with suppress(PermissionDenied):
-                await self._node.call(ACL_CHECK, asked, timeout_s=call.timeout_s)
-        except NotFound:
-            refuse(
-                call.operation.name,
-                "it is available over HTTP when the servers are upgraded",
-                reason="http_too_new",
-            )
-        self._judging = number
+        server = self._node if _is_beyond_basic(call) else self._operator
+        return await call.forward(server, request, call.timeout_s)
 
     def decides(self, request: Any, call: Call) -> bool:
         """Whether the server decides, and not the caller's role."""

@@ -248,7 +248,6 @@ def check_role(name: str, needs: Permission, peer: Caller, caller: Caller, reque
     if caller is not peer:
         admit(name, needs, caller.role)
     if isinstance(needs, OwnKey):
-        # a server of an older version forwards the request without naming its caller
         if caller.role is not Role.SERVER and request.key != caller.key:
             raise PermissionDenied("a key can be enrolled only over a connection that has proved it")
     elif caller.role is Role.NODE:

@@ -122,7 +122,7 @@ class CheckRequest(Query, frozen=True, kw_only=True):
     operation: str = ""
     #: the variable's path, or the name of the node pool or host volume.
     name: str = ""
-    #: refuse this request, unless the caller may call the operation for some name. Older servers check only the token.
+    #: refuse this request, unless the caller may call the operation for some name.
     enforce: bool = False
 
 

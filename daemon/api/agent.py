@@ -1,6 +1,6 @@
 """Messages about the agent and the system. Pure."""
 
-from typing import Any, ClassVar
+from typing import Any
 
 from daemon.api.access import Filtered, InCluster, Servers, Target
 from daemon.api.base import Answer, Empty, Query
@@ -10,8 +10,6 @@ from daemon.model.base import Wire
 
 class AgentSelfResponse(Answer, frozen=True, kw_only=True):
     """The agent that answers: its configuration (secrets blanked) and statistics."""
-
-    newer: ClassVar[dict[str, int]] = {"address": 3}
 
     #: of a server: `host:port` of its RPC; "" if it listens on its ipc socket only.
     address: str = ""
@@ -74,8 +72,6 @@ class AgentStacksResponse(Answer, frozen=True, kw_only=True):
 class AgentHealthResponse(Answer, frozen=True, kw_only=True):
     """The roles of the agent that answers, and whether its server knows a leader."""
 
-    newer: ClassVar[dict[str, int]] = {"node_id": 3, "http_url": 3, "api_urls": 4}
-
     node_id: str = ""
     #: where it serves the web page; "" if it does not.
     http_url: str = ""
@@ -102,8 +98,6 @@ class SuspendResponse(Answer, frozen=True, kw_only=True):
 
 class LeaderResponse(Answer, frozen=True, kw_only=True):
     """Address of the leader, "" when there is none, and those of all servers of the region."""
-
-    newer: ClassVar[dict[str, int]] = {"peers": 3}
 
     leader: str = ""
     peers: tuple[str, ...] = ()

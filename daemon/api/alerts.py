@@ -1,13 +1,11 @@
 """Messages about alerts, silences and notifiers. Pure."""
 
-from typing import ClassVar
-
 from daemon.api.access import Filtered, InCluster, InNamespace
 from daemon.api.acl import NameQuery, NameWrite
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.api.resource import Resource
-from daemon.model.alert import OUTAGES_SINCE, Alert, Notifier, NotifierStatus, Silence
+from daemon.model.alert import Alert, Notifier, NotifierStatus, Silence
 
 
 class AlertListResponse(Answer, frozen=True, kw_only=True):
@@ -19,8 +17,6 @@ class AlertListResponse(Answer, frozen=True, kw_only=True):
 
 class SilenceRequest(Write, frozen=True, kw_only=True):
     """Mute the alerts that match. A duration of 0 ends the silence with this pattern and these selectors."""
-
-    newer: ClassVar[dict[str, int]] = dict.fromkeys(("in_namespace", "job_id", "node"), OUTAGES_SINCE)
 
     pattern: str
     duration_ns: int = 0

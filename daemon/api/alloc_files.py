@@ -60,16 +60,15 @@ class LogsRequest(Query, frozen=True, kw_only=True):
     origin: str = "start"
     follow: bool = False
     framed: bool = False
-    #: frames have `times`, and a frame without data says that nothing more is written yet. Older nodes ignore these
-    #: three fields.
+    #: frames have `times`, and a frame without data says that nothing more is written yet.
     timed: bool = False
     #: begin with the last so many lines, instead of at `offset`.
     lines: int | None = None
     #: skip most of what was written before this time.
     since_ns: int = 0
-    #: resume in this rotated file: with `offset`, the place that a frame has named. Older nodes ignore it.
+    #: resume in this rotated file: with `offset`, the place that a frame has named.
     file: str = ""
-    #: send "file deleted" if rotation has removed output since `since_ns`. Older nodes ignore it.
+    #: send "file deleted" if rotation has removed output since `since_ns`.
     reports_gap: bool = False
 
 

@@ -1,7 +1,5 @@
 """Messages about evaluations and allocations. Pure."""
 
-from typing import ClassVar
-
 from daemon.api.access import Filtered, InNamespace, Target
 from daemon.api.base import Answer, Empty, EvalIdResponse, IdQuery, Query, Write
 from daemon.api.devices import DeviceUsage
@@ -10,7 +8,7 @@ from daemon.model.alloc import Allocation
 from daemon.model.base import Wire
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
-from daemon.model.registry_login import LOGINS_SINCE, RegistryCredentials
+from daemon.model.registry_login import RegistryCredentials
 
 
 class EvalListRequest(Query, frozen=True, kw_only=True):
@@ -85,8 +83,6 @@ PULL_SINCE = 4
 class AllocPullRequest(Write, frozen=True, kw_only=True):
     """Get an image onto an allocation's node, for the next version of its job. The stream has one frame: `Pulled`."""
 
-    newer: ClassVar[dict[str, int]] = {"credentials": LOGINS_SINCE}
-
     id: str
     #: the task that will run it, which may be in another group.
     task: str = ""
@@ -139,8 +135,6 @@ class AllocChecksResponse(Answer, frozen=True, kw_only=True):
 
 class TaskUsage(Wire, frozen=True, kw_only=True):
     """Current resource usage of one task. CPU is in percent of one core, and in MHz of the node."""
-
-    newer: ClassVar[dict[str, int]] = {"devices": 2}
 
     cpu_percent: float = 0.0
     cpu_mhz: float = 0.0

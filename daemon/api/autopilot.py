@@ -1,7 +1,5 @@
 """Messages of operators about the servers themselves. Pure."""
 
-from typing import ClassVar
-
 from daemon.api.access import InCluster
 from daemon.api.base import Answer, Query, Write
 from daemon.api.operation import Kind, Operation
@@ -11,8 +9,6 @@ from daemon.model.server import ServerHealth
 
 class MembersResponse(Answer, frozen=True, kw_only=True):
     """The servers of the cluster, as the answering server sees them."""
-
-    newer: ClassVar[dict[str, int]] = {"server_id": 3}
 
     #: of the server that answers.
     server_id: str = ""
@@ -28,7 +24,7 @@ class Features(Answer, frozen=True, kw_only=True):
 
     #: mapped ports respond only at their own addresses, unless they have `all_addresses`.
     has_private_ports: bool = False
-    #: the lowest feature level of the servers and of the nodes that are not down; 0: below 5.
+    #: the lowest feature level of the servers and of the nodes that are not down.
     common_level: int = 0
     #: that of the servers alone; 0: below 6.
     feature_level: int = 0

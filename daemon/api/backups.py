@@ -67,5 +67,5 @@ BACKUP_PASSWORD = Operation(
 
 BACKUP_TARGETS = PlainResource(
     noun="backup target", plural="backup targets", row=BackupTarget, table="backup_targets", topic="backup_targets",
-    command="backup-target", suffix="backup-target", since=4, columns=("repository", "secrets", "snapshot_interval_ns"),
+    command="backup-target", suffix="backup-target", columns=("repository", "secrets", "snapshot_interval_ns"),
     check=check_target, list=TARGET_LIST, get=TARGET_GET, put=TARGET_PUT, delete=TARGET_DELETE)

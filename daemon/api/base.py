@@ -11,7 +11,7 @@ class Request(Wire, frozen=True, kw_only=True):
     region: str = ""
     #: "" means `default`. On lists, `*` means all namespaces.
     namespace: str = ""
-    #: who has made the request; set by the agent that forwards it. Older servers ignore it.
+    #: who has made the request; set by the agent that forwards it.
     on_behalf_of: Principal | None = None
     #: the secret of an ACL token, or a task's identity. Servers without ACLs ignore it; nodes never get it.
     token: str = ""

@@ -23,7 +23,6 @@ class ServerStatusResponse(Answer, frozen=True, kw_only=True):
     gossip_address: str = ""
     #: the same for the gossip of all regions.
     gossip_wan_address: str = ""
-    #: "": the server is too old to say it.
     region: str = ""
 
 

@@ -1,7 +1,5 @@
 """Messages about deployments and the versions of a job. Pure."""
 
-from typing import ClassVar
-
 from daemon.api.access import Filtered, InNamespace, Target
 from daemon.api.allocs import AllocListResponse
 from daemon.api.base import Answer, Empty, IdQuery, Query, Write
@@ -73,8 +71,6 @@ class DeploymentUpdateResponse(Answer, frozen=True, kw_only=True):
 
 class JobRevertRequest(Write, frozen=True, kw_only=True):
     """Register the spec of an earlier version as a new version."""
-
-    newer: ClassVar[dict[str, int]] = {"preserve_counts": 6}
 
     job_id: str
     job_version: int

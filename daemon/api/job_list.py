@@ -52,7 +52,7 @@ class JobStub(Wire, frozen=True, kw_only=True):
     periodic: bool = False
     parameterized_job: bool = False
     children: JobChildren | None = None
-    #: a value of JobHealth; "" from a server that does not know it. A string, so that later values can be read.
+    #: a value of JobHealth. A string, so that later values can be read.
     health: str = ""
 
 

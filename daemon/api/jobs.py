@@ -1,6 +1,6 @@
 """Messages about jobs. Pure."""
 
-from typing import Any, ClassVar
+from typing import Any
 
 from daemon.api.access import InNamespace, OnVariable, Target
 from daemon.api.base import Answer, Empty, EvalIdResponse, IdQuery, Query, Write
@@ -13,7 +13,6 @@ from daemon.model.failure import Failure
 from daemon.model.job import Job, JobSource
 from daemon.model.launch import Launches
 from daemon.model.metrics import AllocMetric
-from daemon.model.one_off import RUNS_SINCE
 from daemon.model.outlook import GroupOutlook
 from daemon.model.project_files import ProjectFiles
 from daemon.model.scaling import ScalingEvent
@@ -29,9 +28,9 @@ class JobRequest(Write, frozen=True, kw_only=True):
     is_spelled_out: bool = False
     #: the client does not know the fields that only encamp has, so those of the stored job remain.
     keep_own_fields: bool = False
-    #: the groups that keep their current counts. Not in `newer`: older servers plan and use the job's counts.
+    #: the groups that keep their current counts.
     uncounted: tuple[str, ...] = ()
-    #: jobs of its namespace that will be removed, and whose routes it may claim. Older servers refuse such claims.
+    #: jobs of its namespace that will be removed, and whose routes it may claim.
     replaces: tuple[str, ...] = ()
 
 
@@ -73,8 +72,6 @@ class JobValidateResponse(Answer, frozen=True, kw_only=True):
 
 class JobPlanRequest(JobRequest, frozen=True, kw_only=True):
     """Dry run of Register."""
-
-    newer: ClassVar[dict[str, int]] = {"only_diff": 3, "new_volumes": 6, "new_volumes_node_id": 6}
 
     diff: bool = True
     #: check the job, but do not run the scheduler. The answer has no diff if the job is unchanged.
@@ -126,14 +123,6 @@ class RunStub(Wire, frozen=True, kw_only=True):
 
 class JobResponse(Answer, frozen=True, kw_only=True):
     """One job with the summary of its groups. A periodic or parameterized job also has its launches and children."""
-
-    newer: ClassVar[dict[str, int]] = {
-        "failures": 4,
-        "availability": 5,
-        "phase": 5,
-        "schedules": RUNS_SINCE,
-        "runs": RUNS_SINCE,
-    }
 
     job: Job
     summary: dict[str, GroupSummary] = {}
@@ -206,8 +195,6 @@ class SourceComparison(Answer, frozen=True, kw_only=True):
 
 class JobDeregisterRequest(Write, frozen=True, kw_only=True):
     """Stop a job. `purge` also removes it from the state."""
-
-    newer: ClassVar[dict[str, int]] = {"global_": 3}
 
     id: str
     purge: bool = False
@@ -297,8 +284,6 @@ class JobDispatchResponse(Answer, frozen=True, kw_only=True):
 class PeriodicForceRequest(Write, frozen=True, kw_only=True):
     """Launch a periodic job now, regardless of its schedule and of `prohibit_overlap`."""
 
-    newer: ClassVar[dict[str, int]] = {"group": RUNS_SINCE}
-
     job_id: str
     #: instead of the job, run this group, which has a schedule.
     group: str = ""
@@ -315,8 +300,6 @@ class PeriodicForceResponse(Answer, frozen=True, kw_only=True):
 
 class GroupWhy(Wire, frozen=True, kw_only=True):
     """Why a group does not run as requested. `lines` are plain sentences, the most important first."""
-
-    newer: ClassVar[dict[str, int]] = {"autoscaling": 4, "unavailable": 5, "once": 6}
 
     group: str
     desired: int = 0
@@ -341,8 +324,6 @@ class GroupWhy(Wire, frozen=True, kw_only=True):
 
 class JobWhyResponse(Answer, frozen=True, kw_only=True):
     """The answer of `job why`. `ok`: everything that the job asks for is running."""
-
-    newer: ClassVar[dict[str, int]] = {"failures": 4, "next_launch_ns": 4, "waits": 5, "notes": 5}
 
     id: str
     status: str

@@ -1,6 +1,6 @@
 """Messages about join tokens. Pure."""
 
-from typing import Any, ClassVar
+from typing import Any
 
 from daemon.api.access import InCluster, OwnKey
 from daemon.api.base import Answer, Empty, Query, Write
@@ -63,8 +63,6 @@ class ServerPortList(Wire, frozen=True, kw_only=True):
 
 class JoinOffer(Answer, frozen=True, kw_only=True):
     """What a machine must know to check and configure itself."""
-
-    newer: ClassVar[dict[str, int]] = {"source_address": 6, "private_network": 6}
 
     role: MachineRole
     node_pool: str

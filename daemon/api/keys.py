@@ -1,7 +1,5 @@
 """Messages about keys. Pure."""
 
-from typing import ClassVar
-
 from daemon.api.access import InCluster, OwnKey
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
@@ -19,8 +17,6 @@ class KeyEnrolRequest(Write, frozen=True, kw_only=True):
 
 class KeyAddRequest(Write, frozen=True, kw_only=True):
     """Enrol the key of another operator."""
-
-    newer: ClassVar[dict[str, int]] = {"read_only": 2, "token_only": 3}
 
     key: str
     name: str

@@ -9,7 +9,6 @@ from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
 from daemon.model.log_lines import LineFilter, TimedLine, only_colours
 
-LOG_SEARCH_SINCE = 6
 LAST_LINES_MAX = 10_000
 #: a search sends a frame more often than this.
 SEARCH_SILENCE_S = 60.0
@@ -55,7 +54,6 @@ class GapCause(StrEnum):
     #: logs of terminated allocations.
     UNREADABLE_EARLIER = "unreadable-earlier"
     DELETED = "deleted"
-    OLD_NODE = "old-node"
 
 
 class LogGap(Wire, frozen=True, kw_only=True):
@@ -125,8 +123,6 @@ class ScanPage(Answer, frozen=True, kw_only=True):
     is_done: bool = False
     #: rotation has removed lines of the period from before this time.
     rotated_until_ns: int = 0
-    #: an older node has sent only the lines from this time on.
-    unsent_until_ns: int = 0
 
 
 # fmt: off

@@ -1,7 +1,5 @@
 """Messages about namespaces. Pure."""
 
-from typing import ClassVar
-
 from daemon.api.access import InCluster
 from daemon.api.acl import NameQuery, NameWrite
 from daemon.api.base import Answer, Empty, Query, Write
@@ -12,8 +10,6 @@ from daemon.model.scopes import Namespace
 
 class NamespacePutRequest(Write, frozen=True, kw_only=True):
     """Create or replace a namespace."""
-
-    newer: ClassVar[dict[str, int]] = {"keeps_restricted": 3}
 
     spec: Namespace
     #: the client does not know `restricted`, so its stored value stays, as do encamp's other fields if unset.

@@ -1,7 +1,5 @@
 """The list of nodes. It is apart from nodes.py, so that `node status` starts without the structs of jobs. Pure."""
 
-from typing import ClassVar
-
 from daemon.api.access import InCluster
 from daemon.api.base import Answer, Query
 from daemon.api.operation import Kind, Operation
@@ -11,14 +9,6 @@ from daemon.model.node import DrainMetadata, DriverInfo, HostVolume, Node
 
 class NodeStub(Wire, frozen=True, kw_only=True):
     """A node in a list."""
-
-    newer: ClassVar[dict[str, int]] = {
-        "host_volumes": 3,
-        "last_drain": 3,
-        "disk_problem": 4,
-        "network_problem": 6,
-        "is_network_problem_private": 6,
-    }
 
     id: str
     name: str
@@ -72,15 +62,11 @@ def node_stub(node: Node) -> NodeStub:
 class NodeListRequest(Query, frozen=True, kw_only=True):
     """List nodes. `whole`: their whole records, instead of stubs."""
 
-    newer: ClassVar[dict[str, int]] = {"whole": 3}
-
     whole: bool = False
 
 
 class NodeListResponse(Answer, frozen=True, kw_only=True):
     """Nodes, ordered by id."""
-
-    newer: ClassVar[dict[str, int]] = {"whole": 3}
 
     nodes: tuple[NodeStub, ...] = ()
     #: their secrets are blanked.

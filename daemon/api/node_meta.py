@@ -4,9 +4,6 @@ from daemon.api.access import InCluster, Target
 from daemon.api.base import Answer, IdQuery, Write
 from daemon.api.operation import Kind, Operation
 
-#: the first feature level whose nodes serve these operations.
-NODE_META_SINCE = 3
-
 
 class NodeMetaRequest(Write, frozen=True, kw_only=True):
     """Set keys of the node with this id; None unsets a key. Other keys stay."""

@@ -1,7 +1,5 @@
 """Messages about node pools. Pure."""
 
-from typing import ClassVar
-
 from daemon.api.access import InCluster, OnNamed
 from daemon.api.acl import NameQuery, NameWrite
 from daemon.api.base import Answer, Empty, Query, Write
@@ -14,8 +12,6 @@ from daemon.model.scopes import NodePool
 
 class NodePoolPutRequest(Write, frozen=True, kw_only=True):
     """Create or replace a node pool."""
-
-    newer: ClassVar[dict[str, int]] = {"keeps_require_join_key": 3}
 
     pool: NodePool
     #: the stored value of that field stays: the client does not know the field.

@@ -1,7 +1,5 @@
 """Messages about nodes, and messages that nodes send. Pure."""
 
-from typing import ClassVar
-
 from daemon.api.access import InCluster, OwnNode, Servers, Target
 from daemon.api.base import Answer, Empty, EvalIdResponse, IdQuery, Query, Write
 from daemon.api.devices import DeviceUsage
@@ -18,8 +16,6 @@ from daemon.model.write import WriteId
 
 class NodeResponse(Answer, frozen=True, kw_only=True):
     """One node, its secret blanked, with the resources that its allocations use."""
-
-    newer: ClassVar[dict[str, int]] = {"private_subnet": 6}
 
     node: Node
     allocated_cpu: int = 0
@@ -41,8 +37,6 @@ class NodeEligibilityRequest(Write, frozen=True, kw_only=True):
 
 class DrainSpec(Wire, frozen=True, kw_only=True):
     """The requested drain. `deadline_ns`: 0 means no deadline, a negative number means at once."""
-
-    newer: ClassVar[dict[str, int]] = {"move_volumes": 4}
 
     deadline_ns: int = 0
     ignore_system_jobs: bool = False
@@ -96,10 +90,6 @@ class CoreUsage(Wire, frozen=True, kw_only=True):
 
 class HostStatsResponse(Answer, frozen=True, kw_only=True):
     """Current resource usage of the machine."""
-
-    newer: ClassVar[dict[str, int]] = {"devices": 2} | dict.fromkeys(
-        ("cores", "cpu_mhz", "memory_free_bytes", "disk_available_bytes", "disk_path"), 3
-    )
 
     cpu_percent: float = 0.0
     memory_total_bytes: int = 0
@@ -238,12 +228,10 @@ class NodeUpdateAllocRequest(Write, frozen=True, kw_only=True):
     """A batch of what a node reports about its allocations. The fields that count are those of
     daemon.state.commands.ClientUpdate."""
 
-    newer: ClassVar[dict[str, int]] = {"services": 2}
-
     node_id: str
     secret_id: str
     updates: tuple[Allocation, ...]
-    #: the node's clock at the moment of sending. 0: an older node, whose clock is taken to be right.
+    #: the node's clock at the moment of sending.
     sent_at_ns: int = 0
     #: allocation id -> all instances of its services, for those that have services.
     services: dict[str, tuple[ServiceInstance, ...]] = {}

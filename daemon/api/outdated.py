@@ -41,9 +41,7 @@ def tasks_to_check(job: Job) -> list[tuple[str, Task]]:
 
 
 def unanswered(error: EncampError) -> ImageCheckResponse:
-    """In place of a node that was unavailable or too slow. Raises the error if an upgrade must come first."""
-    if error.details.get("too_old"):
-        raise error
+    """In place of a node that was unavailable or too slow."""
     return ImageCheckResponse(newest=RegistryAnswer(problem=error.message))
 
 

@@ -50,7 +50,7 @@ class TaskImage(Wire, frozen=True, kw_only=True):
 
 
 class ImageHostsResponse(Answer, frozen=True, kw_only=True):
-    """`can_pin`: all agents have the feature level. `tasks`: those whose image can be pinned."""
+    """`can_pin`: the job is not multiregion. `tasks`: those whose image can be pinned."""
 
     can_pin: bool = False
     tasks: tuple[TaskImage, ...] = ()

@@ -18,6 +18,7 @@ import msgspec
 from daemon.api.base import Answer, Query, Write
 from daemon.api.operation import Operation
 from daemon.model.acl import check_name
+from daemon.model.levels import OLDEST_LEVEL
 
 
 class Resource[R](msgspec.Struct, frozen=True, kw_only=True, eq=False):
@@ -54,10 +55,10 @@ class PlainResource[R](Resource[R], frozen=True, kw_only=True, eq=False):
     """A kind that also gets its table, log commands, `put` handler, routes, file format, commands and UI tables."""
 
     plural: str
-    #: the feature level that has added it.
-    since: int
     #: the fields that lists show after the key.
     columns: tuple[str, ...]
+    #: the feature level that has added it.
+    since: int = OLDEST_LEVEL
     #: raises InvalidInput for an object that must not be stored.
     check: Callable[[R], object] = lambda row: None
 

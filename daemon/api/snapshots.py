@@ -1,7 +1,5 @@
 """Messages about backups. The backup itself travels as frames of the stream. Pure."""
 
-from typing import ClassVar
-
 from daemon.api.access import InCluster
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
@@ -14,8 +12,6 @@ class SnapshotSaveRequest(Query, frozen=True, kw_only=True):
 
 class SnapshotRestoreRequest(Write, frozen=True, kw_only=True):
     """Restore a backup. Its pieces follow as data; the end of sending marks the last one."""
-
-    newer: ClassVar[dict[str, int]] = dict.fromkeys(("is_rehearsal", "jobs"), 5)
 
     #: `jobs`: the only ones that a rehearsal starts, in the request's namespace.
     is_rehearsal: bool = False

@@ -9,7 +9,6 @@ from daemon.api.base import Answer, Empty, Query
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
 
-TASK_ACCESS_SINCE = 6
 END_OF_DATA = b""
 
 

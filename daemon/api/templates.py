@@ -1,7 +1,6 @@
 """Messages about what a node's templates read: variables and services. Pure."""
 
 from enum import StrEnum
-from typing import ClassVar
 
 from daemon.api.access import OwnNode
 from daemon.api.base import Answer, Query
@@ -19,7 +18,7 @@ class SourceKind(StrEnum):
     SERVICE = "service"
     #: all services, with their tags.
     SERVICES = "services"
-    #: the nodes and servers; servers before level 3 refuse the request.
+    #: the nodes and servers.
     MEMBERS = "members"
     VARIABLE = "variable"
     #: all variables whose paths begin with the name, and that the task may read.
@@ -37,14 +36,12 @@ class Want(Wire, frozen=True, kw_only=True):
     task: str = ""
     #: the index of the last answer; -1: there was none.
     known_index: int = -1
-    #: a service's name is compared without case, as in DNS. Servers before level 3 ignore this.
+    #: a service's name is compared without case, as in DNS.
     any_case: bool = False
 
 
 class Found(Wire, frozen=True, kw_only=True):
     """What is there now. `at`: the position of the want in the request."""
-
-    newer: ClassVar[dict[str, int]] = {"shared_with": 3, "suspects": 5}
 
     at: int
     index: int
@@ -81,8 +78,6 @@ class SourcesResponse(Answer, frozen=True, kw_only=True):
 
 class TokensRequest(Query, frozen=True, kw_only=True):
     """Ask for new tokens for the identities of a task. `state_index`, `allow_stale`: as in `SourcesRequest`."""
-
-    newer: ClassVar[dict[str, int]] = {"for_vault": 3}
 
     node_id: str
     secret_id: str

@@ -1,7 +1,5 @@
 """Messages about variables and the keys that encrypt them. Pure."""
 
-from typing import ClassVar
-
 from daemon.api.access import Filtered, InCluster, OnVariable
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
@@ -29,8 +27,6 @@ class VariableGetResponse(Answer, frozen=True, kw_only=True):
 class VariablePutRequest(Write, frozen=True, kw_only=True):
     """Insert or replace a variable, with all of its items."""
 
-    newer: ClassVar[dict[str, int]] = {"keeps_jobs": 3}
-
     path: str
     items: dict[str, str] = {}
     jobs: tuple[str, ...] = ()
@@ -47,7 +43,7 @@ class VariablePutRequest(Write, frozen=True, kw_only=True):
 
 
 class VariableWriteResponse(Answer, frozen=True, kw_only=True):
-    """The variable after a write, without its items. None: it was deleted since, or the server is older."""
+    """The variable after a write, without its items. None: it was deleted since."""
 
     variable: VariableStub | None = None
 
@@ -62,8 +58,6 @@ class VariableDeleteRequest(Write, frozen=True, kw_only=True):
 
 class VariableAcquireRequest(Write, frozen=True, kw_only=True):
     """Lock a variable. The holder chooses a random id for the lock."""
-
-    newer: ClassVar[dict[str, int]] = {"items": 3}
 
     path: str
     lock: VariableLock

@@ -4,7 +4,7 @@ The client opens one stream with the first ViewSpec, and sends another one as da
 The server answers with frames, at most four a second, and none while nothing changes.
 """
 
-from typing import Any, ClassVar
+from typing import Any
 
 from daemon.api.access import InCluster
 from daemon.api.base import Empty, Query
@@ -40,13 +40,9 @@ class ViewSpec(Wire, frozen=True, kw_only=True):
     #: for nodes: also send their allocations, if there are few.
     with_allocs: bool = False
 
-    newer: ClassVar[dict[str, int]] = {"busiest": 3, "with_allocs": 3}
-
 
 class ViewRequest(Query, frozen=True, kw_only=True):
     """Open a view."""
-
-    newer: ClassVar[dict[str, int]] = {"without_counts": 3}
 
     spec: ViewSpec = ViewSpec()
     #: leave `overview` empty, which spares the server a pass over all tables.
@@ -124,8 +120,6 @@ class ViewFrame(Wire, frozen=True, kw_only=True):
     #: the allocations on the nodes in `rows`; no columns: they were not asked for, or there are too many.
     alloc_columns: tuple[str, ...] = ()
     alloc_rows: tuple[tuple[Any, ...], ...] = ()
-
-    newer: ClassVar[dict[str, int]] = {"capacity": 3, "alloc_columns": 3, "alloc_rows": 3}
 
 
 # fmt: off

@@ -1,6 +1,6 @@
 """Messages about the data of dynamic host volumes: moves, backups, restores, exports and imports. Pure."""
 
-from typing import Annotated, Any, ClassVar
+from typing import Annotated, Any
 
 from msgspec import Meta
 
@@ -11,7 +11,7 @@ from daemon.api.operation import Kind, Operation
 from daemon.model.backup import SNAPSHOTS_LISTED, RepositoryAccess
 from daemon.model.base import Wire
 from daemon.model.snapshots import Snapshot
-from daemon.model.volume import PATHS_SINCE, PAUSES_SINCE, DynamicVolume, Step
+from daemon.model.volume import DynamicVolume, Step
 from plugins.images import PinnedImage
 
 #: the limits of one request for the contents of files.
@@ -29,8 +29,6 @@ class VolumeWrite(Write, frozen=True, kw_only=True):
 class VolumeBackupRequest(VolumeWrite, frozen=True, kw_only=True):
     """`with_companions`: with the other volumes of its application, which `stop_tasks` implies."""
 
-    newer: ClassVar[dict[str, int]] = {"with_companions": PAUSES_SINCE}
-
     with_companions: bool = False
 
 
@@ -42,10 +40,6 @@ class VolumeMoveRequest(VolumeWrite, frozen=True, kw_only=True):
 
 class VolumeRestoreRequest(VolumeMoveRequest, frozen=True, kw_only=True):
     """Replace the data of a volume by a snapshot; "": the newest. `force`: also if its node is unreachable."""
-
-    newer: ClassVar[dict[str, int]] = dict.fromkeys(
-        ("with_companions", "cluster", "skip_space_check", "excluded"), PAUSES_SINCE
-    ) | {"in_place": PATHS_SINCE}
 
     snapshot: str = ""
     force: bool = False

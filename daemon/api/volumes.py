@@ -1,7 +1,5 @@
 """Messages about dynamic host volumes. Pure."""
 
-from typing import ClassVar
-
 from daemon.api.access import Filtered, InNamespace, OwnNode
 from daemon.api.base import Answer, Empty, IdQuery, Query, Write
 from daemon.api.operation import Kind, Operation
@@ -13,8 +11,6 @@ from daemon.model.volume import DynamicVolume, VolumeClaim, VolumeOutcome
 
 class VolumePutRequest(Write, frozen=True, kw_only=True):
     """Create, register or change a volume. `is_new`: the caller has made up its id."""
-
-    newer: ClassVar[dict[str, int]] = {"is_private": 6}
 
     volume: DynamicVolume
     is_new: bool = False

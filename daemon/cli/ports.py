@@ -8,7 +8,6 @@ from daemon.cli.session import Session
 from daemon.model.addresses import host_port
 from daemon.model.errors import EncampError, Unavailable
 from daemon.model.job import Job
-from daemon.model.resources import Port
 
 _LISTED_MAX = 3
 
@@ -40,8 +39,6 @@ def port_lines(session: Session, job: Job, index: int) -> list[str]:
         known = features(session)
         if not (declared and known.has_private_ports):
             return []
-        if known.common_level < Port.newer["all_addresses"]:
-            session.console.warn("nodes of encamp 0.4 map ports at all their addresses; upgrade them")
         for alloc in session.call(ALLOC_LIST, job=job.id, namespace=job.namespace).allocations:
             for port in alloc.allocated_resources.shared.ports:
                 key = alloc.task_group, port.label

@@ -43,8 +43,7 @@ def _test_target(session: Session, name: str) -> None:
     try:
         session.call(TARGET_TEST, name=name, timeout_s=TEST_S)
     except EncampError as error:
-        if not error.details.get("too_old"):
-            session.console.warn(f'backup target "{name}" has failed its test: {clean(error.message)}')
+        session.console.warn(f'backup target "{name}" has failed its test: {clean(error.message)}')
 
 
 def delete(session: Session, resource: Resource[Any], key: str) -> None:

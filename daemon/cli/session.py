@@ -21,7 +21,6 @@ lazy from daemon.api.autopilot import SERVER_MEMBERS
 lazy from daemon.cli.text import Block
 lazy from daemon.model.levels import newest
 lazy from daemon.model.server import upgrade_advice
-lazy from daemon.model.variable import is_path_too_new
 
 PAGE = 1000
 CALL_S = 15.0
@@ -133,12 +132,6 @@ class Session:
                 if "unknown_method" in error.details:
                     raise Unavailable(
                         f"a server does not support this command yet; {self._upgrade_advice()}", too_old=True
-                    ) from None
-                raise
-            except InvalidInput as error:
-                if is_path_too_new(error):
-                    raise Unavailable(
-                        f"a server does not support dots in variable paths yet; {self._upgrade_advice()}"
                     ) from None
                 raise
             except Unavailable as error:

@@ -12,7 +12,7 @@ from daemon.api.login import AUTH_METHOD_GET, AUTH_METHOD_LIST, BINDING_RULE_LIS
 from daemon.api.operation import Operation
 from daemon.cli.session import Session
 from daemon.cli.text import clean
-from daemon.model.errors import Conflict, NotFound, Unavailable
+from daemon.model.errors import Conflict, NotFound
 
 _PASSES_MAX = 10
 
@@ -30,7 +30,7 @@ def revoke_all(session: Session, accessor: str, *, spared: str) -> list[Descenda
     revoked = {accessor}
     for _ in range(_PASSES_MAX):
         # in each pass, because a new leader does not know of the block
-        _block_descendants(session, accessor)
+        session.call(DESCENDANTS_BLOCK, id=accessor)
         found = list(descendants(session, revoked))
         revocable = [each for each in found if each.revoke is not None and each.id != spared]
         if not revocable:
@@ -42,14 +42,6 @@ def revoke_all(session: Session, accessor: str, *, spared: str) -> list[Descenda
             revoked.add(descendant.id)
             session.console.line(clean(f"Revoked {descendant.text}."))
     raise Conflict(f"more tokens keep appearing; run `encamp acl token delete -cascade {accessor}` again")
-
-
-def _block_descendants(session: Session, accessor: str) -> None:
-    try:
-        session.call(DESCENDANTS_BLOCK, id=accessor)
-    except Unavailable as error:
-        if not error.details.get("too_old"):
-            raise
 
 
 def descendants(session: Session, accessors: set[str]) -> Iterator[Descendant]:

@@ -7,7 +7,6 @@ from msgspec.structs import replace
 from daemon.health.availability import Assessor, Purpose
 from daemon.health.regressions import regressions
 from daemon.model.alloc import Allocation
-from daemon.model.disruption import BUDGET_SINCE
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import EvalInput
@@ -16,9 +15,9 @@ from daemon.state.state import State
 
 
 def with_availability(state: State, item: EvalInput) -> EvalInput:
-    """Below the feature level of the budget, the scheduler decides without it, as the older servers do."""
+    """The input with the availability of the groups that an update or a move disrupts."""
     job = item.job
-    if job is None or job.stop or not item.allocs or state.feature_level < BUDGET_SINCE:
+    if job is None or job.stop or not item.allocs:
         return item
     if job.type not in (JobType.SERVICE, JobType.SYSTEM):
         return item

@@ -51,7 +51,6 @@ from daemon.model.plan import Attempt, EvalInput
 from daemon.scheduler.reconcile.run_limits import limited
 from daemon.scheduler.reconcile.unfit_nodes import avoiding_unfit_nodes
 from daemon.state.changes import Changes
-from daemon.state.commands.nodes import NodeRestart
 from daemon.state.state import State
 
 log = logging.getLogger("encamp.evaluation")
@@ -498,8 +497,7 @@ class EvaluationService:
         if progress is not None:
             item = avoiding_unfit_nodes(replace(item, progress=progress.for_scheduler()))
         item = self._displacing_inputs(limited(item))
-        if self._state.feature_level >= NodeRestart.since:
-            flight.presumed_lost = presumed_lost(item)
+        flight.presumed_lost = presumed_lost(item)
         if item.job is not None and item.job.may_wait:
             item = replace(item, holds=item.holds | holds(self._state, item.job, now_ns))
         item = sparing_migrations(self._state, item)

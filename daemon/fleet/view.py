@@ -13,7 +13,6 @@ from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.plan import EvalInput, NodeView
 from daemon.model.quota import charge_of
-from daemon.model.stops import RECORDS_SINCE
 from daemon.state.job_versions import newest_stable
 from daemon.state.state import State
 
@@ -84,7 +83,6 @@ def eval_input(
         quota=quota,
         forbidden_pools=scopes.forbidden_pools(namespace),
         config=scopes.config_for(job.node_pool) if job is not None else state.scheduler_config,
-        records_stops=state.feature_level >= RECORDS_SINCE,
         has_prober=state.has_prober,
         index=state.index,
         now_ns=now_ns,

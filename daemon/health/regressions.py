@@ -12,7 +12,7 @@ from daemon.health.availability import Assessor, Purpose
 from daemon.health.conditions import is_paused
 from daemon.model.alloc import Allocation, AllocOutline
 from daemon.model.deployment import Deployment
-from daemon.model.disruption import BUDGET_SINCE, Availability
+from daemon.model.disruption import Availability
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import UpdateStrategy
 from daemon.state.state import State
@@ -34,7 +34,7 @@ class Regression(NamedTuple):
 def regressions(state: State, deployment: Deployment, now_ns: int) -> list[Regression]:
     """At most one for each group."""
     job = state.job_version(deployment.namespace, deployment.job_id, deployment.job_version)
-    if job is None or state.feature_level < BUDGET_SINCE:
+    if job is None:
         return []
     counted: defaultdict[str, list[AllocOutline]] = defaultdict(list)
     for alloc in state.alloc_outlines(*job.key):

@@ -142,7 +142,7 @@ class Api:
                     POLICY_SELF, replace(plain, on_behalf_of=replace(exchange.caller, entry=Entry.FULL))
                 )
             except (PermissionDenied, InvalidInput) as error:
-                if error.details.get("reason") in ("http_closed", "http_too_new", "acl_disabled"):
+                if error.details.get("reason") in ("http_closed", "acl_disabled"):
                     raise HttpError(403, guard.UNKNOWN_HOST) from None
                 raise
         elif exchange.route.operation is None:

@@ -23,9 +23,7 @@ OUTCOME_UNKNOWN = "a change may or may not have taken effect: check before you r
 _STATUS = {"not_found": 404, "denied": 403, "invalid": 400, "conflict": 409}
 #: `reason` of an error -> Nomad's status and text. The text may use the other details, and `{message}`.
 _REASONS = {
-    **dict.fromkeys(
-        ("http_closed", "http_too_new", "needs_tls", "needs_key"), (403, "Permission denied: {message}")
-    ),
+    **dict.fromkeys(("http_closed", "needs_tls", "needs_key"), (403, "Permission denied: {message}")),
     "management_upload": (400, "cannot upload management tokens"),
     "acl_disabled": (400, "ACL support disabled"),
     "too_many": (429, "{message}"),

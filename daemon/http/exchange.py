@@ -21,9 +21,8 @@ from daemon.http.errors import HttpError, not_upgraded
 from daemon.http.noted import NotedBody, NotedQuery
 from daemon.http.route import Route
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import EncampError, InvalidInput, NotFound, Unavailable
+from daemon.model.errors import EncampError, NotFound, Unavailable
 from daemon.model.server import ServerHealth
-from daemon.model.variable import is_path_too_new
 from daemon.nomad_json.read import from_nomad, member
 from daemon.nomad_json.write import keys_of
 from daemon.rpc.client import Client
@@ -230,9 +229,6 @@ class Exchange:
             return await self._call(operation, request)
         except NotFound as error:
             if "unknown_method" not in error.details:
-                raise
-        except InvalidInput as error:
-            if not is_path_too_new(error):
                 raise
         servers: tuple[ServerHealth, ...] = ()
         with suppress(EncampError):

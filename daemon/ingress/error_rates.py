@@ -54,7 +54,7 @@ class ErrorWindow:
         requests = sum(sample.requests for sample in samples)
         failed = [sample for sample in samples if sample.errors]
         errors = sum(sample.errors for sample in failed)
-        rate = ErrorRate(requests=requests, errors=errors, has_success=errors < requests)
+        rate = ErrorRate(requests=requests, errors=errors)
         if not failed or _have_ended(samples, failed):
             return rate
         ages_s = (now_s - failed[0].time_s, now_s - failed[-1].time_s)

@@ -5,7 +5,7 @@ A token is stored with its secret encrypted like a variable, and is found by the
 """
 
 import re
-from typing import ClassVar, Literal
+from typing import Literal
 
 from daemon.model.base import Strict, Wire
 from daemon.model.errors import InvalidInput
@@ -96,14 +96,8 @@ class AclRole(Wire, frozen=True, kw_only=True):
     modify_index: int = 0
 
 
-#: the feature level from which credentials record the tokens that have created them.
-CREATORS_SINCE = 5
-
-
 class TokenStub(Wire, frozen=True, kw_only=True):
     """A token without its secret. Its times are times of day, because they must mean the same in all regions."""
-
-    newer: ClassVar[dict[str, int]] = {"creators": CREATORS_SINCE}
 
     accessor_id: str = ""
     name: str = ""

@@ -3,7 +3,7 @@
 import re
 import shlex
 from fnmatch import fnmatchcase
-from typing import ClassVar, Literal
+from typing import Literal
 from urllib.parse import unquote, urlsplit
 
 from msgspec.structs import replace
@@ -13,23 +13,14 @@ from daemon.model.base import NS_PER_S, Wire
 from daemon.model.errors import InvalidInput
 from daemon.model.suggestions import in_namespace
 
-ALERTS_SINCE = 4
 #: in the order in which they are listed: likely causes come before their effects.
 KINDS = ("cluster", "node", "job", "deployment", "launch", "route")
 #: a notifier can also select these, whose ids begin with `cluster`, but which belong to a namespace.
 VOLUME_EVENTS = "volume"
-#: the feature level of selectors, reminders, and the records of lost nodes and of the leader's uptime.
-OUTAGES_SINCE = 5
 LOST_NODES_MAX = 10_000
 #: while there are notifiers, the leader writes an entry this often. A gap of more than OUTAGE_NS is reported.
 UPTIME_NS, OUTAGE_NS = 20 * NS_PER_S, 60 * NS_PER_S
 _REPEAT_MIN_NS = 600 * NS_PER_S
-#: the feature level of `NotifierAttempt.is_rejected`.
-REJECTIONS_SINCE = 6
-#: the feature level of `Message.reported_ns`.
-PAGING_SINCE = 5
-#: the feature levels of `Uptime.ended`, and of the causes of alerts.
-ENDS_SINCE = CAUSES_SINCE = 6
 #: the alert that `notifier test` sends.
 TEST_ID = "cluster/test"
 NOTIFIERS_MAX, SILENCES_MAX, QUEUE_MAX = 50, 200, 100
@@ -43,8 +34,6 @@ Status = Literal["firing", "event", "resolved"]
 
 class Alert(Wire, frozen=True, kw_only=True):
     """A condition, an event, or both: a failed launch is an event, and a condition until the next success."""
-
-    newer: ClassVar[dict[str, int]] = {"cause": CAUSES_SINCE}
 
     #: a path that begins with the kind, such as `job/default/web`.
     id: str
@@ -101,8 +90,6 @@ class Alert(Wire, frozen=True, kw_only=True):
 class Silence(Wire, frozen=True, kw_only=True):
     """Mutes alerts. It is kept after its end, so that the events which it covered stay muted."""
 
-    newer: ClassVar[dict[str, int]] = dict.fromkeys(("namespace", "job_id", "node"), OUTAGES_SINCE)
-
     pattern: str
     until_ns: int
     comment: str = ""
@@ -148,8 +135,6 @@ class LostNode(Wire, frozen=True, kw_only=True):
 class Uptime(Wire, frozen=True, kw_only=True):
     """When a leader has last written, in the cluster's time and by its clock, and the last long gap."""
 
-    newer: ClassVar[dict[str, int]] = {"ended": ENDS_SINCE}
-
     alive_ns: int
     alive_day_ns: int
     outage_ns: int = 0
@@ -162,8 +147,6 @@ class Uptime(Wire, frozen=True, kw_only=True):
 
 class Notifier(Wire, frozen=True, kw_only=True):
     """Where alerts are sent, and which."""
-
-    newer: ClassVar[dict[str, int]] = {"repeat_ns": OUTAGES_SINCE}
 
     name: str
     url: str = ""
@@ -211,8 +194,6 @@ class NotifierStatus(Notifier, frozen=True, kw_only=True):
 class Message(Wire, frozen=True, kw_only=True):
     """One notification. `counts` is by status, and includes the alerts for which it has no room."""
 
-    newer: ClassVar[dict[str, int]] = {"reported_ns": PAGING_SINCE}
-
     id: str
     time_ns: int
     alerts: tuple[Alert, ...]
@@ -245,8 +226,6 @@ class StoredNotifier(Wire, frozen=True, kw_only=True):
 
 class Reported(Wire, frozen=True, kw_only=True):
     """What a notifier has last said about an alert."""
-
-    newer: ClassVar[dict[str, int]] = {"is_rejected": OUTAGES_SINCE, "direct_cause": CAUSES_SINCE}
 
     notifier: str
     alert: Alert

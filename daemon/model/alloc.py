@@ -7,7 +7,7 @@ changes on its own. An allocation refers to (job id, version) and never contains
 
 from collections.abc import Sequence
 from operator import itemgetter
-from typing import Any, ClassVar, Protocol
+from typing import Any, Protocol
 lazy from array import array
 
 from daemon.model.base import Wire
@@ -15,15 +15,13 @@ from daemon.model.condition import Cause, Condition
 from daemon.model.enums import CLIENT_TERMINAL, SERVER_TERMINAL, ClientStatus, DesiredStatus
 from daemon.model.metrics import AllocMetric
 from daemon.model.resources import AllocatedPort, AllocatedResources, AllocatedShared
-from daemon.model.stops import RECORDS_SINCE, StopReason, StopRecord
+from daemon.model.stops import StopReason, StopRecord
 from daemon.model.tasks import TaskState
 lazy from daemon.model.older.stops import stop_reason_of
 
 
 class DesiredTransition(Wire, frozen=True, kw_only=True):
     """What the servers ask the scheduler to do with this allocation."""
-
-    newer: ClassVar[dict[str, int]] = {"by_user": 3, "to_node": 4, "batch_size": 5}
 
     migrate: bool = False
     reschedule: bool = False
@@ -80,18 +78,11 @@ class NetworkStatus(Wire, frozen=True, kw_only=True):
 
     interface_name: str = ""
     address: str = ""
-    #: only in networks of jobs that every server and this node can read, so it needs no level of its own.
     address_ipv6: str = ""
 
 
 class Allocation(Wire, frozen=True, kw_only=True):
     """One placed task group on one node."""
-
-    # `condition` has no level: nodes report it at any level, and a follower passes on no request that is too new.
-    # It enters the log only in a `ClientUpdate`, where it has one
-    newer: ClassVar[dict[str, int]] = {"holds_quota": 4, "overlaps": 4} | dict.fromkeys(
-        ("stop", "predecessor_stop", "awaits_probe"), RECORDS_SINCE
-    )
 
     id: str
     name: str
@@ -344,8 +335,6 @@ class PortColumn(Wire, frozen=True, kw_only=True):
 
 class AllocBlock(Wire, frozen=True, kw_only=True):
     """`count` new placements of one group: common values once, and columns (little endian) for the rest."""
-
-    newer: ClassVar[dict[str, int]] = {"awaits_probe": RECORDS_SINCE}
 
     namespace: str
     job_id: str

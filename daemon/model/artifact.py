@@ -1,14 +1,10 @@
 """Artifacts: files and folders that a node downloads for a task before its first start. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.base import Wire
 
 
 class Artifact(Wire, frozen=True, kw_only=True):
     """One download. All texts may contain variables."""
-
-    newer: ClassVar[dict[str, int]] = {"upload": 6}
 
     #: a URL, or one of the short forms that `daemon.jobspec.artifact_source` reads.
     source: str = ""

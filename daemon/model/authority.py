@@ -4,8 +4,8 @@ from daemon.model.acl import Sealed
 from daemon.model.base import Strict
 
 ROOTS_MAX = 4
-#: the authority of `tls { auto = true }`, and its feature level.
-HTTPS, HTTPS_SINCE = "https", 4
+#: the authority of `tls { auto = true }`.
+HTTPS = "https"
 
 
 class Root(Strict, frozen=True, kw_only=True):

@@ -3,7 +3,6 @@
 import re
 from collections.abc import Sequence
 from itertools import pairwise
-from typing import ClassVar
 
 from msgspec.structs import replace
 
@@ -31,8 +30,6 @@ _INDIRECT = r"AWS_.*_FILE|GOOGLE_EXTERNAL_.*"
 class BackupTarget(Wire, frozen=True, kw_only=True):
     """A storage location, below which each volume has a restic repository."""
 
-    newer: ClassVar[dict[str, int]] = dict.fromkeys(("append_only", "verify_data"), 5)
-
     name: str
     repository: str = ""
     #: the path of a variable in the default namespace, whose items are restic's environment.
@@ -52,10 +49,6 @@ class BackupRepository(Wire, frozen=True, kw_only=True):
 
     The record is never deleted, because its backups cannot be read without the password in `secret`.
     """
-
-    newer: ClassVar[dict[str, int]] = dict.fromkeys(
-        ("details", "shrunk", "warning", "verified_day", "is_damaged"), 5
-    )
 
     target: str
     folder: str

@@ -9,7 +9,6 @@ import re
 
 from daemon.model.base import NS_PER_S, Wire
 
-BATCH_SINCE = 6
 #: every input keeps an allocation in the servers' memory, and the list is part of one log entry.
 INPUTS_MAX = 20_000
 INPUTS_BYTES_MAX = 2 << 20

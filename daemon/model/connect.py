@@ -109,12 +109,6 @@ class Connect(Wire, frozen=True, kw_only=True):
         )
 
     @property
-    def expands_addresses(self) -> bool:
-        """Whether an address has a `${...}`, which only nodes of feature level 4 expand."""
-        local = self.sidecar_service.proxy.local_service_address if self.sidecar_service is not None else ""
-        return "${" in local or any("${" in each.local_bind_address for each in self.upstreams)
-
-    @property
     def exposed(self) -> tuple[ExposedPath, ...]:
         """The paths that are open to clients outside the mesh."""
         expose = self.sidecar_service.proxy.expose if self.sidecar_service is not None else None

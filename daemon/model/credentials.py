@@ -1,14 +1,10 @@
 """The secrets that a task reads, and the identities with which it proves who it is. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.base import Wire
 
 
 class SecretConfig(Wire, frozen=True, kw_only=True):
     """Where a secret is read. "": in the namespace of the job."""
-
-    newer: ClassVar[dict[str, int]] = {"engine": 3}
 
     namespace: str = ""
     #: for the provider `vault`; "kv_v2": the items are in `data` of the answer.
@@ -17,8 +13,6 @@ class SecretConfig(Wire, frozen=True, kw_only=True):
 
 class Secret(Wire, frozen=True, kw_only=True):
     """A variable whose items the task's configuration can name: `${secret.NAME.KEY}`."""
-
-    newer: ClassVar[dict[str, int]] = {"config": 3}
 
     name: str
     provider: str = "nomad"

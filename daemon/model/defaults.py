@@ -146,7 +146,7 @@ def _service(job: Job, group: TaskGroup, task: str, service: Service) -> Service
 def _check(check: Check, service: str) -> Check:
     kind = check.type.lower()
     if kind != "script":
-        # only scripts warn or run in a task. Without these settings, older agents can run the check
+        # only scripts warn or run in a task
         restart = check.check_restart
         check = msgspec.structs.replace(
             check,

@@ -1,7 +1,5 @@
 """`depends_on`: what must hold before a group gets new allocations. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.base import Wire
 
 CONDITIONS = ("started", "healthy", "complete")
@@ -9,8 +7,6 @@ CONDITIONS = ("started", "healthy", "complete")
 
 class Dependency(Wire, frozen=True, kw_only=True):
     """A condition on another group, or on a job of the same namespace."""
-
-    newer: ClassVar[dict[str, int]] = {"restart": 4, "skip_min_healthy_time": 6}
 
     #: "": this job.
     job: str = ""

@@ -1,7 +1,6 @@
 """Deployment: the update of a job to one version. Pure."""
 
 from collections.abc import Iterable
-from typing import ClassVar
 
 from daemon.model.base import Wire
 from daemon.model.enums import DeploymentStatus
@@ -18,8 +17,6 @@ PROMOTES_ITSELF = "in progress; once healthy, its canaries are promoted automati
 
 class GroupDeployment(Wire, frozen=True, kw_only=True):
     """State of the deployment of one group."""
-
-    newer: ClassVar[dict[str, int]] = {"waiting": 3, "probation_ns": 6}
 
     auto_revert: bool = False
     auto_promote: bool = False
@@ -49,8 +46,6 @@ class KeptData(Wire, frozen=True, kw_only=True):
 
 class Deployment(Wire, frozen=True, kw_only=True):
     """The update of a job to one version. Versions that need no deployment have none."""
-
-    newer: ClassVar[dict[str, int]] = {"scaled_groups": 5, "probation_until_ns": 6, "kept_data": 6}
 
     id: str
     namespace: str = "default"

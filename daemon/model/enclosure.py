@@ -1,7 +1,5 @@
 """Enclosure: what a command sends inside a job, although it is no part of any version. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.base import Wire
 from daemon.model.project_files import ProjectFiles
 
@@ -22,8 +20,6 @@ class TaskValues(Wire, frozen=True, kw_only=True):
 
 class Enclosure(Wire, frozen=True, kw_only=True):
     """Admission takes it out of the job."""
-
-    newer: ClassVar[dict[str, int]] = {"tasks": ENCRYPTED_ENV_SINCE}
 
     #: the Compose file names a lower edition than the stored job has.
     lowers_edition: bool = False

@@ -107,7 +107,6 @@ def check(condition: bool, what: str, **facts: Any) -> None:
 
 def unknown_method(name: str) -> NotFound:
     """The error for an operation that this agent does not know."""
-    # callers up to version 0.5 match on the beginning
     return NotFound(
         f"no such RPC method: {name!r}; the caller may be newer than this agent", unknown_method=name
     )

@@ -26,14 +26,14 @@ class Evaluation(Wire, frozen=True, kw_only=True):
     blocked_eval: str = ""
     class_eligibility: dict[str, bool] = {}
     escaped_computed_class: bool = False
-    #: the quota that a blocked evaluation waits for. Not in `newer`, like `AllocMetric.quota_exhausted`.
+    #: the quota that a blocked evaluation waits for.
     quota_limit_reached: str = ""
     failed_tg_allocs: dict[str, AllocMetric] = {}
     queued_allocations: dict[str, int] = {}
-    #: group -> why its `depends_on` holds placements back: for now, and for good. Not in `newer` either.
+    #: group -> why its `depends_on` holds placements back: for now, and for good.
     awaited: dict[str, str] = {}
     abandoned: dict[str, str] = {}
-    #: group -> the operation whose stops wait for the disruption budget. It is set only from level 5 on.
+    #: group -> the operation whose stops wait for the disruption budget.
     budget_waits: dict[str, str] = {}
     annotate_plan: bool = False
     snapshot_index: int = 0

@@ -1,10 +1,9 @@
 """The failure history of a job, which outlasts its allocations and launches. Pure."""
 
-from typing import ClassVar, Literal
+from typing import Literal
 
 from daemon.model.base import NS_PER_S, Wire
 
-FAILURES_SINCE = 4
 FAILURES_KEPT = 20
 FAILURES_KEPT_NS = 7 * 24 * 3600 * NS_PER_S
 
@@ -53,8 +52,6 @@ class Failure(Wire, frozen=True, kw_only=True):
 
 class JobFailures(Wire, frozen=True, kw_only=True):
     """The failures of a job and of its launches, the latest first."""
-
-    newer: ClassVar[dict[str, int]] = {"recent": 5}
 
     namespace: str
     job_id: str

@@ -13,8 +13,6 @@ from daemon.model.service import Check, Service
 CHALLENGE_PATH = "/.well-known/acme-challenge/"
 #: the name in the certificate for clients that name no route's host in their handshake, as many proxies do.
 DEFAULT_HOST = "ingress.encamp"
-#: the feature level of the ingress nodes that probe new instances, and apply a route's limits.
-PROBES_SINCE = 6
 
 
 class AcmeSettings(Wire, frozen=True, kw_only=True):
@@ -215,11 +213,6 @@ class ErrorRate(Wire, frozen=True, kw_only=True):
     error_ages_s: tuple[float, ...] = ()
     #: how the latest of the errors has failed, for people.
     cause: str = ""
-    #: a leader of version 0.5 ends a failure only with this.
-    has_success: bool = False
-    #: only from nodes of version 0.5: the counts are those of open requests, or are long past.
-    hangs: bool = False
-    is_stale: bool = False
 
 
 def keep_failing(rates: Sequence[ErrorRate], error_percent: int) -> bool:
@@ -259,7 +252,7 @@ class IngressReport(Wire, frozen=True, kw_only=True):
 
     http_port: int = 80
     https_port: int = 443
-    #: the two ports that clients use; None: the node has version 0.4.
+    #: the two ports that clients use.
     public_ports: tuple[int, int] | None = None
     #: of the configuration that Caddy has loaded.
     version: str = ""

@@ -2,22 +2,22 @@
 
 from collections.abc import Callable
 from functools import lru_cache
-from typing import Any, ClassVar
+from typing import Any
 
 from msgspec.structs import replace
 
 from daemon.model.artifact import Artifact
 from daemon.model.base import NS_PER_S, Wire
-from daemon.model.batch import BATCH_SINCE, Workspace
+from daemon.model.batch import Workspace
 from daemon.model.connect import Connect
 from daemon.model.credentials import Identity, Secret
 from daemon.model.dependency import Dependency
-from daemon.model.enclosure import ENCRYPTED_ENV_SINCE, Enclosure
+from daemon.model.enclosure import Enclosure
 from daemon.model.enums import JobStatus, JobType
 from daemon.model.mounts import Mount
 from daemon.model.multiregion import Multiregion
-from daemon.model.one_off import RUNS_SINCE, RunSpec, Schedule
-from daemon.model.pins import PINS_SINCE, ImagePin
+from daemon.model.one_off import RunSpec, Schedule
+from daemon.model.pins import ImagePin
 from daemon.model.policies import (
     Affinity,
     Constraint,
@@ -33,7 +33,7 @@ from daemon.model.policies import (
     Spread,
     UpdateStrategy,
 )
-from daemon.model.rehearsal import REHEARSALS_SINCE, CopyOf
+from daemon.model.rehearsal import CopyOf
 from daemon.model.resources import PRIVATE_MODE, Network, Resources
 from daemon.model.route import PORT_PREFIX, REQUEST_DRAIN_NS, Claim
 from daemon.model.scaling import ScalingPolicy, ScalingTarget, TaskScaling
@@ -56,8 +56,6 @@ IMAGE_REVISION = "compose_image_revision"
 class VolumeMount(Wire, frozen=True, kw_only=True):
     """Where a volume of the group appears in a task."""
 
-    newer: ClassVar[dict[str, int]] = {"populate": 3, "selinux_label": 5, "subpath": 5, "seed": 5}
-
     volume: str
     destination: str
     read_only: bool = False
@@ -74,8 +72,6 @@ class VolumeMount(Wire, frozen=True, kw_only=True):
 class MountOptions(Wire, frozen=True, kw_only=True):
     """How tasks get a volume. `mount_flags`: words of mount(8), such as `noexec`."""
 
-    newer: ClassVar[dict[str, int]] = {"fs_type": 3}
-
     mount_flags: tuple[str, ...] = ()
     #: only for a CSI volume.
     fs_type: str = ""
@@ -89,8 +85,6 @@ class VolumeRequest(Wire, frozen=True, kw_only=True):
     mode.
     """
 
-    newer: ClassVar[dict[str, int]] = {"mount_options": 2}
-
     name: str
     type: str = "host"
     source: str = ""
@@ -100,8 +94,7 @@ class VolumeRequest(Wire, frozen=True, kw_only=True):
     access_mode: str = ""
     attachment_mode: str = ""
     mount_options: MountOptions | None = None
-    #: not in Nomad, whose JSON cannot tell it from the default: the file says `sticky = false`. Not in `newer`: older
-    #: agents behave like this anyway, and the servers store it only from OPERATIONS_SINCE on.
+    #: not in Nomad, whose JSON cannot tell it from the default: the file says `sticky = false`.
     interchangeable: bool = False
 
     @property
@@ -162,27 +155,6 @@ class MigrationBasis(Wire, frozen=True, kw_only=True):
 
 class Task(Wire, frozen=True, kw_only=True):
     """One process that a driver runs."""
-
-    newer: ClassVar[dict[str, int]] = {
-        "services": 2,
-        "templates": 2,
-        "secrets": 2,
-        "actions": 2,
-        "identities": 2,
-        "artifacts": 2,
-        "scaling_policies": 2,
-        "vault": 3,
-        "csi_plugin_config": 3,
-        "full_kill_timeout": 4,
-        "pre_stop": 4,
-        "fail_on_oom": 6,
-        "image_pin": PINS_SINCE,
-        "migration_basis": PINS_SINCE,
-        "encrypted_env": ENCRYPTED_ENV_SINCE,
-        "encrypted_ids": ENCRYPTED_ENV_SINCE,
-        "overridden_ids": ENCRYPTED_ENV_SINCE,
-        "workspace": BATCH_SINCE,
-    }
 
     name: str
     driver: str
@@ -284,14 +256,6 @@ class VersionTag(Wire, frozen=True, kw_only=True):
 
 class TaskGroup(Wire, frozen=True, kw_only=True):
     """Tasks that run together on one node, in `count` allocations."""
-
-    newer: ClassVar[dict[str, int]] = {
-        "services": 2,
-        "depends_on": 3,
-        "once": 3,
-        "schedule": RUNS_SINCE,
-        "inputs": BATCH_SINCE,
-    } | dict.fromkeys(("sticky_node", "keep_anonymous_volumes", "may_complete"), 4)
 
     name: str
     count: int = 1
@@ -485,9 +449,6 @@ def _by_name(key: _Groups) -> dict[str, TaskGroup]:
 
 
 SUBMITTER_SINCE = 3
-RESTRICTED_SINCE = 4
-#: older nodes may follow a link that a task has put in place of the source of a bind mount.
-RESTRICTED_BINDS_SINCE = 6
 
 
 class EnvOverride(Wire, frozen=True, kw_only=True):
@@ -501,12 +462,6 @@ class EnvOverride(Wire, frozen=True, kw_only=True):
 
 class Job(Wire, frozen=True, kw_only=True):
     """A job as the user describes it: groups of tasks, with rules. (namespace, id) identifies it."""
-
-    newer: ClassVar[dict[str, int]] = {
-        "ui": 2,
-        "run": RUNS_SINCE,
-        "rehearsal": REHEARSALS_SINCE,
-    } | dict.fromkeys(("depends_on", "denied_host_volumes", "multiregion", "colocate"), 3)
 
     id: str
     name: str = ""
@@ -554,17 +509,16 @@ class Job(Wire, frozen=True, kw_only=True):
     #: not in Nomad: when the status last changed; 0: not since the job was submitted.
     status_time_ns: int = 0
     submit_time_ns: int = 0
-    #: not in Nomad: the token or key that has made this version; "": the servers, or unknown. Not in `newer`, because
-    #: nodes need not understand it; it is set from SUBMITTER_SINCE on.
+    #: not in Nomad: the token or key that has made this version; "": the servers, or unknown.
     submitted_by: str = ""
-    #: not in Nomad: the git commit from which `encamp apply` has made this version. It is set as `submitted_by` is.
+    #: not in Nomad: the git commit from which `encamp apply` has made this version.
     commit: str = ""
     #: set by the servers: the sources of type `csi` for which its submitter may not mount a host volume.
     denied_host_volumes: tuple[str, ...] = ()
     #: set by the servers: whether its namespace was restricted when this version was accepted; None: it was accepted
-    #: before RESTRICTED_SINCE, and keeps the limits of that time. Not in `newer`: older nodes must still run the job.
+    #: before version 0.4, and keeps the limits of that time.
     restricted: bool | None = None
-    #: set by the servers, like the next three. Not in `newer`: nodes need not understand them.
+    #: set by the servers, like the next three.
     env_overrides: tuple[EnvOverride, ...] = ()
     #: the tasks whose Compose services have an `env_file`; None: no command has said so.
     env_file_tasks: tuple[str, ...] | None = None
@@ -572,13 +526,12 @@ class Job(Wire, frozen=True, kw_only=True):
     is_undone_on_failure: bool = False
     #: the groups that failed before this change of overrides, which leaves them alone. Its deployment leaves them out.
     excused_groups: tuple[str, ...] = ()
-    #: not in Nomad, of a Compose project; None: not recorded. It restates the tasks, so it is no part of the spec. Not
-    #: in `newer`: the servers store it from MOUNTS_SINCE on, and nodes need not understand it.
+    #: not in Nomad, of a Compose project; None: not recorded. It restates the tasks, so it is no part of the spec.
     mounts: tuple[Mount, ...] | None = None
     #: set by the servers: see daemon/model/project_files.py. "": its files were too large; None: it came without any.
     #: Like `mounts`, it is no part of the spec.
     files_id: str | None = None
-    #: not in Nomad, and only in a request. Not in `newer`: older servers have no use for what they drop of it.
+    #: not in Nomad, and only in a request.
     enclosure: Enclosure | None = None
     create_index: int = 0
     modify_index: int = 0
@@ -731,8 +684,6 @@ class Job(Wire, frozen=True, kw_only=True):
 
 class JobSource(Wire, frozen=True, kw_only=True):
     """The text that a job version was created from. `job inspect -hcl` prints it."""
-
-    newer: ClassVar[dict[str, int]] = {"written_counts": 3, "variables_text": 3}
 
     source: str = ""
     format: str = "hcl2"

@@ -1,7 +1,7 @@
 """Join tokens: what the cluster stores about one, and the text that a new machine gets. Pure."""
 
 import hashlib
-from typing import ClassVar, Literal
+from typing import Literal
 
 import msgspec
 
@@ -19,8 +19,6 @@ MachineRole = Literal["node", "server"]
 
 class JoinToken(Wire, frozen=True, kw_only=True):
     """The right to add machines."""
-
-    newer: ClassVar[dict[str, int]] = {"creators": 5}
 
     id: str
     role: MachineRole = "node"

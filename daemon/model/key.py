@@ -1,7 +1,6 @@
 """EnrolledKey: the owner of a key, as the cluster knows it. The public half identifies the key. Pure."""
 
 from enum import StrEnum
-from typing import ClassVar
 
 from daemon.model.base import Wire
 
@@ -16,14 +15,6 @@ class KeyRole(StrEnum):
 class EnrolledKey(Wire, frozen=True, kw_only=True):
     """One key. It is enrolled once and revoked once. A revoked key stays in the state, so that it cannot be enrolled
     again."""
-
-    newer: ClassVar[dict[str, int]] = {
-        "read_only": 2,
-        "token_only": 3,
-        "node_pool": 3,
-        "join_token": 4,
-        "creators": 5,
-    }
 
     #: the public half: 64 hex digits.
     id: str

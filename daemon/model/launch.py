@@ -1,9 +1,6 @@
 """Launches of a periodic or parameterized job: the last one, the next one, and the outcome of each. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.base import Wire
-from daemon.model.one_off import RUNS_SINCE
 
 #: launches kept for each job, newest first.
 RUNS_KEPT = 30
@@ -26,8 +23,6 @@ class Run(Wire, frozen=True, kw_only=True):
 
 class Launches(Wire, frozen=True, kw_only=True):
     """The launches of one parent job. Times are UTC ns. `next_ns` 0: no launch is planned, or not yet."""
-
-    newer: ClassVar[dict[str, int]] = {"last_success_ns": 4, "group": RUNS_SINCE}
 
     namespace: str
     job_id: str

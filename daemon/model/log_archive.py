@@ -2,7 +2,6 @@
 
 from daemon.model.base import NS_PER_S, Wire
 
-LOG_ARCHIVE_SINCE = 5
 RETENTION_NS = 7 * 24 * 3600 * NS_PER_S
 #: the key of the row that stands for all that happened after a snapshot, in the cluster that was lost.
 AFTER_SNAPSHOT = ("", "")

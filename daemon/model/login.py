@@ -1,11 +1,11 @@
 """Auth methods and binding rules: whose tokens are accepted for a login, and which rights they get. Pure."""
 
-from typing import ClassVar, Literal
+from typing import Literal
 from urllib.parse import urlsplit
 
 import msgspec
 
-from daemon.model.acl import CREATORS_SINCE, Sealed
+from daemon.model.acl import Sealed
 from daemon.model.base import Wire
 
 #: stands for the client secret in answers. In a request, it means the secret that is stored.
@@ -60,8 +60,6 @@ class AuthMethodStub(Wire, frozen=True, kw_only=True):
 class AuthMethod(AuthMethodStub, frozen=True, kw_only=True):
     """An identity provider that the cluster trusts. Its times are times of day."""
 
-    newer: ClassVar[dict[str, int]] = {"creators": CREATORS_SINCE}
-
     token_locality: Literal["local", "global"] = "local"  # noqa: S105
     token_name_format: str = NAME_FORMAT
     max_token_ttl_ns: int = 0
@@ -85,8 +83,6 @@ class SealedAuthMethod(AuthMethod, frozen=True, kw_only=True):
 
 class BindingRule(Wire, frozen=True, kw_only=True):
     """Grants a role, a policy or everything to the logins whose claims match its selector."""
-
-    newer: ClassVar[dict[str, int]] = {"creators": CREATORS_SINCE}
 
     id: str = ""
     description: str = ""

@@ -43,8 +43,7 @@ class AllocMetric(Wire, frozen=True, kw_only=True):
     class_exhausted: dict[str, int] = {}
     #: dimension -> nodes that have too little of it: cpu, memory, disk, cores, ports, "port 8080", allocations.
     dimension_exhausted: dict[str, int] = {}
-    #: for each dimension of the namespace's quota that has too little room, its use and its limit in plain words. Not
-    #: in `newer`, which would slow down every plan: a quota exists only when all servers can read this.
+    #: for each dimension of the namespace's quota that has too little room, its use and its limit in plain words.
     quota_exhausted: tuple[str, ...] = ()
     score_meta_data: tuple[NodeScore, ...] = ()
     allocation_time_ns: int = 0

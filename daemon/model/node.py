@@ -1,7 +1,5 @@
 """Node: the record of a machine. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.base import Wire
 from daemon.model.enums import Eligibility, NodeEventKind, NodeStatus
 lazy from daemon.model.levels import ATTRIBUTE, OLDEST_LEVEL
@@ -45,8 +43,6 @@ VOLUME_PROBLEM = "unique.storage.volume-problem."
 LEAVE_MARK = "leave"
 #: beside it: the machine was not shutting down, so an operator has taken the node out of service.
 BY_HAND_MARK = "by_hand"
-#: the feature level from which the events of a node have a kind.
-EVENT_KINDS_SINCE = 6
 
 
 def failing_upstream(alloc_id: str, local_port: int, *, has_instances: bool) -> str:
@@ -178,8 +174,6 @@ class NodeReserved(Wire, frozen=True, kw_only=True):
 class DrainStrategy(Wire, frozen=True, kw_only=True):
     """A drain in progress. `deadline_ns` is a duration: 0 means no deadline, a negative number means at once."""
 
-    newer: ClassVar[dict[str, int]] = {"move_volumes": 4}
-
     deadline_ns: int = 0
     ignore_system_jobs: bool = False
     #: not in Nomad.
@@ -213,8 +207,6 @@ class NodeQuarantine(Wire, frozen=True, kw_only=True):
 class NodeEvent(Wire, frozen=True, kw_only=True):
     """An event that matters to operators. A node keeps its last 10 events."""
 
-    newer: ClassVar[dict[str, int]] = {"kind": EVENT_KINDS_SINCE}
-
     message: str
     subsystem: str
     timestamp_ns: int
@@ -235,8 +227,6 @@ class AgentRestart(Wire, frozen=True, kw_only=True):
 
 class Node(Wire, frozen=True, kw_only=True):
     """A machine that runs tasks."""
-
-    newer: ClassVar[dict[str, int]] = {"csi_plugins": 3, "restart": 4, "absent_since_ns": 4}
 
     id: str
     secret_id: str = ""

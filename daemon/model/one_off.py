@@ -6,7 +6,6 @@ docs/decisions/runs.md explains the design.
 from daemon.model.base import NS_PER_S, Wire
 from daemon.model.policies import HOUR, PeriodicConfig
 
-RUNS_SINCE = 6
 #: how long a run goes on without the client that it was started for.
 CLIENT_GRACE_NS = 60 * NS_PER_S
 DEFAULT_TIMEOUT_NS = 24 * HOUR

@@ -8,8 +8,6 @@ image id, it is the same in all engines, and for two builds that have changed no
 from daemon.model.base import Wire
 lazy from plugins.images import ImageOwner, PinnedImage
 
-PINS_SINCE = 6
-
 
 class ImagePin(Wire, frozen=True, kw_only=True):
     """With neither `digest` nor `upload`, only the nodes that have the image can run it."""

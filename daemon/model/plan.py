@@ -4,8 +4,6 @@ Theory: the scheduler is a function `(EvalInput, Fleet) -> Attempt`. It never bl
 of a plan is committed, the leader starts the evaluation again with newer data, and counts the attempts.
 """
 
-from typing import ClassVar
-
 from daemon.model.alloc import Allocation, AllocBlock, RescheduleTracker
 from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import Wire
@@ -19,7 +17,7 @@ from daemon.model.job import Job
 from daemon.model.one_off import Home
 from daemon.model.resources import AllocatedResources, Usage
 from daemon.model.scheduler_config import SchedulerConfig
-from daemon.model.stops import RECORDS_SINCE, StopReason
+from daemon.model.stops import StopReason
 from daemon.model.volume import Binding, DynamicVolume, ReservedRoom, VolumeClaim, VolumeWriter
 
 
@@ -28,8 +26,6 @@ class AllocStop(Wire, frozen=True, kw_only=True):
 
     With `desired_status` evict, it makes room for `replaced_by`, an allocation of another job.
     """
-
-    newer: ClassVar[dict[str, int]] = {"next_allocation": 4, "reason": RECORDS_SINCE}
 
     alloc_id: str
     node_id: str
@@ -208,8 +204,6 @@ class EvalInput(Wire, frozen=True, kw_only=True):
     for_moves: dict[str, GroupAvailability] = {}
     #: the groups that keep the deployment from succeeding, because instances that it has counted are not available.
     regressed_groups: tuple[str, ...] = ()
-    #: all servers can read the reasons of stops.
-    records_stops: bool = False
     #: an ingress node will ask new instances with routes for a first response.
     has_prober: bool = False
     #: node pools that the job's namespace may not use; an explanation names neither them nor their nodes.

@@ -4,8 +4,6 @@ The defaults of the structs are those of an empty block. `daemon.model.defaults`
 job's type.
 """
 
-from typing import ClassVar
-
 from daemon.model.base import NS_PER_S, Wire
 
 SECOND = NS_PER_S
@@ -58,10 +56,6 @@ class Spread(Wire, frozen=True, kw_only=True):
 class UpdateStrategy(Wire, frozen=True, kw_only=True):
     """How a changed group is rolled out. `max_parallel` 0 means that there is no update block."""
 
-    newer: ClassVar[dict[str, int]] = {"order": 4} | dict.fromkeys(
-        ("prefer_start_first", "share_data", "probation_ns", "protect_data"), 6
-    )
-
     stagger_ns: int = 30 * SECOND
     max_parallel: int = 1
     health_check: str = "checks"
@@ -73,8 +67,7 @@ class UpdateStrategy(Wire, frozen=True, kw_only=True):
     canary: int = 0
     #: not in Nomad.
     order: str = STOP_FIRST
-    #: not in Nomad, for a group with `once`: its file sets a deadline to the default value. Not in `newer`: older
-    #: agents apply every deadline anyway, and the servers store it only from level 6 on.
+    #: not in Nomad, for a group with `once`: its file sets a deadline to the default value.
     has_written_deadline: bool = False
     #: not in Nomad; see daemon/model/start_order.py.
     prefer_start_first: bool = False
@@ -88,8 +81,6 @@ class UpdateStrategy(Wire, frozen=True, kw_only=True):
 
 class MigrateStrategy(Wire, frozen=True, kw_only=True):
     """How a drain moves the allocations of one group (service jobs only)."""
-
-    newer: ClassVar[dict[str, int]] = {"order": 4}
 
     max_parallel: int = 1
     health_check: str = "checks"
@@ -133,8 +124,6 @@ class EphemeralDisk(Wire, frozen=True, kw_only=True):
     """Disk space of the allocation's directory. With `sticky`, a replacement on the same node gets the data; with
     `migrate`, also one on another node."""
 
-    newer: ClassVar[dict[str, int]] = {"migrate": 2}
-
     size_mb: int = 300
     sticky: bool = False
     migrate: bool = False
@@ -174,8 +163,6 @@ class LogRotation(Wire, frozen=True, kw_only=True):
     event of a failed task includes the last lines of its standard error.
     """
 
-    newer: ClassVar[dict[str, int]] = {"quote": 2}
-
     max_files: int = 10
     max_file_size_mb: int = 10
     disabled: bool = False
@@ -185,8 +172,6 @@ class LogRotation(Wire, frozen=True, kw_only=True):
 
 class Lifecycle(Wire, frozen=True, kw_only=True):
     """When a task runs, relative to the main tasks."""
-
-    newer: ClassVar[dict[str, int]] = {"wait_for_checks": 4}
 
     hook: str
     sidecar: bool = False

@@ -14,7 +14,6 @@ from daemon.model.base import Wire
 from daemon.model.errors import InvalidInput
 from daemon.model.resources import Network
 
-PRIVATE_NETWORK_SINCE = 6
 MEMBERS_MAX = 250
 SLOTS = range(1, 255)
 #: the segment of all groups of a namespace that name none. Their aliases are only for their own job.

@@ -8,7 +8,6 @@ lazy from pathlib import PurePosixPath
 
 from daemon.model.base import Wire
 
-FILES_SINCE = 6
 #: of one version, with the names.
 FILES_BYTES_MAX = 512 * 1024
 FILES_MAX = 200

@@ -5,7 +5,6 @@ from collections.abc import Collection
 from daemon.model.base import Wire
 from daemon.model.errors import InvalidInput
 
-REBALANCE_SINCE = 4
 REPAIR, EVEN, PACK = GOALS = ("repair", "even", "pack")
 RUNNING, COMPLETE, FAILED, CANCELED = "running", "complete", "failed", "canceled"
 #: the moves of one rebalance are one log entry.

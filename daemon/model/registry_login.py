@@ -10,7 +10,6 @@ from daemon.model.errors import InvalidInput
 lazy from plugins.docker_driver.units import DOCKER_HUB, HUB_HOSTS, registry_of
 lazy from plugins.images import UPLOAD_SCHEME
 
-LOGINS_SINCE = 6
 #: in one namespace.
 LOGINS_MAX = 100
 #: some registries take a key file of a few KB as the password.

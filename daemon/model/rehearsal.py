@@ -9,7 +9,6 @@ from enum import StrEnum
 from daemon.model.base import Wire
 from daemon.model.policies import MINUTE
 
-REHEARSALS_SINCE = 6
 REHEARSALS_KEPT = 10
 #: for the start of the copy, its migrations and the action. The restore does not count.
 DEFAULT_TIMEOUT_NS = 30 * MINUTE

@@ -1,7 +1,5 @@
 """The resources that tasks request and that allocations get. Integers: MHz, MB, ports. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.base import Wire
 from daemon.model.policies import Affinity, Constraint
 
@@ -12,8 +10,6 @@ PRIVATE_MODE = "private"
 class Port(Wire, frozen=True, kw_only=True):
     """A port. `value`: the static port (0: dynamic). `to`: the port inside (0: the same number, -1: the host's
     number)."""
-
-    newer: ClassVar[dict[str, int]] = {"loopback": 3, "protocol": 4, "all_addresses": 5, "address": 5}
 
     label: str
     value: int = 0
@@ -59,8 +55,6 @@ class CNIConfig(Wire, frozen=True, kw_only=True):
 
 class Network(Wire, frozen=True, kw_only=True):
     """The network that a group requests. Static ports are reserved, the others are dynamic."""
-
-    newer: ClassVar[dict[str, int]] = {"dns": 2, "cni": 2, "aliases": 3, "segments": 4}
 
     mode: str = "host"
     hostname: str = ""
@@ -113,8 +107,6 @@ class Resources(Wire, frozen=True, kw_only=True):
 class AllocatedPort(Wire, frozen=True, kw_only=True):
     """A port of an allocation. Only a port that is not `static` may get another number."""
 
-    newer: ClassVar[dict[str, int]] = {"loopback": 3, "protocol": 4, "all_addresses": 5, "address": 5}
-
     label: str
     value: int
     to: int = 0
@@ -149,8 +141,6 @@ class AllocatedTask(Wire, frozen=True, kw_only=True):
 
 class AllocatedShared(Wire, frozen=True, kw_only=True):
     """The resources that the tasks of an allocation share."""
-
-    newer: ClassVar[dict[str, int]] = {"csi_volumes": 3}
 
     disk_mb: int = 0
     ports: tuple[AllocatedPort, ...] = ()

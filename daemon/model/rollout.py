@@ -1,7 +1,6 @@
 """Rollout: one region's part in the deployment of a multiregion job. Pure."""
 
 from enum import StrEnum
-from typing import ClassVar
 
 from msgspec.structs import replace
 
@@ -40,8 +39,6 @@ class General(Wire, frozen=True, kw_only=True):
 
 class Rollout(Wire, frozen=True, kw_only=True):
     """The latest submission of a multiregion job. It has the same `id` in all regions."""
-
-    newer: ClassVar[dict[str, int]] = {"general": 4}
 
     id: str
     namespace: str

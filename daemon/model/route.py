@@ -1,11 +1,10 @@
 """The `route` block of a service: which HTTP requests the ingress nodes send to it. Pure."""
 
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 lazy import hashlib
 
 from daemon.model.base import NS_PER_S, Wire
 
-ROUTES_SINCE = 4
 #: the values of `tls` that are not the path of a variable.
 ACME, CLUSTER, NO_TLS = TLS_MODES = "acme", "cluster", "none"
 #: the values of `sticky`.
@@ -26,10 +25,6 @@ _UNSUPPORTED_REQUEST = (501, 505)
 
 class Route(Wire, frozen=True, kw_only=True):
     """The requests for a host name, or for a path of it."""
-
-    newer: ClassVar[dict[str, int]] = {"sticky": 5, "redirect_http": 5} | dict.fromkeys(
-        ("response_timeout_ns", "max_error_percent", "error_statuses", "max_latency_ns", "probe"), 6
-    )
 
     host: str = ""
     path: str = "/"
@@ -73,12 +68,6 @@ class Route(Wire, frozen=True, kw_only=True):
         if not self.error_statuses:
             return False
         return str(status) in self.error_statuses or f"{status // 100}xx" in self.error_statuses
-
-    @property
-    def has_limits(self) -> bool:
-        """Whether it sets a key about failing requests that ingress nodes before 0.6 ignore."""
-        limits = (self.response_timeout_ns, self.max_latency_ns, self.error_statuses)
-        return any(limits) or self.max_error_percent != Route().max_error_percent or not self.probe
 
     @property
     def strips_prefix(self) -> bool:

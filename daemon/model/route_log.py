@@ -2,7 +2,6 @@
 
 from daemon.model.base import Wire
 
-ROUTE_LOGS_SINCE = 6
 #: the most requests that a node keeps of one route, and that one response has.
 REQUESTS_MAX = 1000
 

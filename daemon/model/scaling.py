@@ -1,6 +1,6 @@
 """Scaling of groups: the limits, and a history of requests with their reasons. Pure."""
 
-from typing import Any, ClassVar, NamedTuple
+from typing import Any, NamedTuple
 
 from daemon.model.base import NS_PER_S, Wire
 
@@ -29,8 +29,6 @@ class AllocLoad(NamedTuple):
 class ScalingPolicy(Wire, frozen=True, kw_only=True):
     """The lowest and the highest count of a group. `policy` is for external autoscalers."""
 
-    newer: ClassVar[dict[str, int]] = {"encamp_target": 4}
-
     min: int = 0
     max: int = 0
     enabled: bool = True
@@ -56,8 +54,6 @@ class TaskScaling(Wire, frozen=True, kw_only=True):
 class ScalingEvent(Wire, frozen=True, kw_only=True):
     """One call of `job scale`. `count` None: the call only records a message. `error`: the message reports a
     failure."""
-
-    newer: ClassVar[dict[str, int]] = {"data": 3}
 
     time_ns: int
     count: int | None = None

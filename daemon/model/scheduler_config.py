@@ -1,7 +1,5 @@
 """SchedulerConfig: settings of the schedulers that an operator can change at run time. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.base import NS_PER_S, Wire
 
 BINPACK = "binpack"
@@ -39,8 +37,6 @@ class QuarantineConfig(Wire, frozen=True, kw_only=True):
 
 class SchedulerConfig(Wire, frozen=True, kw_only=True):
     """Settings of all schedulers. `scheduler_algorithm`: binpack or spread."""
-
-    newer: ClassVar[dict[str, int]] = {"mass_loss_share_percent": 2}
 
     scheduler_algorithm: str = BINPACK
     preemption_config: PreemptionConfig = PreemptionConfig()

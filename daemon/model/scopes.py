@@ -5,7 +5,6 @@ an operator has changed them. A pool may have its own scheduler settings; for th
 """
 
 import re
-from typing import ClassVar
 
 from msgspec.structs import replace
 
@@ -46,10 +45,6 @@ class PoolLimits(Wire, frozen=True, kw_only=True):
 
 class Namespace(Wire, frozen=True, kw_only=True):
     """A namespace: job ids are unique within it."""
-
-    newer: ClassVar[dict[str, int]] = dict.fromkeys(
-        ("quota", "capabilities", "node_pool_configuration", "restricted"), 3
-    ) | {"max_priority": 4, "route_hosts": 4, "allowed_devices": 6, "allowed_plugin_drivers": 6}
 
     name: str
     description: str = ""
@@ -130,8 +125,6 @@ class DeletedNamespace(Wire, frozen=True, kw_only=True):
 
 class NodePool(Wire, frozen=True, kw_only=True):
     """A set of nodes that jobs select by name."""
-
-    newer: ClassVar[dict[str, int]] = {"require_join_key": 3}
 
     name: str
     description: str = ""

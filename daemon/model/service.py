@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable
 from enum import StrEnum
-from typing import ClassVar
 lazy import hashlib
 
 from daemon.model.base import NS_PER_S, Wire
@@ -13,15 +12,11 @@ from daemon.model.route import Route
 #: address modes that mean an address in the allocation's own network.
 ALLOC_MODES = ("alloc", "alloc_ipv6")
 _DIGITS_MAX = 18
-#: the feature level from which on suspected instances are a last resort.
-SUSPECTS_SINCE = 5
 
 
 class CheckRestart(Wire, frozen=True, kw_only=True):
     """Restart tasks when a check has failed `limit` times in a row; 0: never. Within `grace` of a start, failures do
     not count."""
-
-    newer: ClassVar[dict[str, int]] = {"ignore_warnings": 3}
 
     limit: int = 0
     grace_ns: int = NS_PER_S
@@ -31,20 +26,6 @@ class CheckRestart(Wire, frozen=True, kw_only=True):
 
 class Check(Wire, frozen=True, kw_only=True):
     """One test of a service, which its node repeats: `http`, `tcp`, `grpc` or `script`. Only a script can warn."""
-
-    newer: ClassVar[dict[str, int]] = dict.fromkeys(
-        (
-            "tls_server_name",
-            "command",
-            "args",
-            "task_name",
-            "grpc_service",
-            "grpc_use_tls",
-            "expose",
-            "from_image",
-        ),
-        3,
-    ) | {"start_period_ns": 4, "start_interval_ns": 4}
 
     name: str = ""
     type: str = ""
@@ -71,7 +52,7 @@ class Check(Wire, frozen=True, kw_only=True):
     args: tuple[str, ...] = ()
     #: the task in which the command runs; "": that of the service, or the only one of the group.
     task_name: str = ""
-    #: set for every gRPC check, and only for those, so that it needs the feature level; "": the whole server.
+    #: set for every gRPC check, and only for those; "": the whole server.
     grpc_service: str | None = None
     grpc_use_tls: bool = False
     #: it runs inside the allocation's network, against the service's own port.
@@ -91,15 +72,12 @@ class Check(Wire, frozen=True, kw_only=True):
 class Service(Wire, frozen=True, kw_only=True):
     """A name under which other programs find an address and a port of the allocation."""
 
-    newer: ClassVar[dict[str, int]] = {"connect": 3, "alias": 4, "alias_tags": 4, "routes": 4}
-
     name: str = ""
     #: a label or a number; "": none.
     port_label: str = ""
     #: `consul`, or `nomad`, which also stands for none. Both mean encamp's own catalog.
     provider: str = "nomad"
-    #: the file says `provider = "nomad"`, which keeps the service out of Consul's names and API. Released job files say
-    #: so too, and must run during an upgrade: so the field has no feature level, and the leader drops it meanwhile.
+    #: the file says `provider = "nomad"`, which keeps the service out of Consul's names and API.
     nomad_only: bool = False
     tags: tuple[str, ...] = ()
     #: of canaries; (): `tags`.
@@ -126,15 +104,13 @@ class Health(StrEnum):
     #: not all of them have run yet.
     PENDING = "pending"
     PASSING = "passing"
-    #: a script has exited with 1. The instance is still used. Since level 3.
+    #: a script has exited with 1. The instance is still used.
     WARNING = "warning"
     FAILING = "failing"
 
 
 class ServiceInstance(Wire, frozen=True, kw_only=True):
     """One allocation's address under a service's name. The node says what it is, the servers add whose it is."""
-
-    newer: ClassVar[dict[str, int]] = {"is_alias": 4, "pass_time_ns": 5}
 
     id: str
     service_name: str
@@ -156,8 +132,7 @@ class ServiceInstance(Wire, frozen=True, kw_only=True):
     is_alias: bool = False
     #: set by the servers: when its checks last began to pass; 0: not since its task started, or before level 5.
     pass_time_ns: int = 0
-    #: it is not usable, but may work: its checks have only timed out, or it was lost with its node. Nodes report this
-    #: during an upgrade too, so the field has no feature level, and the leader drops it until `SUSPECTS_SINCE`.
+    #: it is not usable, but may work: its checks have only timed out, or it was lost with its node.
     is_suspected: bool = False
     create_index: int = 0
     modify_index: int = 0

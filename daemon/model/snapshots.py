@@ -7,7 +7,7 @@ that has written after a takeover is alive, and keeps its snapshots.
 
 from collections.abc import Mapping, Sequence
 from datetime import UTC
-from typing import Annotated, ClassVar
+from typing import Annotated
 lazy from urllib.parse import quote, unquote
 
 from msgspec import Meta
@@ -79,8 +79,6 @@ class Release(Wire, frozen=True, kw_only=True):
 
 class Snapshot(Wire, frozen=True, kw_only=True):
     """`id`: the short one. `time_ns`: the time of day. The sizes are None while they are unknown."""
-
-    newer: ClassVar[dict[str, int]] = {"releases": RELEASES_SINCE}
 
     id: _Word
     time_ns: int

@@ -4,9 +4,6 @@ from enum import StrEnum
 
 from daemon.model.base import Wire
 
-#: the feature level from which on stops and conditions are recorded.
-RECORDS_SINCE = 6
-
 
 class StopReason(StrEnum):
     """Stated by whoever decides a stop."""

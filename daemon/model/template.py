@@ -1,7 +1,5 @@
 """Templates: files that a node renders for a task. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.base import NS_PER_S, Wire
 
 
@@ -27,8 +25,6 @@ class TemplateWait(Wire, frozen=True, kw_only=True):
 
 class Template(Wire, frozen=True, kw_only=True):
     """One file. Either `data` is the template, or `source` is the path of a file that has it."""
-
-    newer: ClassVar[dict[str, int]] = {"directory": 4}
 
     data: str = ""
     source: str = ""

@@ -15,7 +15,6 @@ from daemon.model.base import NS_PER_S, Wire
 from daemon.model.errors import InvalidInput
 lazy from daemon.model.job import Job
 
-UPLOADS_SINCE = 6
 #: how long an upload stays that nothing names, and a blob that belongs to no upload yet.
 GRACE_S = 24 * 3600
 GRACE_NS = GRACE_S * NS_PER_S

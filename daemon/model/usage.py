@@ -9,7 +9,6 @@ from typing import NamedTuple
 
 from daemon.model.base import Wire
 
-USAGE_SINCE = 4
 MINUTE_S, QUARTER_S, DAY_S = 60, 900, 86400
 #: resolution -> how long it is kept.
 KEPT_S = {MINUTE_S: 2 * DAY_S, QUARTER_S: 30 * DAY_S}

@@ -7,13 +7,11 @@ key. A `RootKey` is stored too, but only encrypted ("wrapped") with keys that fo
 import re
 import shlex
 from collections.abc import Iterable, Mapping
-from typing import ClassVar
 
 from msgspec.structs import asdict, replace
 
 from daemon.model.base import NS_PER_S, Strict, Wire
-from daemon.model.errors import EncampError, InvalidInput
-from daemon.model.older import texts as older_texts
+from daemon.model.errors import InvalidInput
 
 PATH_MAX = 128
 #: bytes of all keys and values together.
@@ -108,8 +106,6 @@ class SealedVariable(Strict, frozen=True, kw_only=True):
 class RootKey(Strict, frozen=True, kw_only=True):
     """A key that encrypts variables, and one that signs tokens. The newest ones are in use."""
 
-    newer: ClassVar[dict[str, int]] = {"signs_from_ns": 3}
-
     id: str
     create_time_ns: int = 0
     #: index of the last change of any root key.
@@ -129,17 +125,6 @@ def index_of(keys: Iterable[RootKey]) -> int:
     return max((key.modify_index for key in keys), default=0)
 
 
-def is_path_too_new(error: EncampError) -> bool:
-    """Whether a server of version 0.2 has refused a path that is valid now. That version allowed no dots."""
-    if not older_texts.refuses_variable_path(error.message):
-        return False
-    try:
-        check_path(str(error.details.get("path", "")))
-    except InvalidInput:
-        return False
-    return True
-
-
 def check_path(path: str) -> str:
     """The path without slashes at its ends. Raises: InvalidInput."""
     path = path.strip("/")
@@ -153,12 +138,11 @@ def check_path(path: str) -> str:
             message += (
                 f". Choose another path, and let the job read it: `encamp var put -job {job_id} PATH ...`"
             )
-        raise InvalidInput(message, path=path, reason="variable_path")
+        raise InvalidInput(message, reason="variable_path")
     if _RESERVED.fullmatch(path):
         raise InvalidInput(
             f"the path {path!r} is reserved: below nomad/ there are only {JOBS}[/JOB[/GROUP[/TASK]]], "
             "nomad/job-templates/NAME and nomad/sentinel",
-            path=path,
         )
     return path
 

@@ -24,7 +24,6 @@ from daemon.model.base import Wire
 from daemon.model.job import Job, TaskGroup, VolumeRequest
 from daemon.model.local_data import may_have_anonymous_volume
 from daemon.model.policies import Constraint
-from daemon.model.rehearsal import REHEARSALS_SINCE
 
 SINGLE_WRITER = "single-node-single-writer"
 ACCESS_MODES = ("single-node-reader-only", "single-node-writer", SINGLE_WRITER, "single-node-multi-writer")
@@ -148,15 +147,6 @@ class OperationResult(Wire, frozen=True, kw_only=True):
 class VolumeOperation(Wire, frozen=True, kw_only=True):
     """A move, restore or backup; see daemon/state/apply/volume_operations.py."""
 
-    newer: ClassVar[dict[str, int]] = dict.fromkeys(
-        ("is_scheduled", "pauses", "performer", "cluster", "skips_space_check", "warning", "previous"),
-        PAUSES_SINCE,
-    ) | {
-        "is_interrupted": INTERRUPTIONS_SINCE,
-        **dict.fromkeys(("is_forced", "in_place", "reverted_job"), PATHS_SINCE),
-        "is_rehearsal": REHEARSALS_SINCE,
-    }
-
     id: str
     kind: str
     #: the current step and those after it; (): it has ended.
@@ -199,8 +189,6 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
 
 class BackupPolicy(Wire, frozen=True, kw_only=True):
     """The `backup` block of a volume."""
-
-    newer: ClassVar[dict[str, int]] = {"rehearse": REHEARSALS_SINCE}
 
     target: str = ""
     #: "": only on request.

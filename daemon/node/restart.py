@@ -1,7 +1,7 @@
 """Tells the servers that the node's agent is stopping or starting, so that they do not take the node for dead.
 
-Theory: both messages are heartbeats with a status, which need nothing but the node's identity. Older servers take them
-for ordinary heartbeats. They have no write id, because they must not count as the writes of a second agent.
+Theory: both messages are heartbeats with a status, which need nothing but the node's identity. They have no write id,
+because they must not count as the writes of a second agent.
 """
 
 import asyncio

@@ -27,7 +27,7 @@ class KnownServers:
         self._tell(self._addresses)
 
     def heard(self, addresses: tuple[str, ...]) -> None:
-        """A server has named the servers. Older servers name none."""
+        """A server has named the servers."""
         if addresses and set(addresses) != set(self._addresses):
             self._addresses = addresses
             self._tell(addresses)

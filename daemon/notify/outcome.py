@@ -16,7 +16,6 @@ class Fate(StrEnum):
 
 
 _INTRODUCTIONS = {
-    # below feature level 6, servers recognize a rejection only by these words
     Fate.REJECTED: "a message was rejected: ",
     Fate.PARTIAL: "a message was delivered only in part: ",
 }

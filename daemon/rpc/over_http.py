@@ -2,7 +2,7 @@
 
 Theory: a proxy hides from the agent that a client has vanished. So from the first stream that `needs_heartbeats`, a
 thread sends them, also while the command is blocked in a pager or a prompt. A lock keeps that thread and the command
-from using the socket at the same time, which TLS does not allow. Older agents ignore heartbeats.
+from using the socket at the same time, which TLS does not allow.
 """
 
 import errno

@@ -101,11 +101,6 @@ class Outcome(msgspec.Struct):
             wants_nodes=tuple(wants_nodes),
         )
 
-    def _stops(self) -> tuple[AllocStop, ...]:
-        if self.input.records_stops:
-            return tuple(self.stops)
-        return tuple(msgspec.structs.replace(stop, reason=None) for stop in self.stops)
-
     def _plan(self) -> Plan:
         source, job = self.input.evaluation, self.input.job
         row_of, epochs = self.fleet.row_of, self.fleet.epochs
@@ -122,7 +117,7 @@ class Outcome(msgspec.Struct):
             blocks=tuple(self.blocks),
             allocs=tuple(self.allocs),
             node_epochs={node: int(epochs[row_of[node]]) for node in nodes},
-            stops=self._stops(),
+            stops=tuple(self.stops),
             in_place=tuple(self.in_place),
             marks=tuple(self.marks),
             annotations=self.annotations if source.annotate_plan else {},

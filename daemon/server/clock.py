@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable
 
 from daemon.model.base import NS_PER_S
-from daemon.state.commands.cluster import CalendarStep
 from daemon.state.state import State
 
 #: longest time without a log entry while there is a leader.
@@ -59,6 +58,4 @@ def resume(clock: Clock, state: State) -> None:
     if not state.time_ns:
         return
     gap_ns = clock.wall_ns() - state.calendar.day_ns(state.time_ns)
-    # servers of older versions write no entries while they are idle
-    is_known = gap_ns <= GAP_NS or state.feature_level < CalendarStep.since
-    clock.resume(state.time_ns, max(0, gap_ns) if is_known else 0)
+    clock.resume(state.time_ns, max(0, gap_ns) if gap_ns <= GAP_NS else 0)

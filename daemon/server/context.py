@@ -15,12 +15,11 @@ from daemon.aio.time_slice import TimeSlice
 from daemon.api.access import Role
 from daemon.health.index import HealthIndex
 from daemon.health.job_health import Assessment
-from daemon.model.acl import CREATORS_SINCE
 from daemon.model.deployment import Deployment
 from daemon.model.enums import Trigger
 from daemon.model.errors import InvalidInput, PermissionDenied, Unavailable
 from daemon.model.evaluation import Evaluation
-from daemon.model.job import SUBMITTER_SINCE, Job
+from daemon.model.job import Job
 from daemon.model.write import WriteId
 from daemon.rpc.dispatch import Call
 from daemon.rpc.timeouts import CATCH_UP_S
@@ -196,8 +195,6 @@ class ServerContext:
 
     def creators(self, call: Call) -> tuple[str, ...]:
         """For a new credential. Of a long chain, as from a token that replaces itself daily, both ends are kept."""
-        if self.state.feature_level < CREATORS_SINCE:
-            return ()
         if call.bearer is None:
             key = self.state.keys.get(call.caller.key)
             return key.creators if key is not None else ()
@@ -208,10 +205,6 @@ class ServerContext:
     def authors(self, call: Call, earlier: tuple[str, ...]) -> tuple[str, ...]:
         """For an auth method or binding rule that the caller writes. `earlier`: its creators so far."""
         return _both_ends(tuple(dict.fromkeys((*self.creators(call), *earlier))))
-
-    def submitter(self, call: Call) -> str:
-        """Like `who`, for a job's history; "" while an older server could not read it."""
-        return self.who(call) if self.state.feature_level >= SUBMITTER_SINCE else ""
 
     def check_open(self, what: str) -> None:
         """Raises PermissionDenied while operators allow no new work."""

@@ -55,7 +55,7 @@ def record_submitter(submission: Submission) -> Job:
     return replace(
         job,
         submit_time_ns=context.clock.now_ns(),
-        submitted_by=context.submitter(submission.call),
+        submitted_by=context.who(submission.call),
         commit=job.commit[:_COMMIT_CHARS_MAX] if knows_commits else "",
     )
 
@@ -132,7 +132,7 @@ def repeat_version(submission: Submission) -> Job:
     """For a revert: the earlier version, as a new submission."""
     earlier, current, context = submission.job, submission.current, submission.context
     assert current is not None
-    job = replace(repeated(earlier, context.clock.now_ns(), context.submitter(submission.call)), stop=False)
+    job = replace(repeated(earlier, context.clock.now_ns(), context.who(submission.call)), stop=False)
     # starting a stopped job again adds no limit that it has never had
     if earlier.version == current.version and current.restricted is None:
         return job

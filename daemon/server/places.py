@@ -11,9 +11,9 @@ from msgspec.structs import replace
 from daemon.api.rights import Rights
 from daemon.jobspec.rules.limits import check_limits, pool_refusal, priority_refusal
 from daemon.model.errors import InvalidInput
-from daemon.model.job import RESTRICTED_BINDS_SINCE, RESTRICTED_SINCE, Job
+from daemon.model.job import Job
 from daemon.model.scopes import ALL, Namespace
-from daemon.model.volume import MKDIR, OPERATIONS_SINCE, DynamicVolume
+from daemon.model.volume import MKDIR, DynamicVolume
 from daemon.server.context import ServerContext
 from daemon.state.state import State
 
@@ -23,18 +23,7 @@ _MISSING = ("namespace: nonexistent", "node_pool: nonexistent")
 def marked(state: State, job: Job) -> Job:
     """The job with the mark by which schedulers and nodes know that its namespace is restricted."""
     space = state.scopes.namespace(job.namespace)
-    is_known = space is not None and state.feature_level >= RESTRICTED_SINCE
-    if state.feature_level < OPERATIONS_SINCE:
-        # an older server would drop the field, and its state would differ
-        groups = (
-            replace(
-                group,
-                volumes={name: replace(each, interchangeable=False) for name, each in group.volumes.items()},
-            )
-            for group in job.task_groups
-        )
-        job = replace(job, task_groups=tuple(groups))
-    return replace(job, restricted=space.restricted if space and is_known else None)
+    return replace(job, restricted=space.restricted if space is not None else None)
 
 
 def check_places(state: State, job: Job, rights: Rights, *, is_stored: bool = False) -> list[str]:
@@ -58,7 +47,7 @@ def beyond_limits(state: State, job: Job, space: Namespace, *, is_stored: bool) 
     problems = [str(each) for each in check_limits(job, space, is_exempt=is_exempt)]
     if space.restricted:
         problems += _host_paths(state, job)
-        problems += _unconfined_binds(state, job)
+        problems += _unconfined_binds(job)
     if space.restricted and not is_exempt:
         problems += memory_beyond_quota(state, job)
     return problems
@@ -95,16 +84,14 @@ def refusal(what: str, problems: list[str], of_places: list[str]) -> InvalidInpu
     return InvalidInput(f"{what}: " + "; ".join(problems), problems=problems, limits=limits)
 
 
-def _unconfined_binds(state: State, job: Job) -> Iterator[str]:
-    """Only a node of that level confines them, and only for a version that is marked as restricted."""
+def _unconfined_binds(job: Job) -> Iterator[str]:
+    """A node confines them only for a version that is marked as restricted."""
     for group in job.task_groups:
-        if not group.has_bind_mounts:
-            continue
-        where = f'group "{group.name}": a bind mount in a restricted namespace'
-        if state.feature_level < RESTRICTED_BINDS_SINCE:
-            yield f"{where} needs version 0.6 on all servers; `encamp cluster status` shows their versions"
-        elif not job.restricted:
-            yield f"{where} needs a version that was submitted after the restriction; run the job again"
+        if group.has_bind_mounts and not job.restricted:
+            yield (
+                f'group "{group.name}": a bind mount in a restricted namespace needs a version that was submitted '
+                "after the restriction; run the job again"
+            )
 
 
 def _host_paths(state: State, job: Job) -> Iterator[str]:

@@ -58,7 +58,7 @@ WIDGET_GET = Operation("Widget.Get", NameQuery, WidgetResponse, Kind.READ, needs
 
 WIDGETS = PlainResource(
     noun="widget", plural="widgets", row=Widget, table="widgets", topic="widgets", command="widget", suffix="widget",
-    since=4, columns=("colour", "tags", "lifetime_ns"), check=check_widget,
+    columns=("colour", "tags", "lifetime_ns"), check=check_widget,
     list=WIDGET_LIST, get=WIDGET_GET, put=WIDGET_PUT, delete=WIDGET_DELETE)
 '''
 #: file -> (a line that it has, what is inserted before that line).

@@ -5,7 +5,7 @@ from typing import NamedTuple
 from daemon.api.task_access import ALLOC_INSTANCES, RunningInstance
 from daemon.cli import resolve, targets
 from daemon.cli.session import Session
-from daemon.model.errors import EncampError, InvalidInput, NotFound, PermissionDenied, Unavailable
+from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 
 #: a server that is silent for so long is probably lost, and another one is asked.
 _ASK_S = 5.0
@@ -69,10 +69,3 @@ def _alloc_id(session: Session, prefix: Destination) -> str:
         return prefix.instances(session)[0].alloc_id
     except NotFound, InvalidInput:
         return ""
-
-
-def with_upgrade_advice(error: EncampError) -> EncampError:
-    """The error of a stream. An older server on the way does not know the operation."""
-    if "unknown_method" in error.details:
-        return Unavailable("a server does not support this command yet; finish the upgrade", too_old=True)
-    return error

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 from daemon.api.task_access import ALLOC_FORWARD, ForwardAccepted
-from daemon.cli.access.destination import Destination, with_upgrade_advice
+from daemon.cli.access.destination import Destination
 from daemon.cli.access.sessions import Sessions
 from daemon.cli.session import Session, StreamPort
 from daemon.model.base import decode
@@ -98,7 +98,7 @@ class Dialer:
                     accepted = _accepted(stream)
                     attempt.push(trial.pop_all())
             except EncampError as error:
-                errors.append(with_upgrade_advice(error))
+                errors.append(error)
             else:
                 self._last_alloc_id = alloc_id
                 return stream, accepted
@@ -116,6 +116,4 @@ def _accepted(stream: StreamPort) -> ForwardAccepted:
 
 
 def _is_lasting(error: EncampError) -> bool:
-    if isinstance(error, InvalidInput | PermissionDenied):
-        return True
-    return bool(error.details.get("too_old")) or error.details.get("reason") == "no_task"
+    return isinstance(error, InvalidInput | PermissionDenied) or error.details.get("reason") == "no_task"

@@ -183,6 +183,6 @@ class BatchFollower:
                     self._say_once(
                         until, [f"The cluster is out of reach ({error.message}); the job continues."]
                     )
-                if error.details.get("too_old") or time.monotonic() > until:
+                if time.monotonic() > until:
                     raise
                 time.sleep(_AGAIN_S)

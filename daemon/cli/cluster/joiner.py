@@ -184,7 +184,7 @@ def address_warning(advertised_address: str, source_address: str, own_addresses:
     """What follows if the servers see a machine at another address than the one that it advertises; or "". Pure."""
     source = parse_ip(source_address)
     if source is None:
-        return ""  # an older server does not say
+        return ""
     source = getattr(source, "ipv4_mapped", None) or source
     if source.is_loopback or source == parse_ip(advertised_address):
         return ""

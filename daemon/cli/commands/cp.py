@@ -21,7 +21,7 @@ from daemon.cli.with_session import namespace_hint, with_session
 from daemon.copying.receiver import name_of
 from daemon.copying.records import CopyError
 from daemon.model.alloc import Allocation
-from daemon.model.errors import EncampError, InvalidInput, NotFound, PermissionDenied
+from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.model.wording import many, size
 from daemon.rpc.heap import keep_buffers
 
@@ -67,8 +67,6 @@ def cp(session: Session, source: str, target: str, task: str) -> int:
                 transfer.download(stream, goal.path, name, progress)
     except CopyError as error:
         raise InvalidInput(str(error)) from None
-    except EncampError as error:
-        raise destination.with_upgrade_advice(error) from None
     session.console.line(f"Copied {many(progress.files, 'file')} ({size(progress.copied_bytes)}) to {target}")
     if progress.failures:
         raise InvalidInput(f"the copy is incomplete: {progress.failures} of the entries could not be read")

@@ -13,7 +13,6 @@ from daemon.cli.logs import archived, searched
 from daemon.cli.logs.options import since_option, timestamps_option
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
-from daemon.model.errors import NotFound, Unavailable
 from daemon.model.log_lines import LineFilter
 
 
@@ -79,15 +78,8 @@ def grep(
         last=last or 0,
         **choice,
     )
-    try:
-        if as_json:
-            for frame in frames:
-                session.console.write_bytes(msgspec.json.encode(frame.for_display()) + b"\n")
-        elif not searched.show(session, frames, timestamps=timestamps):
-            session.console.note("No task of that choice has output in that period")
-    except NotFound as error:
-        if "unknown_method" not in error.details:
-            raise
-        raise Unavailable(
-            "a server cannot search logs yet; finish the upgrade, or use `encamp job logs`"
-        ) from None
+    if as_json:
+        for frame in frames:
+            session.console.write_bytes(msgspec.json.encode(frame.for_display()) + b"\n")
+    elif not searched.show(session, frames, timestamps=timestamps):
+        session.console.note("No task of that choice has output in that period")

@@ -1,6 +1,5 @@
 """`encamp job inspect` and `encamp job history`: show the submitted versions of a job."""
 
-from contextlib import suppress
 from typing import Any
 
 import click
@@ -14,7 +13,7 @@ from daemon.cli.text import Pairs, Styled, clean, iso, pairs
 from daemon.cli.views.releases import images_of
 from daemon.cli.with_session import with_session
 from daemon.model.enums import DeploymentStatus
-from daemon.model.errors import NotFound, Unavailable
+from daemon.model.errors import NotFound
 from daemon.model.job import Job
 lazy from daemon.cli.views.plan import diff_lines
 lazy from daemon.compose.hidden import hidden_in_history
@@ -47,12 +46,10 @@ def inspect(session: Session, job: str, version: int | None, as_source: bool, as
 
 
 def _warn_of_differences(session: Session, at: dict[str, Any]) -> None:
-    # older servers cannot tell
-    with suppress(Unavailable):
-        comparison = session.call(JOB_COMPARE_SOURCE, **at)
-        # a changed count has its own note, with the option that keeps it
-        if comparison.warning and comparison.fields != ("Count",):
-            session.console.warn(clean(comparison.warning))
+    comparison = session.call(JOB_COMPARE_SOURCE, **at)
+    # a changed count has its own note, with the option that keeps it
+    if comparison.warning and comparison.fields != ("Count",):
+        session.console.warn(clean(comparison.warning))
 
 
 def _version(session: Session, at: dict[str, Any], version: int) -> Job:

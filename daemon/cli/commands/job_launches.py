@@ -6,7 +6,6 @@ from daemon.cli import targets
 from daemon.cli.session import Session
 from daemon.cli.shaping import filtered
 from daemon.cli.views import launches as view
-from daemon.model.errors import Unavailable
 from daemon.model.job import Job
 from daemon.model.job_kinds import is_parent
 from daemon.model.summary import LaunchCounts
@@ -22,12 +21,7 @@ def show(session: Session, typed: str, outcome: str, *, as_json: bool) -> None:
 
 
 def counts_of(session: Session, job: Job) -> LaunchCounts | None:
-    """None for a job that launches nothing, and from servers that are too old to count."""
+    """None for a job that launches nothing."""
     if not is_parent(job):
         return None
-    try:
-        return session.call(JOB_LAUNCHES, id=job.id, namespace=job.namespace, per_page=1).counts
-    except Unavailable as error:
-        if not error.details.get("too_old"):
-            raise
-        return None
+    return session.call(JOB_LAUNCHES, id=job.id, namespace=job.namespace, per_page=1).counts

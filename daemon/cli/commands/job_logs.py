@@ -238,7 +238,7 @@ class _Logs:
             has_gap or self._has_had_launches or self._job() is None
         )
         if since_ns:
-            # a node of version 0.4 has no archive
+            # a node may keep no archive
             shown_id = found[0].job_id if found else job_id
             recent = [alloc for alloc in self._allocs(shown_id) if alloc.modify_time_ns >= since_ns]
             older += self._outputs(recent)

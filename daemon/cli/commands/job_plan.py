@@ -10,7 +10,7 @@ from typing import Any
 import click
 from msgspec.structs import replace
 
-from daemon.api.jobs import JOB_PLAN, JobPlanRequest, JobPlanResponse
+from daemon.api.jobs import JOB_PLAN, JobPlanResponse
 from daemon.cli import connect, job_file
 from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of, verbose_option
@@ -31,7 +31,6 @@ lazy from daemon.cli.compose.mount_data import check_edits
 lazy from daemon.cli.compose.own_node import choose_node
 lazy from daemon.cli.compose.rights import require_rights
 lazy from daemon.cli.compose.updates import require_admission
-lazy from daemon.cli.ports import features
 lazy from daemon.compose.hidden import hidden_in_plan
 lazy from daemon.compose.storage import Needs
 
@@ -115,7 +114,7 @@ def _with_new_volumes(
     if job.uses_private_network:
         return ask(job=job, new_volumes=new_volumes)
     is_new = job.colocate and needs.deployed_job is None
-    if is_new and features(session).feature_level >= JobPlanRequest.newer["new_volumes_node_id"]:
+    if is_new:
         # if no node can take them, the plan without them explains why
         with suppress(Conflict):
             answer = ask(

@@ -13,7 +13,6 @@ from daemon.cli.durations import DURATION
 from daemon.cli.following.follow import Follower
 from daemon.cli.following.watch import Line
 from daemon.cli.framework import command, option, verbose_option
-from daemon.cli.legacy_restart import LegacyRestart
 from daemon.cli.session import Session
 from daemon.cli.text import clean, many
 from daemon.cli.with_session import with_session
@@ -143,7 +142,6 @@ class _Steps:
     timeout_s: float
     batches: int = 0
     restarted: int = 0
-    _legacy: LegacyRestart | None = None
 
     def run_batch(self) -> str:
         """Returns why the batch has failed, or "". Raises: Unavailable, if the budget allows none in time."""
@@ -190,21 +188,10 @@ class _Steps:
 
     def _step(self, *, skip_batch: bool = False) -> JobRestartResponse:
         request = replace(self.request, skip_batch=skip_batch)
-        answer = self._legacy.step(request) if self._legacy is not None else self._call(request)
-        self.request = replace(self.request, cursor=answer.cursor)
-        return answer
-
-    def _call(self, request: JobRestartRequest) -> JobRestartResponse:
         fields = {name: getattr(request, name) for name in _FIELDS}
         if request.cursor:
-            return self.follower.fetch(JOB_RESTART, timeout_s=ACT_S, **fields)
-        try:
-            return self.session.call(JOB_RESTART, namespace=request.namespace, timeout_s=ACT_S, **fields)
-        except Unavailable as error:
-            if not error.details.get("too_old"):
-                raise
-        self.session.console.warn(
-            "a server is older than 0.5, so the restart does not wait for checks; use -batch-wait"
-        )
-        self._legacy = LegacyRestart(self.session, request)
-        return self._legacy.step(request)
+            answer = self.follower.fetch(JOB_RESTART, timeout_s=ACT_S, **fields)
+        else:
+            answer = self.session.call(JOB_RESTART, namespace=request.namespace, timeout_s=ACT_S, **fields)
+        self.request = replace(self.request, cursor=answer.cursor)
+        return answer

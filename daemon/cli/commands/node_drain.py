@@ -15,7 +15,7 @@ from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.cli.with_session import with_session
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import Conflict, InvalidInput, PermissionDenied, Unavailable
+from daemon.model.errors import Conflict, InvalidInput, PermissionDenied
 
 DEADLINE_S = 3600.0
 _PREFLIGHT_S = 30.0
@@ -140,10 +140,6 @@ def _require_images_elsewhere(session: Session, node: NodeStub) -> None:
         problems = session.call(DRAIN_PREFLIGHT, id=node.id, timeout_s=_PREFLIGHT_S).problems
     except PermissionDenied:
         return  # a node's own key may drain it, and sees no jobs
-    except Unavailable as error:
-        if error.details.get("too_old"):
-            return  # such servers have no pins
-        raise
     if problems:
         lines = [
             f"{node.name} was not drained, and nothing was stopped:",

@@ -119,7 +119,7 @@ def drain_meta(*, took_work: bool, machine: str) -> dict[str, str]:
 
 
 def _return(session: Session, node_id: str) -> int:
-    # an older agent lacks the operation, and a remote one refuses it
+    # a remote agent refuses it
     with suppress(EncampError):
         if session.call(AGENT_SUSPEND, undo=True).was_suspended:
             session.console.line("The tasks of this node start again")

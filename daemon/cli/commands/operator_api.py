@@ -78,9 +78,7 @@ def _of_agent(settings: Settings) -> str:
         with connect.session(settings) as session:
             urls = session.call(AGENT_HEALTH).api_urls
         if not urls:
-            raise Unavailable(
-                "the agent serves no HTTP API, or is too old to say where; use `-address http://HOST:PORT`"
-            )
+            raise Unavailable("the agent serves no HTTP API; use `-address http://HOST:PORT`")
     except EncampError:
         if settings.address:
             raise

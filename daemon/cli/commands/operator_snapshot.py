@@ -12,7 +12,6 @@ lazy import tempfile
 
 import click
 
-from daemon.api.backups import REPOSITORY_LIST
 from daemon.api.snapshots import SNAPSHOT_RESTORE, SNAPSHOT_SAVE, SnapshotRestored
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session, StreamPort
@@ -21,7 +20,7 @@ from daemon.cli.with_session import with_session
 from daemon.consensus.snapshot_archive import read_backup
 from daemon.consensus.snapshot_file import FileWriter
 from daemon.model.base import decode
-from daemon.model.errors import EncampError, InvalidInput
+from daemon.model.errors import InvalidInput
 from daemon.state.snapshots.summary import Contents
 lazy from daemon.cli.console import Console
 lazy from daemon.cli.framework import settings_of
@@ -204,12 +203,6 @@ def restore(
     if jobs and not rehearsal:
         raise InvalidInput("-job needs -rehearsal; without that, all jobs of the snapshot start")
     header = _checked(file).header
-    if not _keeps_the_present(session):
-        if rehearsal:
-            raise InvalidInput("a rehearsal needs version 0.5 on all servers; nothing was changed")
-        session.console.warn(
-            "older servers forget the volumes, and revive the tokens, that have changed since"
-        )
     if not yes:
         question = f"Replace the state of this cluster with the snapshot {iso(header.day_ns)}?"
         if not sys.stdin.isatty():
@@ -230,16 +223,6 @@ def restore(
     session.show({"Index": result.index, "SavedIndex": header.index}, said, as_json=as_json)
     for note in _consequences(result, is_rehearsal=rehearsal):
         session.console.note(clean(note))
-
-
-def _keeps_the_present(session: Session) -> bool:
-    """Older servers would ignore the options of a restore."""
-    try:
-        return session.call(REPOSITORY_LIST, per_page=1, namespace="default").writer is not None
-    except EncampError as error:
-        if error.details.get("too_old"):
-            return False
-        raise
 
 
 def _consequences(result: SnapshotRestored, *, is_rehearsal: bool) -> Iterator[str]:

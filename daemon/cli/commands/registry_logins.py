@@ -8,12 +8,11 @@ import click
 
 from daemon.api import registry_logins as api
 from daemon.cli.framework import command, json_option, option
-from daemon.cli.ports import features
 from daemon.cli.session import Session
 from daemon.cli.views import registry_logins as view
 from daemon.cli.with_session import with_session
 from daemon.model.errors import InvalidInput
-from daemon.model.registry_login import LOGINS_SINCE, PASSWORD_BYTES_MAX, check_credentials, registry_name
+from daemon.model.registry_login import PASSWORD_BYTES_MAX, check_credentials, registry_name
 
 
 @command(
@@ -44,8 +43,6 @@ def login(session: Session, host: str, username: str, password_stdin: bool) -> N
     session.console.line(
         f'Stored the login for {registry} in the namespace "{session.namespace or "default"}".'
     )
-    if features(session).common_level < LOGINS_SINCE:
-        session.console.warn("nodes that run an older version of encamp do not use it; upgrade them")
 
 
 def _password_from_stdin() -> str:

@@ -47,7 +47,7 @@ def _of_agent(session: Session) -> str:
     url = session.call(AGENT_HEALTH).http_url
     if not url:
         raise Unavailable(
-            "the agent serves no web UI: it is too old, has `enabled = false` in its `ui` or `http` block, or "
+            "the agent serves no web UI: it has `enabled = false` in its `ui` or `http` block, or "
             "could not open ports.http; its log says which"
         )
     return reachable(url, session.address)

@@ -13,15 +13,16 @@ import click
 from daemon.api import volume_data as api
 from daemon.api.backups import BACKUP_PASSWORD, REPOSITORY_LIST
 from daemon.api.private_network import ASKING_NODES_S, NETWORK_STATUS
+from daemon.api.rehearsals import REHEARSAL_LIST
 from daemon.api.volumes import VOLUME_GET, VOLUME_SUMMARIES, VolumeSummary
 from daemon.cli import complete, resolve
 from daemon.cli.following.volume_follow import follow
 from daemon.cli.framework import command, json_option, option
-from daemon.cli.last_starts import rehearsed_starts
 from daemon.cli.session import Session
 from daemon.cli.text import clean, iso, pairs
 from daemon.cli.vacant_volumes import vacant_ids
 from daemon.cli.views import volumes as view
+from daemon.cli.views.rehearsals import last_starts
 from daemon.cli.with_session import with_session
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, PermissionDenied
 from daemon.model.private_network import PairState
@@ -96,7 +97,8 @@ def backups(session: Session, name: str, password: bool, as_json: bool) -> None:
     else:
         vacant = vacant_ids(session, (row.volume_name for row in rows), session.namespace)
         report = view.repositories([row for row in rows if row.error or row.volume_id not in vacant], now_ns)
-    session.show(rows, report + rehearsed_starts(session, rows, now_ns), as_json=as_json)
+    report += last_starts(session.call(REHEARSAL_LIST).jobs, rows, now_ns)
+    session.show(rows, report, as_json=as_json)
 
 
 @command("confirm", example="encamp volume confirm pg")

@@ -24,7 +24,6 @@ lazy from daemon.cli.following.watch import Line
 lazy from daemon.cli.views.allocs import last_words
 lazy from daemon.model.alloc import Allocation
 lazy from daemon.model.completion import did_its_work
-lazy from daemon.model.migrations import has_healthy_deadline
 lazy from daemon.model.wording import some_names
 
 #: extra seconds for a node to report the health of tasks that have been seen running for min_healthy_time.
@@ -112,8 +111,6 @@ class HealthJudge(Struct):
         ]
         lines: list[Line] = []
         for bad in filter(_unhealthy, current):
-            if self._may_run_on(bad):
-                continue
             if bad.task_group not in ruled:
                 return [], _unhealthy_verdict(self.job, bad)
             lines += self._news(bad, ruled[bad.task_group])
@@ -171,11 +168,6 @@ class HealthJudge(Struct):
         """Whether the group has only kept its allocations, whose node has yet to repeat that they are healthy."""
         kept = [alloc for alloc in allocs if alloc.create_index < self.job.job_modify_index and alloc.all_run]
         return len(kept) >= group.count and not any(map(_unhealthy, kept))
-
-    def _may_run_on(self, alloc: Allocation) -> bool:
-        """Nodes before 0.6 call a running migration unhealthy, although it has no deadline."""
-        group = self.job.group(alloc.task_group)
-        return alloc.all_run and group is not None and not has_healthy_deadline(group)
 
     def _news(self, bad: Allocation, deadline_ns: int) -> list[Line]:
         """The problem of an allocation during a deployment; reported only once."""

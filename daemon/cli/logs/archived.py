@@ -10,7 +10,7 @@ from daemon.cli.logs.merged import timestamp
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import EncampError, InvalidInput, NotFound, Unavailable
+from daemon.model.errors import EncampError, InvalidInput, NotFound
 from daemon.model.log_archive import RETENTION_NS
 
 
@@ -82,9 +82,6 @@ def sources(session: Session, job_id: str, namespace: str, since_ns: int) -> tup
                 )
     except NotFound:
         pass  # a launch whose parent was purged
-    except Unavailable as error:
-        if not error.details.get("too_old"):
-            raise
     for gap in dict.fromkeys(gaps):
         session.console.warn(clean(f"gap: {gap}"))
     return found, bool(gaps)

@@ -141,8 +141,7 @@ def _call[A](session: Session, operation: Operation[Any, A], **fields: Any) -> A
             return session.call(operation, timeout_s=_CALL_S, **fields)
         except (Unavailable, NotLeader, DeadlineExceeded) as error:
             details = error.details
-            is_final = details.get("reason") in ("disk_full", "missing_blobs")
-            if is_final or details.get("too_old") or "feature_level" in details:
+            if details.get("reason") in ("disk_full", "missing_blobs") or details.get("too_old"):
                 raise
             if until is None or details.get("copied_bytes", copied_bytes) != copied_bytes:
                 copied_bytes = details.get("copied_bytes", copied_bytes)

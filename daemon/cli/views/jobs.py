@@ -12,19 +12,15 @@ lazy from daemon.model.alloc import Allocation
 lazy from daemon.model.evaluation import Evaluation
 
 
-def status_word(word: str, stop: bool, health: str, groups: Mapping[str, GroupSummary]) -> Cell:
-    """The status for people. A job is not called running before anything of it runs, and is green only if it is well.
-
-    `health` is "" from an older server; then only the counts are known.
-    """
+def status_word(word: str, stop: bool, health: str) -> Cell:
+    """The status for people. A job is not called running before anything of it runs, and is green only if well."""
     if stop and word == "dead":
         return f"{word} (stopped)"
     if word != "running":
         return status(word)
     if health in (JobHealth.PENDING, JobHealth.BLOCKED, JobHealth.FAILED):
         return status("pending")
-    is_well = health == JobHealth.HEALTHY if health else any(group.running for group in groups.values())
-    return status(word) if is_well else str(word)
+    return status(word) if health == JobHealth.HEALTHY else str(word)
 
 
 def job_list(stubs: Sequence[JobStub], *, all_namespaces: bool, zone: tzinfo | None = None) -> Report:
@@ -39,7 +35,7 @@ def job_list(stubs: Sequence[JobStub], *, all_namespaces: bool, zone: tzinfo | N
             job_name(stub.id, stub.namespace, is_qualified=all_namespaces),
             stub.type,
             str(stub.priority),
-            status_word(stub.status, stub.stop, stub.health, stub.job_summary),
+            status_word(stub.status, stub.stop, stub.health),
             iso(stub.submit_time_ns, zone),
         ]
         for stub in shown
@@ -68,7 +64,7 @@ def job_pairs(answer: JobResponse, *, zone: tzinfo | None = None) -> Report:
         ("Namespace", job.namespace),
         ("Node Pool", job.node_pool),
         ("Version", str(job.version)),
-        ("Status", status_word(job.status, job.stop, answer.health, answer.summary)),
+        ("Status", status_word(job.status, job.stop, answer.health)),
     ]
     if answer.health:
         items.append(("Health", status(answer.health)))

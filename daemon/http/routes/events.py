@@ -10,19 +10,17 @@ from contextlib import aclosing
 import msgspec
 from starlette.responses import Response
 
-from daemon.api.events import EVENT_SUBSCRIBE, PAYLOADS, SERVICES_CHANGED, EventBatch
-from daemon.api.services import SERVICE_LIST
+from daemon.api.events import EVENT_SUBSCRIBE, PAYLOADS, EventBatch
 from daemon.http.errors import HttpError
 from daemon.http.exchange import Exchange
 from daemon.http.route import route
 from daemon.http.streaming import HEARTBEAT, JSON, Chunks, received, streamed
-from daemon.model.base import NS_PER_S, decode
+from daemon.model.base import decode
 from daemon.model.errors import (
     Conflict,
     DeadlineExceeded,
     EncampError,
     InvalidInput,
-    NotFound,
     PermissionDenied,
 )
 from daemon.nomad_json.events import batch_json
@@ -53,7 +51,6 @@ class _Subscription:
         self._topics = topics
         self._index = exchange.number("index")
         self._has_begun = False
-        self._is_of_services = {topic.partition(":")[0] for topic in topics} == {"Service"}
 
     async def lines(self) -> Chunks:
         while True:
@@ -79,21 +76,6 @@ class _Subscription:
                     yield self._line(decode(frame, EventBatch))
         except TimeoutError:
             raise DeadlineExceeded(f"the server has sent nothing for {SILENCE_S:g} s") from None
-        except NotFound:
-            if not self._is_of_services:
-                raise
-            yield self._line(await self._services_changed())
-
-    async def _services_changed(self) -> EventBatch:
-        """A server of an older version has no subscriptions, but a proxy must go on working during the upgrade."""
-        seen = max(self._index - 1, 1) if self._has_begun else 0
-        request = self._exchange.request(
-            SERVICE_LIST, per_page=1, min_query_index=seen, max_query_time_ns=10 * NS_PER_S
-        )
-        index = (await self._exchange.client.call(SERVICE_LIST, request, timeout_s=SILENCE_S)).index
-        return EventBatch(
-            index=index, events=(SERVICES_CHANGED,) * (index > seen), next_index=max(index, seen) + 1
-        )
 
     def _line(self, batch: EventBatch) -> bytes:
         if not (self._has_begun or batch.events) and 0 < self._index < batch.next_index:

@@ -145,8 +145,7 @@ async def _chunks(
     exchange: Exchange, operation: Operation[Any, Any], is_plain: bool, fields: dict[str, Any]
 ) -> Chunks:
     async with exchange.stream(operation, framed=True, **fields) as source:
-        # agents of an older version ignore `framed`: they send bare data, and nothing before it
-        is_framed, wait_s = False, CALL_S
+        wait_s = CALL_S
         while True:
             try:
                 data = await received(source, wait_s)
@@ -157,10 +156,9 @@ async def _chunks(
                 return
             wait_s = CALL_S if is_plain else HEARTBEAT_S
             if not data:
-                is_framed = True
                 yield b""
                 continue
-            frame = decode(data, FileFrame) if is_framed else FileFrame(data=data)
+            frame = decode(data, FileFrame)
             if operation in (AGENT_MONITOR, NODE_MONITOR):
                 frame = replace(frame, file_event="log")
             yield frame.data if is_plain else msgspec.json.encode(frame) + b"\n"

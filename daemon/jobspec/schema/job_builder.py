@@ -236,7 +236,7 @@ class _JobBuilder(Builder):
         return identity if identity.env or identity.file or identity.name != Identity().name else None
 
     def secret_config(self, definition: BlockDef, fields: Fields) -> Any:
-        """An empty block is left out, because older nodes and servers could not be given it."""
+        """An empty block is left out, as it is in stored jobs."""
         return self.plain(definition, fields) if any(fields.values.values()) else None
 
     def csi_plugin(self, definition: BlockDef, fields: Fields) -> CSIPluginConfig:

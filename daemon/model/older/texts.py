@@ -15,17 +15,9 @@ _OOM_KILL_BYTES = _OOM_KILL.encode()
 
 
 def error_details(message: str) -> dict[str, Any]:
-    """The details that an error lacks if a version up to 0.5 has sent it."""
-    if unknown := _UNKNOWN_METHOD.match(message):
-        return {"unknown_method": unknown[1]}
-    if "this server was removed from its cluster" in message:
-        return {"removed": True}
-    return {}
-
-
-def refuses_variable_path(message: str) -> bool:
-    """Whether it is the error with which version 0.2 refuses the path of a variable."""
-    return " is no path of a variable: " in message
+    """The details by which a command says that a server is too old. Versions up to 0.5 do not send them."""
+    unknown = _UNKNOWN_METHOD.match(message)
+    return {"unknown_method": unknown[1]} if unknown else {}
 
 
 def is_interruption(error: str) -> bool:

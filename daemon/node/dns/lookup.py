@@ -67,9 +67,6 @@ class Lookup:
     ) -> tuple[ServiceInstance, ...] | None:
         """All instances of a service. Until a server has answered, those on this node, or None if it has none."""
         found = await self._cached(namespace.lower(), name.lower(), expiry)
-        if found is None or not found.instances:
-            # servers before level 3 find a name only in its exact spelling
-            found = await self._cached(namespace, name, expiry)
         if found is not None:
             return found.instances
         wanted = namespace.lower(), name.lower()

@@ -105,7 +105,6 @@ def driver_note(now_ns: int, message: str, details: dict[str, str] | None = None
 
 def oom_kill(now_ns: int, kills: int, peak_bytes: int) -> TaskEvent:
     """The task has outlived the kill of a process. `kills`: how many this run has had."""
-    # servers of version 0.5 recognize the event only by these words
     message = "one of its processes was killed because the task ran out of memory (OOM)"
     return driver_note(now_ns, message, {OOM_KILLS: str(kills), MEMORY_PEAK: str(peak_bytes)})
 

@@ -11,12 +11,11 @@ from functools import partial, reduce
 from typing import Any, NamedTuple
 
 import numpy as np
-from msgspec.structs import replace
 
 from daemon.fleet.columns import Column, Ints, Mask
 from daemon.fleet.deltas import DRIVER_DETECTED, DRIVER_HEALTHY
 from daemon.fleet.fleet import Fleet
-from daemon.model.job import RESTRICTED_BINDS_SINCE, Job, TaskGroup
+from daemon.model.job import Job, TaskGroup
 from daemon.model.levels import ATTRIBUTE, LEVEL, OLDEST, Newer, newest
 from daemon.model.node import BEHIND_NAT, DISK_LOW
 from daemon.model.policies import Constraint
@@ -168,19 +167,11 @@ def _level_to_check(job: Job, group: TaskGroup, fleet: Fleet) -> Newer:
 
 def level_needed(job: Job, group: TaskGroup) -> Newer:
     """The highest feature level among the group's settings, which a node's agent must have, and what needs it."""
-    csi = Newer(3, "CSI volumes") if group.volumes and group.csi_requests else OLDEST
-    expands = group.services and any(connect.expands_addresses for _, connect in group.connects)
-    mesh = Newer(4, "${...} in an address of a sidecar") if expands else OLDEST
-    has_binds = job.restricted and group.has_bind_mounts
-    binds = Newer(RESTRICTED_BINDS_SINCE, "bind mounts in a restricted namespace") if has_binds else OLDEST
-    if group.sticky_node or group.keep_anonymous_volumes:
-        # a key that protects data must not make the group leave an older node that has its data
-        group = replace(group, sticky_node=False, keep_anonymous_volumes=False)
-    return max(newest(group), newest(job, besides="task_groups"), csi, mesh, binds)
+    return max(newest(group), newest(job, besides="task_groups"))
 
 
 def _knowing(fleet: Fleet, level: int) -> Mask:
-    """Nodes whose agent has at least this level. An agent that reports no level has the first one."""
+    """Nodes whose agent has at least this level."""
     column = fleet.column(f"attr.{ATTRIBUTE}")
     if column is None:
         return np.zeros(fleet.length, dtype=np.bool_)

@@ -17,13 +17,12 @@ from daemon.api.snapshots import SNAPSHOT_RESTORE
 from daemon.model.acl import ANONYMOUS, MANAGEMENT, ParsedPolicy, SealedToken, Workload, already_bootstrapped
 from daemon.model.base import NS_PER_S
 from daemon.model.capabilities import OF_EVERY_TOKEN
-from daemon.model.errors import EncampError, PermissionDenied, Unavailable
+from daemon.model.errors import EncampError, PermissionDenied
 from daemon.rpc.dispatch import Call
 from daemon.server.auth.authorize import authorize
 from daemon.server.context import ServerContext
 from daemon.server.variables.tokens import verify
 from daemon.state.changes import Changes
-from daemon.state.commands.acl import TokenPut
 from daemon.state.token_table import hash_of
 
 #: how long an unknown token may be on its way from the leader, or from the authoritative region.
@@ -91,19 +90,8 @@ class Acl:
     # ---- rights ----
 
     def decides(self, request: Any, call: Call) -> bool:
-        """Whether the ACLs decide about a request, and not the caller's role.
-
-        Raises: Unavailable for a token, while an older server would ignore it.
-        """
-        if self._context.state.feature_level >= TokenPut.since:
-            return bool(request.token) or call.caller.role in (Role.HTTP, Role.GUEST)
-        if request.token:
-            raise Unavailable(
-                "a token cannot be used yet: ACLs take effect when all servers are upgraded; until then, use a key "
-                "without -token, ENCAMP_TOKEN or NOMAD_TOKEN",
-                retry_after_s=1,
-            )
-        return False
+        """Whether the ACLs decide about a request, and not the caller's role."""
+        return bool(request.token) or call.caller.role in (Role.HTTP, Role.GUEST)
 
     async def identify(self, request: Any, call: Call) -> None:
         """Set the call's bearer and rights. Raises: PermissionDenied."""

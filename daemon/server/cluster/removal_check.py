@@ -17,7 +17,6 @@ from daemon.model.server import REJOIN_ADVICE
 from daemon.server.clock import Clock
 from daemon.server.cluster.clock_check import ClockCheck
 from daemon.server.cluster.peers import Peers
-from daemon.state.commands.cluster import CalendarStep
 
 log = logging.getLogger("encamp.cluster")
 
@@ -51,8 +50,7 @@ class RemovalCheck:
     def _ahead_s(self) -> float | None:
         """How far this server's time of day is ahead of the leader's; None when there is nothing to compare it with."""
         state = self._log.state
-        # a leader of an older version writes no entries while it is idle
-        if self._log.is_leader or not self._log.is_current or state.feature_level < CalendarStep.since:
+        if self._log.is_leader or not self._log.is_current:
             return None
         return (self._clock.wall_ns() - state.calendar.day_ns(self._clock.now_ns())) / NS_PER_S
 
@@ -66,7 +64,6 @@ class RemovalCheck:
         if has_leader and not self._log.is_leader:
             return ""
         if engine.core.is_removed and not has_leader:
-            # commands up to version 0.5 match on these words
             return f"this server was removed from its cluster: use another server; {REJOIN_ADVICE}"
         cluster_id = self._log.cluster_id
         for server_id in self._ids_to_ask():

@@ -79,7 +79,7 @@ class KeyRotation(Controller):
             signing, modulus = await in_thread(self._encrypter.make_signing)
             new = self._encrypter.new_key(max(now_ns, latest_ns + 1), signing, modulus)
             is_scheduled = bool(keys) and not force_rotation
-            if is_scheduled and self._context.state.feature_level >= RootKey.newer["signs_from_ns"]:
+            if is_scheduled:
                 new = replace(new, signs_from_ns=new.create_time_ns + PUBLISH_NS)
             after.insert(0, new)
         await self._put(keys, after)

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.resource import Resource
-from daemon.model.acl import CREATORS_SINCE, ParsedPolicy, as_kind
+from daemon.model.acl import ParsedPolicy, as_kind
 from daemon.model.base import NS_PER_S, decode, encode
 from daemon.model.errors import Conflict, InvalidInput, Unavailable
 from daemon.model.quota import QuotaSpec
@@ -71,16 +71,6 @@ def shared_tables(context: ServerContext, tokens: TokenStore) -> dict[str, Share
 
         return Shared(resource.row, put, delete, **more)
 
-    def at_our_level(put: Callable[[Any], Awaitable[object]]) -> Callable[[Any], Awaitable[object]]:
-        """Make `put` drop what our servers cannot read: the authoritative region may have been upgraded first."""
-
-        def put_readable(row: Any) -> Awaitable[object]:
-            if context.state.feature_level < CREATORS_SINCE:
-                row = replace(row, creators=())
-            return put(row)
-
-        return put_readable
-
     methods = MethodStore(context, tokens)
     put_quota = put_with(partial(c.QuotaUpsert, region=context.region), "quota")
     own = {
@@ -89,11 +79,9 @@ def shared_tables(context: ServerContext, tokens: TokenStore) -> dict[str, Share
         api.NAMESPACES: shared(api.NAMESPACES, put_with(c.NamespaceUpsert, "namespace")),
         api.POLICIES: shared(api.POLICIES, put_with(c.PolicyPut, "policy"))._replace(row_type=ParsedPolicy),
         api.ROLES: shared(api.ROLES, put_with(c.RolePut, "role")),
-        api.AUTH_METHODS: shared(api.AUTH_METHODS, at_our_level(methods.put), sent=methods.open),
-        api.BINDING_RULES: shared(api.BINDING_RULES, at_our_level(put_with(c.BindingRulePut, "rule"))),
-        api.TOKENS: shared(
-            api.TOKENS, at_our_level(tokens.put), sent=tokens.open, is_shared=lambda row: row.global_
-        ),
+        api.AUTH_METHODS: shared(api.AUTH_METHODS, methods.put, sent=methods.open),
+        api.BINDING_RULES: shared(api.BINDING_RULES, put_with(c.BindingRulePut, "rule")),
+        api.TOKENS: shared(api.TOKENS, tokens.put, sent=tokens.open, is_shared=lambda row: row.global_),
     }
     return {
         each.table: own.get(each) or shared(each, put_with(c.PLAIN_COMMANDS[each.table].put, "row"))
@@ -156,8 +144,6 @@ class Replication(Controller):
         #: indexes of the authoritative region: of its last answer, and of the last one whose rows were all written.
         self._seen_index = self._copied_index = 0
         self._refused: set[str] = set()
-        #: replaces the record in the table `copied_from` while some server is too old to store that.
-        self._authority: AuthorityRecord | None = None
 
     def reset(self) -> None:
         """Copy everything again, because a restored backup may have older copies."""
@@ -217,8 +203,7 @@ class Replication(Controller):
         )
         if not responder.cluster_id:
             raise Unavailable(f"region {region!r} has not reported its cluster id yet")
-        can_store = state.feature_level >= c.AuthoritySet.since
-        known = state.table("copied_from").get("") or self._authority
+        known = state.table("copied_from").get("")
         if known is not None and known != responder:
             self.reset()
             # a cluster that was restored from a backup has a new id, but the objects of the old one
@@ -229,11 +214,10 @@ class Replication(Controller):
                     "restore its backup, or replace the copies here with its objects by running "
                     f"`encamp region accept-authority -region {self._context.region}`"
                 )
-        if can_store and responder != state.table("copied_from").get(""):
+        if responder != known:
             await self._context.propose(
                 c.AuthoritySet(time_ns=self._context.clock.now_ns(), authority=responder)
             )
-        self._authority = None if can_store else responder
 
     async def _delete(self, known: list[tuple[str, Shared, api.SharedTable]], refused: set[str]) -> None:
         """Delete the rows that the authoritative region no longer has, and add the refusals to `refused`."""

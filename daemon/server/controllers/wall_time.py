@@ -55,10 +55,9 @@ class WallTimeController(Controller):
             self._since_ns = now
         is_apart = abs(ahead - state.calendar.ahead_ns(now)) > SLACK_NS
         is_due = self._is_new or now - self._since_ns >= LASTING_NS
-        if is_apart and is_due and state.feature_level >= CalendarStep.since:
+        if is_apart and is_due:
             await self._context.propose(CalendarStep(time_ns=now, from_ns=self._since_ns, ahead_ns=ahead))
         elif now - state.time_ns >= TICK_S * NS_PER_S:
             await self._context.propose(Noop(time_ns=now))
-        if state.feature_level >= CalendarStep.since:
-            self._is_new = False
+        self._is_new = False
         return INTERVAL_S

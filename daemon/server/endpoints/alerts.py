@@ -12,11 +12,9 @@ from daemon.api import catalog as api
 from daemon.model.acl import as_kind
 from daemon.model.alert import (
     KINDS,
-    OUTAGES_SINCE,
     REDACTED,
     SECRET_FIELDS,
     TEST_ID,
-    VOLUME_EVENTS,
     Alert,
     Message,
     NotifierStatus,
@@ -26,7 +24,7 @@ from daemon.model.alert import (
     is_webhook,
 )
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
+from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext
@@ -183,10 +181,6 @@ class AlertEndpoints(ResourceEndpoints):
         spec = request.notifier
         deliveries = self._leader().deliveries
         check_notifier(spec)
-        if VOLUME_EVENTS in spec.events and context.state.feature_level < OUTAGES_SINCE:
-            raise Unavailable(
-                f'the event "{VOLUME_EVENTS}" needs version 0.5; finish the upgrade of the servers first'
-            )
         for name in spec.namespaces:
             if context.state.scopes.namespace(name) is None:
                 raise InvalidInput(

@@ -89,7 +89,6 @@ class AllocEndpoints(Endpoints):
                 "already stopping"
             )
         evaluation = self._context.evaluation(job, Trigger.ALLOC_STOP)
-        can_record_user = self._context.state.feature_level >= DesiredTransition.newer["by_user"]
         now_ns = self._context.clock.now_ns()
         uses_reschedule_policy = request.reschedule and job.type == JobType.BATCH
         is_out_of_attempts = uses_reschedule_policy and not has_attempt(job, alloc, now_ns)
@@ -101,7 +100,7 @@ class AllocEndpoints(Endpoints):
             reschedule=uses_reschedule_policy,
             migrate_disable_placement=is_out_of_attempts or is_running_migration,
             no_shutdown_delay=request.no_shutdown_delay,
-            by_user=can_record_user,
+            by_user=True,
         )
         if job.type is JobType.BATCH and alloc.client_status is ClientStatus.FAILED:
             # nothing is left to stop, so only the replacement can be meant

@@ -26,8 +26,7 @@ from daemon.server.queries import namespace_of
 from daemon.server.submission import Purpose
 from daemon.server.uploads.on_demand import Blobs
 from daemon.state.changes import JobRegistered
-from daemon.state.commands import JobRetry, ResultPut, UploadsCollect
-from daemon.state.levels import check_level
+from daemon.state.commands import JobRetry, ResultPut
 lazy from daemon.server.batch import retries
 lazy from daemon.server.batch.job_file import job_file, job_id_for
 lazy from daemon.server.batch.status import batch_status
@@ -48,7 +47,6 @@ class BatchEndpoints(AdmittingEndpoints):
     @handles(api.BATCH_JOB)
     async def job_file(self, request: api.BatchJobRequest, call: Call) -> api.BatchJobResponse:
         state = self._context.state
-        check_level(state, UploadsCollect(time_ns=0), "batch work from a folder")
         name = namespace_of(request.namespace)
         namespace = state.scopes.namespace(name)
         if namespace is None:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.rights import variable_name
 from daemon.health.excuses import failing_bystanders, needed_by_change
-from daemon.model.enclosure import ENCRYPTED_ENV_SINCE, Enclosure, TaskValues
+from daemon.model.enclosure import Enclosure, TaskValues
 from daemon.model.encrypted_env import EncryptedValue, value_problems
 from daemon.model.enums import Trigger
 from daemon.model.env_overrides import (
@@ -32,7 +32,6 @@ from daemon.server.context import ServerContext
 from daemon.server.endpoints.job_admission import JobAdmission
 from daemon.server.env_steps import new_value_id
 from daemon.server.queries import namespace_of
-from daemon.server.routing.to_node import is_below_level
 from daemon.server.submission import Purpose
 from daemon.server.variables.encrypted_values import EncryptedValues
 from daemon.state.changes import JobRegistered
@@ -60,7 +59,7 @@ class EnvEndpoints:
         context = self._context
         context.admit("the change")
         context.check_open("the change")
-        _check_request(context.state, request)
+        _check_request(request)
         await self._tokens.need_key()
         key = (namespace_of(request.namespace), request.job_id)
         async with self._changing:
@@ -125,7 +124,7 @@ class EnvEndpoints:
         changed = replace(
             with_overrides(job, overrides),
             submit_time_ns=context.clock.now_ns(),
-            submitted_by=context.submitter(call),
+            submitted_by=context.who(call),
             reverts_to=-1,
             # otherwise the last stable version may have other code, which may not be able to read the data
             is_undone_on_failure=job.stable or job.is_undone_on_failure,
@@ -188,10 +187,8 @@ class EnvEndpoints:
         )
 
 
-def _check_request(state: State, request: api.EnvChangeRequest) -> None:
-    """Raises: InvalidInput, Conflict."""
-    if state.feature_level < ENCRYPTED_ENV_SINCE:
-        raise Conflict("`env` needs all servers to be upgraded; `encamp cluster status` shows their versions")
+def _check_request(request: api.EnvChangeRequest) -> None:
+    """Raises: InvalidInput."""
     for text in (require(request.job_id, "a job id"), request.group):
         if len(text) > _ID_CHARS_MAX or not text.isprintable():
             raise InvalidInput(f"a job or group has a name of at most {_ID_CHARS_MAX} printable characters")
@@ -228,10 +225,6 @@ def _require_changeable(state: State, job: Job, request: api.EnvChangeRequest) -
             f'job "{job.id}" has not recorded which services have an env_file; run its Compose file once more, or '
             f"name a service, as in {quoted}/{job.task_groups[0].name}"
         )
-    for alloc in state.alloc_outlines(*job.key):
-        node = state.node(alloc.node_id)
-        if not alloc.terminal and node is not None and is_below_level(node, ENCRYPTED_ENV_SINCE):
-            raise Conflict(f'job "{job.id}" runs on node {node.name}, which is too old for `env`; upgrade it')
 
 
 def _require_set(job: Job | None, overrides: tuple[EnvOverride, ...], request: api.EnvChangeRequest) -> None:

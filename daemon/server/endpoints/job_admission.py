@@ -29,7 +29,6 @@ from daemon.server.controllers import dependencies
 from daemon.server.controllers.csi import jobs as csi
 from daemon.server.controllers.disruptions import outages
 from daemon.server.controllers.ingress import admission as ingress
-from daemon.server.controllers.launches.admission import check_node_of_schedules
 from daemon.server.controllers.multiregion import admission as multiregion
 from daemon.server.controllers.volumes import admission as volumes
 from daemon.server.pins import admission as pins
@@ -104,7 +103,6 @@ ADMISSION_STEPS: tuple[Step, ...] = (
     Check(vault.check_secrets, only=Feature.SECRETS),
     Check(uploads.check_uploads, only=Feature.IMAGES_OR_FILES),
     Check(env_steps.check_values),
-    Check(check_node_of_schedules),
     Check(network_steps.check_network, only=Feature.NETWORK),
     Check(network_steps.check_gathering, only=Feature.UPDATE),
     Check(job_steps.check_kind, only=Feature.UPDATE),

@@ -17,7 +17,6 @@ from daemon.model.env_overrides import WaitingEnv
 from daemon.model.errors import InvalidInput, NotFound, NotLeader
 from daemon.model.job import Job, JobSource
 from daemon.model.job_kinds import is_parent
-from daemon.model.project_files import FILES_SINCE
 from daemon.model.rebalance import REPAIR_ADVICE
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.auth.tokens import TokenStore
@@ -88,7 +87,7 @@ class JobEndpoints:
         if request.job.multiregion is not None:
             return await self.rollouts.register(request, call)
         enclosure = request.job.enclosure or Enclosure()
-        files = enclosure.files if self._context.state.feature_level >= FILES_SINCE else None
+        files = enclosure.files
         if enclosure.tasks or files is not None:
             await self._tokens.need_key()
         job, source, warnings = self._prepare(request, call)
@@ -111,7 +110,7 @@ class JobEndpoints:
                 evaluation=evaluation,
                 enforce_index=request.job_modify_index if request.enforce_index else None,
                 next_launch_ns=next_ns(job, None, self._context.clock.wall_ns()),
-                replaces=replaced_jobs(self._context.state, request),
+                replaces=replaced_jobs(request),
             )
         )
         registered = changes.result_as(JobRegistered)
@@ -136,7 +135,7 @@ class JobEndpoints:
         if source is None:
             return job, None, admitted.warnings
         keeps_counts = request.preserve_counts or request.uncounted or job.has_targets
-        if keeps_counts and self._context.state.feature_level >= JobSource.newer["written_counts"]:
+        if keeps_counts:
             # the stored counts may differ from those in the job file, so the source records the latter
             assert admitted.written is not None
             source = source.recounted(admitted.written, job)
@@ -233,7 +232,7 @@ class JobEndpoints:
                 time_ns=self._context.clock.now_ns(),
                 namespace=namespace,
                 job_id=job.id,
-                submitted_by=self._context.submitter(call),
+                submitted_by=self._context.who(call),
                 purge=request.purge,
                 evaluation=evaluation,
                 no_shutdown_delay=request.no_shutdown_delay,

@@ -18,8 +18,6 @@ from daemon.model.armor import armor
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.join_token import JoinTicket, JoinToken, hash_secret
-from daemon.model.levels import ATTRIBUTE
-from daemon.model.resources import Port
 from daemon.rpc import probe
 from daemon.rpc.dispatch import Call, handles
 from daemon.rpc.keys import Kind, key_text
@@ -144,14 +142,12 @@ class JoinEndpoints:
     async def features(self, request: api.Query, call: Call) -> api.Features:
         """The feature level that all agents have, and whether ports are private, going by this server's setting."""
         state = self._context.state
-        is_private = WILDCARD in self._config.inherited and state.feature_level >= Port.newer["all_addresses"]
-        levels = {node.attributes.get(ATTRIBUTE, "1") for node in state.nodes() if not node.lost}
-        lowest = min([state.feature_level, *(int(level) for level in levels if level.isdecimal())])
+        levels = (node.feature_level for node in state.nodes() if not node.lost and not node.is_too_old)
         return api.Features(
             index=state.index,
-            has_private_ports=is_private,
+            has_private_ports=WILDCARD in self._config.inherited,
             has_private_network=state.private_network.settings is not None,
-            common_level=lowest,
+            common_level=min([state.feature_level, *levels]),
             feature_level=state.feature_level,
         )
 

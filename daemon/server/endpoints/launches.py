@@ -31,7 +31,7 @@ class LaunchEndpoints(Endpoints):
         child = dispatched_child(
             parent, request, now, self._context.clock.wall_ns(), self._context.ids.new()[:8]
         )
-        child = replace(child, submitted_by=self._context.submitter(call))
+        child = replace(child, submitted_by=self._context.who(call))
         if parent.restricted is not None:
             child = marked(self._context.state, child)
         evaluation = None

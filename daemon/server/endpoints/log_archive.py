@@ -6,13 +6,13 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.errors import EncampError, NotFound, Unavailable
-from daemon.model.log_archive import AFTER_SNAPSHOT, LOG_ARCHIVE_SINCE, JobLogs
+from daemon.model.log_archive import AFTER_SNAPSHOT, JobLogs
 from daemon.model.node import Node
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
 from daemon.server.queries import namespace_of
-from daemon.server.routing.to_node import NodeRouter, is_below_level
+from daemon.server.routing.to_node import NodeRouter
 from daemon.state.state import State
 
 _NODE_S = 5.0
@@ -47,8 +47,6 @@ class LogArchiveEndpoints:
             raise NotFound("the node was removed")
         if node.lost:
             raise Unavailable(f"the node is {node.status}")
-        if is_below_level(node, LOG_ARCHIVE_SINCE):
-            raise Unavailable("its version of encamp has no archive of logs")
         return node
 
     def _node_ids(self, owner: JobLogs, request: api.ArchiveListRequest) -> set[str]:

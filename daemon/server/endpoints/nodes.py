@@ -17,8 +17,7 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import DrainStrategy, Node
 from daemon.model.resources import usage_of
-from daemon.model.service import SUSPECTS_SINCE, ServiceInstance
-from daemon.model.stops import RECORDS_SINCE
+from daemon.model.service import ServiceInstance
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
@@ -306,8 +305,6 @@ class NodeEndpoints:
         for reported, alloc in zip(request.updates, stored, strict=True):
             if alloc is None or alloc.node_id != node.id:
                 continue
-            if state.feature_level < RECORDS_SINCE:
-                reported = msgspec.structs.replace(reported, condition=None)
             if is_unchanged(state, alloc, reported, services.get(alloc.id)):
                 continue
             update = with_cluster_times(reported, request.sent_at_ns, self._context.clock, state.calendar)
@@ -336,7 +333,7 @@ class NodeEndpoints:
             if alloc is None:
                 continue
             if alloc.id in request.services:
-                services[alloc.id] = _with_owner(request.services[alloc.id], alloc, node, state.feature_level)
+                services[alloc.id] = _with_owner(request.services[alloc.id], alloc, node)
             elif alloc.id in state.services.rows:
                 # the node no longer reports the stored instances, as after an in-place update: remove them
                 services[alloc.id] = ()
@@ -344,7 +341,7 @@ class NodeEndpoints:
 
 
 def _with_owner(
-    instances: tuple[ServiceInstance, ...], alloc: Allocation, node: Node, level: int
+    instances: tuple[ServiceInstance, ...], alloc: Allocation, node: Node
 ) -> tuple[ServiceInstance, ...]:
     """The instances with their owner as the servers know it, whatever the node says."""
     return tuple(
@@ -356,7 +353,6 @@ def _with_owner(
             job_id=alloc.job_id,
             alloc_id=alloc.id,
             pass_time_ns=0,
-            is_suspected=each.is_suspected and level >= SUSPECTS_SINCE,
             create_index=0,
             modify_index=0,
         )

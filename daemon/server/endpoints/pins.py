@@ -10,7 +10,6 @@ from daemon.model.defaults import canonicalize
 from daemon.model.errors import InvalidInput, NotFound, Unavailable
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.node import Node
-from daemon.model.pins import PINS_SINCE
 from daemon.rpc.dispatch import Call, handles
 from daemon.server import places
 from daemon.server.auth.node_secret import authenticate
@@ -55,12 +54,10 @@ class PinEndpoints:
     @handles(api.IMAGE_HOSTS)
     async def hosts(self, request: api.ImageHostsRequest, call: Call) -> api.ImageHostsResponse:
         state = self._context.state
-        if state.feature_level < PINS_SINCE or request.job.multiregion is not None:
+        if request.job.multiregion is not None:
             return api.ImageHostsResponse()
         job = self._admitted(request.job, request.namespace)
         hosts = self._hosts(job)
-        if not hosts.can_pin():
-            return api.ImageHostsResponse()
         tasks = [
             hosts.describe(group, task, request.engine)
             for group in job.task_groups
@@ -96,7 +93,7 @@ class PinEndpoints:
         able = [*running, *others]
         node = next((node for node in able if node.id in containers), next(iter(able), None))
         if node is None:
-            raise Unavailable("no upgraded node that could run it is ready")
+            raise Unavailable("no node that could run it is ready")
         wish = api.ImageWish(task=task.name, pin=task.image_pin, alloc_id=containers.get(node.id, ""))
         return await self._to_node.ask(
             api.NODE_IMAGE_CHECK, self._for_node(node, job, task, wish), node, call

@@ -9,9 +9,9 @@ from daemon.api import catalog as api
 from daemon.api.operation import Operation
 from daemon.model.addresses import parse_ip
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import Conflict, EncampError, InvalidInput
+from daemon.model.errors import Conflict, EncampError
 from daemon.model.node import Node
-from daemon.model.private_network import MEMBERS_MAX, PRIVATE_NETWORK_SINCE, NetworkSettings, check_settings
+from daemon.model.private_network import MEMBERS_MAX, NetworkSettings, check_settings
 from daemon.model.resources import PRIVATE_MODE
 from daemon.model.wording import some_names
 from daemon.rpc.dispatch import Call, handles
@@ -20,7 +20,7 @@ from daemon.server.context import ServerContext
 from daemon.server.nodes.network_maps import NetworkMaps, version_of
 from daemon.server.nodes.network_reports import entry_for
 from daemon.server.queries import WAIT_MAX_S
-from daemon.server.routing.to_node import NodeRouter, is_below_level
+from daemon.server.routing.to_node import NodeRouter
 from daemon.state.commands import NetworkDisable, NetworkEnable
 from daemon.state.state import State
 
@@ -41,11 +41,6 @@ class PrivateNetworkEndpoints:
     async def enable(self, request: api.NetworkEnableRequest, call: Call) -> api.NetworkEnableResponse:
         """Ask every node first, and change nothing if one cannot take part. Raises: InvalidInput, Conflict."""
         state = self._context.state
-        if state.feature_level < PRIVATE_NETWORK_SINCE:
-            raise InvalidInput(
-                f"the private network needs the feature level {PRIVATE_NETWORK_SINCE}; upgrade all servers first "
-                "(`encamp cluster status` shows the versions)"
-            )
         running = state.private_network.settings
         usual = running or NetworkSettings()
         settings = NetworkSettings(subnet=request.subnet or usual.subnet, port=request.port or usual.port)
@@ -152,8 +147,9 @@ class PrivateNetworkEndpoints:
         turns = asyncio.Semaphore(_AT_ONCE)
 
         async def ask(node: Node) -> None:
-            problem = _why_not_asked(node)
-            if not problem:
+            if node.lost:
+                problem = f"it is {node.status}"
+            else:
                 try:
                     async with turns, asyncio.timeout(_NODE_S):
                         answers[node.id] = await self._to_node.ask(
@@ -206,14 +202,6 @@ class PrivateNetworkEndpoints:
         if entry is not None:
             await self._context.propose(entry)
         return api.Empty(index=state.index)
-
-
-def _why_not_asked(node: Node) -> str:
-    if node.lost:
-        return f"it is {node.status}"
-    if is_below_level(node, PRIVATE_NETWORK_SINCE):
-        return "its version of encamp has no private network; upgrade it"
-    return ""
 
 
 def _check_none_behind_nat(state: State) -> None:

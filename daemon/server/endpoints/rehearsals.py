@@ -74,7 +74,7 @@ class RehearsalEndpoints:
             node=request.node,
             timeout_ns=timeout_ns,
         )
-        job = replace(job, version=stored.version, submitted_by=context.submitter(call))
+        job = replace(job, version=stored.version, submitted_by=context.who(call))
         return api.Empty(index=await self._leader().rehearsals.begin(job, wish, enclosure))
 
     async def _admitted(self, stored: Job, upgrade: Job, call: Call) -> Job:

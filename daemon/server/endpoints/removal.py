@@ -43,11 +43,6 @@ class RemovalEndpoints:
     def _plan(self, text: str) -> api.RemovalPlan:
         state = self._context.state
         servers = self._servers.seen()
-        if state.feature_level < NodePurge.newer["removed"]:
-            raise Conflict(
-                "this needs encamp 0.5 on all servers; upgrade them, or remove a dead one with "
-                "`encamp operator raft remove-peer`"
-            )
         machine = removal.find_machine(state, [*servers, *self._servers.former()], text)
         planner = self._leader().volumes.planner()
         return removal.plan(state, servers, machine, planner.fleet, planner.move)

@@ -19,7 +19,7 @@ _AT_ONCE = 8
 
 
 class RemovalPreflightEndpoints:
-    """Only a refusal counts: a node that is slow, or too old to be asked, may well start the tasks."""
+    """Only a refusal counts: a node that is slow may well start the tasks."""
 
     def __init__(
         self,

@@ -111,13 +111,12 @@ class RolloutEndpoints:
             raise InvalidInput(f"the job has no multiregion block with the region {self._context.region!r}")
         job, source, warnings = self._prepare(request, call)
         if request.rollout_id:
-            can_store_general = self._context.state.feature_level >= Rollout.newer["general"]
             row = Rollout(
                 id=request.rollout_id,
                 namespace=job.namespace,
                 job_id=job.id,
                 multiregion=block,
-                general=General.of(request.job) if can_store_general else None,
+                general=General.of(request.job),
                 job=job,
                 source=source,
                 submit_time_ns=job.submit_time_ns,

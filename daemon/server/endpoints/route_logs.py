@@ -11,12 +11,12 @@ from daemon.api import catalog as api
 from daemon.model.errors import EncampError, InvalidInput, NotFound, Unavailable
 from daemon.model.node import Node
 from daemon.model.route import Claim
-from daemon.model.route_log import REQUESTS_MAX, ROUTE_LOGS_SINCE, LoggedRequest, LogPage, LogQuery
+from daemon.model.route_log import REQUESTS_MAX, LoggedRequest, LogPage, LogQuery
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
 from daemon.server.queries import check_namespace, listed
-from daemon.server.routing.to_node import NodeRouter, is_below_level
+from daemon.server.routing.to_node import NodeRouter
 
 _NODE_S = 5.0
 _CURSOR_CHARS_MAX = 1 << 18
@@ -103,8 +103,6 @@ class RouteLogEndpoints:
     async def _page(self, node: Node, query: LogQuery, call: Call) -> LogPage:
         if node.is_absent:
             raise Unavailable(f"it is {node.status}")
-        if is_below_level(node, ROUTE_LOGS_SINCE):
-            raise Unavailable("its version of encamp keeps no requests; upgrade it")
         asked = api.NodeRouteLogsRequest(id=node.id, query=query)
         try:
             async with asyncio.timeout(_NODE_S):

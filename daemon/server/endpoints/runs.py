@@ -50,7 +50,7 @@ class RunEndpoints:
             env_ids={name: new_value_id(context) for name in request.env},
             now_ns=now_ns,
         )
-        run = replace(run, submitted_by=context.submitter(call))
+        run = replace(run, submitted_by=context.who(call))
         if job.restricted is not None:
             run = marked(context.state, run)
         require_places(context.state, job, call.rights, "run")

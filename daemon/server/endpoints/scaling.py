@@ -54,7 +54,7 @@ class ScalingEndpoints(AdmittingEndpoints):
                 evaluation = self._context.evaluation(job, Trigger.JOB_SCALING)
         changes = await self._context.propose(
             JobScale(
-                submitted_by=self._context.submitter(call),
+                submitted_by=self._context.who(call),
                 time_ns=self._context.clock.now_ns(),
                 namespace=job.namespace,
                 job_id=job.id,

@@ -6,9 +6,7 @@ a variable only for an allocation that it runs.
 """
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping, Sequence
-
-from msgspec.structs import replace
+from collections.abc import Callable, Mapping, Sequence
 
 from daemon.api.templates import (
     NODE_ENCRYPTED_ENV,
@@ -31,8 +29,6 @@ from daemon.model.acl import Workload
 from daemon.model.alloc import Allocation
 from daemon.model.consul import NAMESPACES_ATTRIBUTE
 from daemon.model.errors import NotFound, PermissionDenied, Unavailable
-from daemon.model.levels import ATTRIBUTE
-from daemon.model.service import SUSPECTS_SINCE, Health, ServiceInstance
 from daemon.model.variable import SealedVariable
 from daemon.model.vault import VaultSettings
 from daemon.rpc.dispatch import Call, handles
@@ -195,12 +191,11 @@ class TemplateEndpoints:
         match want.kind:
             case SourceKind.SERVICE:
                 instances = state.services.named(want.namespace, want.name, any_case=want.any_case)
-                has_suspects = state.feature_level >= SUSPECTS_SINCE
-                suspects = state.services.suspects(want.namespace, want.name) if has_suspects else ()
+                suspects = state.services.suspects(want.namespace, want.name)
                 return Found(
                     at=at,
                     index=index,
-                    instances=tuple(self._compatible(instances, node_id)),
+                    instances=tuple(instances),
                     suspects=tuple(suspects),
                 )
             case SourceKind.SERVICES:
@@ -242,16 +237,6 @@ class TemplateEndpoints:
             is_refused=is_refused,
             shared_with=shared_with,
         )
-
-    def _compatible(self, instances: Iterable[ServiceInstance], node_id: str) -> Iterable[ServiceInstance]:
-        """The instances, with `warning` changed to `passing` for an agent below level 3, which cannot decode it."""
-        node = self._context.state.node(node_id)
-        if node is None or node.attributes.get(ATTRIBUTE, "1") not in ("1", "2"):
-            return instances
-        return [
-            replace(each, status=Health.PASSING) if each.status == Health.WARNING else each
-            for each in instances
-        ]
 
     def _tags(self, namespace: str, name: str) -> tuple[str, ...]:
         instances = self._context.state.services.named(namespace, name)

@@ -10,8 +10,7 @@ from daemon.server.context import ServerContext
 from daemon.server.queries import blocking, check_namespace, listed, namespace_of, page
 from daemon.server.uploads.limits import require_entries
 from daemon.server.uploads.on_demand import Blobs
-from daemon.state.commands import UploadDelete, UploadPut, UploadsCollect
-from daemon.state.levels import check_level
+from daemon.state.commands import UploadDelete, UploadPut
 
 
 class UploadEndpoints:
@@ -21,28 +20,21 @@ class UploadEndpoints:
         self._context = context
         self._blobs = blobs
 
-    def _require_support(self) -> None:
-        """An older server keeps no blobs, so nothing is accepted before all are upgraded. Raises: Unavailable."""
-        check_level(self._context.state, UploadsCollect(time_ns=0), "the upload")
-
     @handles(api.UPLOAD_SURVEY)
     async def survey(self, request: api.UploadSurveyRequest, call: Call) -> api.UploadSurveyResponse:
         """Which of these blobs the namespace has. It fails if the others would not fit."""
-        self._require_support()
         present = await self._blobs.service().survey(namespace_of(request.namespace), request.blobs)
         return api.UploadSurveyResponse(index=self._context.state.index, present=present)
 
     @handles(api.UPLOAD_WRITE)
     async def write(self, request: api.UploadWriteRequest, call: Call) -> api.UploadWriteResponse:
         """Store pieces of blobs."""
-        self._require_support()
         offsets = await self._blobs.service().write(namespace_of(request.namespace), request.pieces)
         return api.UploadWriteResponse(index=self._context.state.index, offsets=tuple(offsets))
 
     @handles(api.UPLOAD_PUT)
     async def put(self, request: api.UploadPutRequest, call: Call) -> api.UploadResponse:
         """Store a manifest, as soon as a majority of the servers has its blobs."""
-        self._require_support()
         context = self._context
         given = request.upload
         check_upload(given)

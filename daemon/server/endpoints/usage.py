@@ -206,10 +206,7 @@ class UsageEndpoints:
                 except TimeoutError:
                     continue
                 except EncampError as error:
-                    is_old = "unknown_method" in error.details
-                    problems[node_id] = (
-                        "its version of encamp keeps no usage history" if is_old else error.message
-                    )
+                    problems[node_id] = error.message
                     continue
                 for each in part.tasks:
                     tasks[each.group, each.task] = history.merged(each, tasks.get((each.group, each.task)))

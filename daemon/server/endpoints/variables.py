@@ -22,7 +22,6 @@ from daemon.server.leader import Leader
 from daemon.server.queries import blocking, check_namespace, namespace_of, page, written_stub
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.commands.variables import (
-    RootKeysPut,
     VariableAcquire,
     VariableDelete,
     VariablePut,
@@ -175,7 +174,7 @@ class VariableEndpoints:
     @handles(api.ROOT_KEY_LIST)
     async def keys(self, request: api.RootKeyListRequest, call: Call) -> api.RootKeyListResponse:
         """The keys that encrypt variables, without the keys themselves."""
-        if request.ensure and self._context.state.feature_level >= RootKeysPut.since:
+        if request.ensure:
             await self._ensure_key()
         variables = self._context.state.variables
         return api.RootKeyListResponse(

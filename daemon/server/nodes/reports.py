@@ -24,15 +24,11 @@ SLACK_NS = 2 * NS_PER_S
 
 
 def with_cluster_times(update: Allocation, sent_at_ns: int, clock: Clock, calendar: Calendar) -> Allocation:
-    """Convert an update. `sent_at_ns`: the node's clock when it was sent; 0: an older node, which does not say it."""
-    ahead_ns = (sent_at_ns or clock.wall_ns()) - clock.now_ns()
-    health = update.deployment_status
-    if not sent_at_ns and health is not None:
-        # deployments use this time, and its clock is unknown: the time of the log entry is used instead
-        update = replace(update, deployment_status=replace(health, timestamp_ns=0))
+    """Convert an update. `sent_at_ns`: the node's clock when it was sent."""
+    ahead_ns = sent_at_ns - clock.now_ns()
     if abs(ahead_ns) <= SLACK_NS:
         return update
-    if sent_at_ns and abs(sent_at_ns - clock.wall_ns()) > SLACK_NS:
+    if abs(sent_at_ns - clock.wall_ns()) > SLACK_NS:
         return _moved(update, lambda time_ns: time_ns - ahead_ns)
     # the node has the time of day, which has been ahead by other amounts before
     now_ns = clock.now_ns()

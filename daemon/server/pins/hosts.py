@@ -9,9 +9,8 @@ from daemon.model.alloc import AllocOutline
 from daemon.model.enums import ClientStatus, NodeStatus
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.node import Node
-from daemon.model.pins import PINS_SINCE, ImagePin
+from daemon.model.pins import ImagePin
 from daemon.scheduler.fit.feasible import suited
-from daemon.server.routing.to_node import is_below_level
 from daemon.state.state import State
 from plugins.docker_driver.facts import ENGINE_ATTRIBUTE
 
@@ -30,17 +29,6 @@ class Hosts:
         self._current = state.job(*job.key)
         outlines = state.alloc_outlines(*job.key)
         self._allocs = sorted(outlines, key=lambda alloc: alloc.create_index, reverse=True)
-
-    def can_pin(self) -> bool:
-        """False while a pin would keep the job from an older node on which it could run, or has its data."""
-        if self._current is not None and self._current.has_pins:
-            return True
-        node_ids = {
-            *self._earlier_nodes(),
-            *(id_ for group in self._job.task_groups for id_ in self._feasible(group)),
-        }
-        nodes = filter(None, map(self._state.node, node_ids))
-        return not any(is_below_level(node, PINS_SINCE) for node in nodes)
 
     def describe(self, group: TaskGroup, task: Task, engine: str) -> TaskImage:
         running, others = self.nodes(group)
@@ -106,9 +94,7 @@ class Hosts:
 
     def _ready(self, node_ids: list[str]) -> list[Node]:
         nodes = filter(None, map(self._state.node, dict.fromkeys(node_ids)))
-        return [
-            node for node in nodes if node.status is NodeStatus.READY and not is_below_level(node, PINS_SINCE)
-        ]
+        return [node for node in nodes if node.status is NodeStatus.READY]
 
     def _containers(self, group: TaskGroup, task: Task) -> tuple[tuple[str, str], ...]:
         containers = []

@@ -2,8 +2,7 @@
 
 Theory: a call between servers costs far more than what the leader does for one heartbeat. The leader handles each of
 them as if it had come alone, and its answer contains one result for each. Every heartbeat keeps its own timeout, and a
-heartbeat that takes long does not delay the results of the others past theirs. A leader that is too old for this gets
-each heartbeat in a call of its own.
+heartbeat that takes long does not delay the results of the others past theirs.
 """
 
 import asyncio
@@ -15,7 +14,7 @@ from daemon.aio.scope import Scope
 from daemon.api import catalog as api
 from daemon.api.access import Caller
 from daemon.api.nodes import HeartbeatBatchRequest, HeartbeatBatchResponse, HeartbeatResult
-from daemon.model.errors import DeadlineExceeded, EncampError, NotFound, Unavailable, rebuild
+from daemon.model.errors import DeadlineExceeded, EncampError, Unavailable, rebuild
 from daemon.rpc.dispatch import Call, Dispatcher, handles
 from daemon.rpc.frames import decode_failure, encode_failure
 from daemon.rpc.timeouts import inner_s
@@ -29,17 +28,15 @@ WINDOW_S = 0.05
 BATCH_MAX = 500
 #: the most heartbeats that wait for the leader. More come only when it answers none.
 WAITING_MAX = 20_000
-#: how long a leader that does not know this method is asked without it. It may be upgraded meanwhile.
-OLD_S = 60.0
 
 
 @dataclass(slots=True, eq=False)
 class _Heartbeat:
-    """One heartbeat, as the node has sent it. `answer`: None when it must be sent alone."""
+    """One heartbeat, as the node has sent it."""
 
     body: bytes
     until_s: float
-    answer: asyncio.Future[bytes | None]
+    answer: asyncio.Future[bytes]
 
 
 @dataclass(slots=True, eq=False)
@@ -57,9 +54,6 @@ class HeartbeatBatcher:
         #: still collects.
         self._batch: _Batch | None = None
         self._waiting = 0
-        #: the connection to a leader that does not know the method, and until when that is assumed.
-        self._old: Connection | None = None
-        self._old_until_s = 0.0
 
     async def close(self) -> None:
         """Send nothing more. Heartbeats that still wait have no answer until their timeouts."""
@@ -69,30 +63,17 @@ class HeartbeatBatcher:
 
     async def send(self, connection: Connection, body: bytes, timeout_s: float) -> bytes:
         """The leader's answer to one heartbeat. Raises: the same as a call over the connection."""
-        until_s = asyncio.get_running_loop().time() + timeout_s
-        if not self._is_old(connection):
-            answer = await self._collected(connection, body, until_s)
-            if answer is not None:
-                return answer
-        timeout_s = until_s - asyncio.get_running_loop().time()
-        return await connection.call_raw(api.NODE_HEARTBEAT.name, body, timeout_s=timeout_s)
-
-    def _is_old(self, connection: Connection) -> bool:
-        return connection is self._old and asyncio.get_running_loop().time() < self._old_until_s
-
-    async def _collected(self, connection: Connection, body: bytes, until_s: float) -> bytes | None:
-        """Send it with others; None when the leader takes no collected heartbeats."""
         if self._waiting >= WAITING_MAX:
             raise Unavailable("too many heartbeats wait for the leader", retry_after_s=1)
         loop, batch = asyncio.get_running_loop(), self._batch
         if batch is None or batch.connection is not connection or len(batch.beats) >= BATCH_MAX:
             batch = self._batch = _Batch(connection)
             self._scope.spawn(self._deliver(batch), "batch")
-        beat = _Heartbeat(body, until_s, loop.create_future())
+        beat = _Heartbeat(body, loop.time() + timeout_s, loop.create_future())
         batch.beats.append(beat)
         self._waiting += 1
         try:
-            with self._dispatcher.deadlines.within(until_s - loop.time()):
+            with self._dispatcher.deadlines.within(timeout_s):
                 return await beat.answer
         except TimeoutError:
             raise DeadlineExceeded("the leader has not responded to this heartbeat in time") from None
@@ -113,11 +94,6 @@ class HeartbeatBatcher:
         )
         try:
             answer = await batch.connection.call(api.NODE_HEARTBEATS, request, timeout_s=timeout_s)
-        except NotFound:
-            log.info("the leader is of an older version: heartbeats are forwarded one by one")
-            self._old, self._old_until_s = batch.connection, loop.time() + OLD_S
-            for beat in beats:
-                _settle(beat, None)
         except EncampError as error:
             for beat in beats:
                 _settle(beat, rebuild(error.code, error.message, error.details))
@@ -152,7 +128,7 @@ class HeartbeatBatcher:
             return HeartbeatResult(failure=encode_failure(error))
 
 
-def _settle(beat: _Heartbeat, outcome: bytes | EncampError | None) -> None:
+def _settle(beat: _Heartbeat, outcome: bytes | EncampError) -> None:
     if beat.answer.done():
         return
     if isinstance(outcome, EncampError):

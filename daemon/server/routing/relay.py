@@ -13,7 +13,7 @@ from daemon.api import catalog as api
 from daemon.api.access import Role
 from daemon.api.operation import Operation
 from daemon.consensus.log import Log
-from daemon.model.errors import EncampError, NotFound, Unavailable
+from daemon.model.errors import EncampError, Unavailable
 from daemon.rpc.dispatch import Call, Dispatcher, handles
 from daemon.rpc.timeouts import inner_s
 from daemon.server.cluster.peers import Peers
@@ -52,7 +52,7 @@ class Relay:
                 continue
             try:
                 answer = await connection.call(api.SERVER_RELAY, request, timeout_s=timeout_s)
-            except (Unavailable, NotFound) as error:
+            except Unavailable as error:
                 if not _cannot_relay(operation, error):
                     raise
                 log.debug("server %s does not reach the leader for this one: %s", server.name, error)
@@ -70,9 +70,7 @@ class Relay:
 
 
 def _cannot_relay(operation: Operation[Any, Any], error: EncampError) -> bool:
-    """True when that server cannot be reached, has no leader either, or is too old to know the operation."""
-    if isinstance(error, NotFound):
-        return error.details.get("unknown_method") == api.SERVER_RELAY.name
+    """True when that server cannot be reached, or has no leader either."""
     details = error.details
     is_lost = bool(details.get("lost")) and operation.may_retry(has_id=True)
     return is_lost or bool(details.get("no_leader") or details.get("unsent"))

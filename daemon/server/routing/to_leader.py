@@ -40,14 +40,11 @@ from daemon.server.routing.heartbeat_batch import HeartbeatBatcher
 from daemon.server.routing.idempotency import first_answer
 from daemon.server.routing.relay import Relay
 from daemon.server.time_of_day import shown
-from daemon.state.commands.base import Command
 from daemon.state.levels import check_level
 from daemon.state.write_table import Repeated
 
 #: reads of the service catalog. Programs send traffic by them, so a lagging server forwards even the stale ones.
 _CATALOG = frozenset((api.SERVICE_GET.name, api.SERVICE_LIST.name))
-#: the feature level from which on log entries can contain the identity of a write.
-_WRITE_IDS_SINCE = Command.newer["write_id"]
 
 #: callers that cannot go to another server: commands, and the node in this process.
 _CANNOT_FAIL_OVER = (Role.LOCAL, Role.OPERATOR, Role.READER, Role.HTTP, Role.GUEST)
@@ -242,11 +239,7 @@ class LeaderRouter:
         serve_write(None)
         if not operation.is_write:
             await self._log.read_barrier()
-        elif (
-            operation.kind is Kind.WRITE
-            and request.write_id is not None
-            and state.feature_level >= _WRITE_IDS_SINCE
-        ):
+        elif operation.kind is Kind.WRITE and request.write_id is not None:
             fault = state.writes.fault(request.write_id)
             if fault is not None:
                 return encode(self.stamp(self.answer_again(operation, request, fault)))
@@ -281,9 +274,8 @@ class LeaderRouter:
             is_unsent = error.details.get("unsent")
             is_outcome_unknown = error.details.get("lost") or error.details.get("outcome") == "unknown"
             is_silent = isinstance(error, DeadlineExceeded) and self._log.last_contact_s >= SILENT_S
-            has_id = self._log.state.feature_level >= _WRITE_IDS_SINCE
             may_have_arrived = is_outcome_unknown or is_silent
-            if is_unsent or (may_have_arrived and operation.may_retry(has_id=has_id)):
+            if is_unsent or (may_have_arrived and operation.may_retry(has_id=True)):
                 raise NotLeader(f"the leader cannot be reached: {error}") from error
             if error.details.get("lost"):
                 raise Unavailable(

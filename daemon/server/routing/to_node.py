@@ -11,22 +11,13 @@ from msgspec.structs import replace
 
 from daemon.api.access import Caller, Role
 from daemon.api.catalog import (
-    ALLOC_COPY,
-    ALLOC_FORWARD,
     ALLOC_PULL,
-    NODE_META_APPLY,
-    NODE_META_READ,
-    NODE_META_SINCE,
     OPERATIONS,
-    PULL_SINCE,
-    TASK_ACCESS_SINCE,
 )
 from daemon.api.operation import Operation
 from daemon.model.alloc import Allocation
-from daemon.model.errors import InvalidInput, NotFound, Unavailable
-from daemon.model.levels import ATTRIBUTE
+from daemon.model.errors import NotFound, Unavailable
 from daemon.model.node import Node
-from daemon.model.registry_login import LOGINS_SINCE
 from daemon.rpc.dispatch import Call, Connection, Dispatcher, Handler, handlers_of
 from daemon.rpc.timeouts import TO_NODE_CALL_S
 from daemon.server.cluster.peers import ToLeader
@@ -65,21 +56,9 @@ class NodeRouter:
         """Pass a request to a node, and return its answer. The call's target is that node, or an allocation on it."""
         target = call.target
         node_id = target.id if isinstance(target, Node) else target.node_id
-        if (node := self._state.node(node_id)) is None:
+        if self._state.node(node_id) is None:
             raise NotFound(f"node {node_id} of allocation {target.id} is gone, and its files with it")
-        is_meta = call.operation in (NODE_META_APPLY, NODE_META_READ)
-        if is_meta and is_below_level(target, NODE_META_SINCE):
-            raise InvalidInput(
-                f"node {node_id} runs encamp {target.attributes.get('nomad.version') or 'of an older version'}, "
-                "which has no dynamic metadata; upgrade it, or set `meta` in its configuration"
-            )
-        if call.operation in (ALLOC_FORWARD, ALLOC_COPY) and is_below_level(node, TASK_ACCESS_SINCE):
-            raise InvalidInput(
-                f"node {node.name} runs an older version of encamp, which has neither forward nor cp; upgrade it"
-            )
-        if call.operation is ALLOC_PULL and is_below_level(node, PULL_SINCE):
-            raise Unavailable(f"node {node_id} runs an older version of encamp; upgrade it")
-        if call.operation is ALLOC_PULL and not is_below_level(node, LOGINS_SINCE):
+        if call.operation is ALLOC_PULL:
             request = replace(
                 request, credentials=self._logins.credentials_for(target.namespace, request.image)
             )
@@ -110,9 +89,3 @@ class NodeRouter:
             if leader is None:
                 raise
             return leader
-
-
-def is_below_level(node: Node, level: int) -> bool:
-    """By the feature level that its agent reports. The first version reported none."""
-    reported = node.attributes.get(ATTRIBUTE, "1")
-    return reported.isdecimal() and int(reported) < level

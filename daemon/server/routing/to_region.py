@@ -17,7 +17,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.api.access import MANAGER, NOBODY, Caller, Role
+from daemon.api.access import MANAGER, Caller, Role
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import decode, encode
 from daemon.model.errors import Conflict, EncampError, NotFound, Unavailable
@@ -29,7 +29,6 @@ from daemon.rpc.timeouts import inner_s
 from daemon.server.cluster.gossip_pool import GossipPool
 from daemon.server.cluster.member import MemberInfo
 from daemon.server.cluster.peers import Peers
-from daemon.state.commands.acl import TokenPut
 from gossip import Status
 
 #: the region of agents and jobs whose configuration names none.
@@ -160,7 +159,6 @@ class RegionRouter:
         # an HTTP caller must not get the rights of the key of the node that has passed its request on
         is_http = call.caller.role is Role.HTTP
         key = "" if is_http else call.caller.key
-        needs_remote_acl_check = call.rights is NOBODY or (is_http and call.rights is MANAGER)
         wrapped = api.RegionRequest(
             region=region,
             method=operation.name,
@@ -173,10 +171,6 @@ class RegionRouter:
         )
         failures = []
         for server in self._candidates(region):
-            if needs_remote_acl_check and not key and server.record.feature_level < TokenPut.since:
-                # such an old server would ignore the token, and give all rights to a request without a key
-                failures.append(f"{server.record.name}: it is too old for ACLs")
-                continue
             try:
                 connection = await self._peers.at(server.record.rpc_address)
                 if operation.is_stream:

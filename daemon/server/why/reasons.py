@@ -25,7 +25,6 @@ from daemon.scheduler.reconcile.run_limits import finished_and_active
 from daemon.server.controllers.deployments.fail_fast import cause_of
 from daemon.server.controllers.deployments.migrations import (
     with_migrations_deadlines,
-    without_unlimited_migrations,
 )
 from daemon.server.controllers.deployments.rules import finished
 from daemon.server.controllers.mass_loss.rules import losses, release_times
@@ -99,7 +98,7 @@ def with_deployment(
         group = deployment.task_groups[found.group]
     unhealthy = [
         f"{alloc.name} ({alloc.id[:8]}) is unhealthy: {cause}"
-        for alloc in without_unlimited_migrations(state, job, allocs, now_ns)
+        for alloc in allocs
         if (alloc.deployment_id, alloc.task_group) == (deployment.id, found.group)
         and not alloc.terminal
         and alloc.deployment_status is not None

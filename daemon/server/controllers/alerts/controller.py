@@ -10,7 +10,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from daemon.model.alert import CAUSES_SINCE, ENDS_SINCE, UPTIME_NS, Alert, Reported, StoredNotifier
+from daemon.model.alert import UPTIME_NS, Alert, Reported, StoredNotifier
 from daemon.model.enums import JobHealth
 from daemon.model.errors import EncampError
 from daemon.model.fault import Subject
@@ -124,10 +124,7 @@ class AlertController(Controller):
         healths = await self._context.health_of_jobs()
         self._note_strengths(healths)
         reported = list(state.table("reported").values())
-        alerts = {alert.id: alert for alert in self._derive(healths)}
-        if state.feature_level >= CAUSES_SINCE:
-            # messages are stored, and an older leader would page each of their alerts
-            alerts = self._with_causes(alerts, healths)
+        alerts = self._with_causes({alert.id: alert for alert in self._derive(healths)}, healths)
         self._tracker.update(
             alerts.values(),
             reported,
@@ -272,14 +269,13 @@ class AlertController(Controller):
         state = self._context.state
         now_ns = self._context.clock.now_ns()
         row = state.table("uptime").get("")
-        is_due = self._is_new or row is None or now_ns >= row.alive_ns + UPTIME_NS
-        if is_due and state.feature_level >= LeaderAlive.since:
+        if self._is_new or row is None or now_ns >= row.alive_ns + UPTIME_NS:
             command = LeaderAlive(
                 time_ns=now_ns,
                 day_ns=self._context.clock.wall_ns(),
                 is_first=self._is_new,
                 pending=self._tracker.pending,
-                ended=self._tracker.ended if state.feature_level >= ENDS_SINCE else {},
+                ended=self._tracker.ended,
             )
             await self._context.propose(command)
             self._is_new = False

@@ -16,7 +16,6 @@ from msgspec.structs import replace
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
 from daemon.model.alert import (
-    REJECTIONS_SINCE,
     UPTIME_NS,
     Alert,
     Message,
@@ -134,7 +133,7 @@ class Deliveries(Controller):
                 paged=paged,
             )
             if outcome.fate is Fate.PARTIAL:
-                # a partial delivery is stored as a success followed by a failure, which older servers can read too
+                # a partial delivery is stored as a success followed by a failure
                 await self._record(name, message.id, Outcome())
             if outcome.is_final:
                 await self._record(name, message.id, outcome)
@@ -248,7 +247,7 @@ class Deliveries(Controller):
             error = outcome.summary
         if error:
             log.warning("notifier %s is failing: %s", name, error)
-        is_rejected = outcome.fate is Fate.REJECTED and state.feature_level >= REJECTIONS_SINCE
+        is_rejected = outcome.fate is Fate.REJECTED
         while True:
             now_ns = self._context.clock.now_ns()
             attempt = NotifierAttempt(

@@ -10,7 +10,7 @@ from urllib.parse import quote, urlsplit
 from msgspec.structs import replace
 
 from daemon.model.addresses import host_port
-from daemon.model.alert import PAGING_SINCE, Alert, Message, StoredNotifier
+from daemon.model.alert import Alert, Message, StoredNotifier
 from daemon.model.fault import Isolate, Subject, unisolated
 from daemon.model.job import Job
 from daemon.model.wording import iso, many
@@ -53,13 +53,12 @@ def compose(
         shortened = replace(alert, details=tuple(line[:_LINE_LENGTH] for line in lines))
         listed.append(shortened.with_namespace_in_commands())
     counts = Counter(str(each.status) for each in alerts)
-    reported_ns = now_ns if state.feature_level >= PAGING_SINCE else 0
     return Message(
         id=id_,
         time_ns=day_ns,
         alerts=tuple(listed),
         counts=dict(sorted(counts.items())),
-        reported_ns=reported_ns,
+        reported_ns=now_ns,
     )
 
 

@@ -210,9 +210,9 @@ class Survey:
                 self._of_silence[agent] = tuple(cluster_conditions.of_unresponsive(name, agent.node_id, why))
             return
         except EncampError as error:
-            # the agent may be too old for this request; if it is down, another alert reports that
+            # if the agent is down, another alert reports that
             log.debug("cannot examine %s: %r", name, error)
-            if follow_ups and isinstance(error, Unavailable) and not error.details.get("too_old"):
+            if follow_ups and isinstance(error, Unavailable):
                 self._missed[agent] = follow_ups
             return
         self._forget_silence(agent)

@@ -19,7 +19,6 @@ from msgspec.structs import replace
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.budget import Budget
-from daemon.model.disruption import BUDGET_SINCE
 from daemon.model.enums import ClientStatus, EvalStatus
 from daemon.model.job import Job, TaskGroup
 from daemon.model.quota import Amounts, charge_of
@@ -270,8 +269,7 @@ def _frozen(state: State, job: Job, group: TaskGroup) -> str:
     if reason := _unfinished_deployment(state, job):
         # during a deployment, a group can only be scaled if it also exists in the last stable version
         stable = newest_stable(state.job_versions(*job.key))
-        is_in_stable_version = stable is not None and stable.group(group.name) is not None
-        if state.feature_level < BUDGET_SINCE or not is_in_stable_version:
+        if stable is None or stable.group(group.name) is None:
             return reason
     return "reject_job_registration is set" if state.scheduler_config.reject_job_registration else ""
 

@@ -27,7 +27,6 @@ from daemon.server.controllers.base import Controller
 from daemon.server.controllers.deployments.lost_nodes import with_deadlines_after_outages
 from daemon.server.controllers.deployments.migrations import (
     with_migrations_deadlines,
-    without_unlimited_migrations,
 )
 from daemon.server.controllers.deployments.rollback import failure_command
 from daemon.server.controllers.deployments.rules import (
@@ -331,8 +330,6 @@ class DeploymentController(Controller):
             mine = state.allocs_by_job(row.namespace, row.job_id)
             allocs = [alloc for alloc in mine if alloc.deployment_id == row.id]
         job = state.job_version(row.namespace, row.job_id, row.job_version)
-        if allocs and job is not None:
-            allocs = without_unlimited_migrations(state, job, allocs, self._context.clock.now_ns())
         effect = judge(row, job, allocs, self._context.clock.now_ns())
         if isinstance(effect, Promote):
             effect = hanging_canary(row, state.hanging_allocs) or effect

@@ -8,7 +8,7 @@ from daemon.health.migrations import running_migrations
 from daemon.model.alloc import Allocation
 from daemon.model.deployment import Deployment
 from daemon.model.job import Job
-from daemon.model.migrations import has_healthy_deadline, has_progress_deadline, was_stopped
+from daemon.model.migrations import has_progress_deadline, was_stopped
 from daemon.state.state import State
 
 
@@ -45,18 +45,6 @@ def _last_interruption_ns(state: State, row: Deployment, group: str) -> int:
         if alloc.away_since_ns or alloc.desired_transition.migrate:
             times_ns.append(alloc.modify_time_ns)
     return max(times_ns)
-
-
-def without_unlimited_migrations(
-    state: State, job: Job, allocs: Iterable[Allocation], now_ns: int
-) -> list[Allocation]:
-    """Nodes before 0.6 call every migration unhealthy after `healthy_deadline`, which must not fail a deployment."""
-    unlimited = {
-        migration.alloc.id
-        for migration in running_migrations(state, job, now_ns)
-        if not has_healthy_deadline(migration.group)
-    }
-    return [alloc for alloc in allocs if alloc.id not in unlimited]
 
 
 def stopped_migration(job: Job, allocs: Iterable[Allocation]) -> Allocation | None:

@@ -6,11 +6,11 @@ instance as stopping. While a server cannot read such entries yet, grants stay i
 
 from collections.abc import Sequence
 
-from daemon.health.availability import Purpose, governing_version, group_availability, is_outstanding
+from daemon.health.availability import Purpose, governing_version, group_availability
 from daemon.health.budget import Budget
 from daemon.jobspec.updates import relies_on_surge
 from daemon.model.alloc import Allocation
-from daemon.model.disruption import BUDGET_SINCE, Availability, Disruption, Grant
+from daemon.model.disruption import Disruption, Grant
 from daemon.model.errors import Conflict
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import UpdateStrategy
@@ -25,23 +25,15 @@ class Grants:
     def __init__(self, context: ServerContext, waits: Waits) -> None:
         self._context = context
         self.waits = waits
-        #: by allocation id.
-        self._unstored: dict[str, Grant] = {}
 
     def restart_budget(self, job: Job, group: TaskGroup) -> Budget:
-        """A group's budget for restarts, which also counts the grants that are only in memory."""
+        """A group's budget for restarts."""
         state = self._context.state
         now_ns = self._context.clock.now_ns()
         budget = Budget(group_availability(state, job, group, Purpose.RESTART, now_ns))
         if job.ends(group):
             # instances that have completed, or that wait for their turn, are no gaps
             budget.wanted = budget.counts.total()
-        for alloc_id, grant in list(self._unstored.items()):
-            alloc = state.alloc(alloc_id)
-            if alloc is not None and is_outstanding(grant, alloc, now_ns):
-                budget.set_status(alloc, Availability.STOPPING)
-            else:
-                del self._unstored[alloc_id]
         return budget
 
     async def grant(self, allocs: Sequence[Allocation]) -> bool:
@@ -51,8 +43,7 @@ class Grants:
         """
         state = self._context.state
         now_ns = self._context.clock.now_ns()
-        if not allocs or state.feature_level < BUDGET_SINCE:
-            self._unstored.update({alloc.id: Grant.of(alloc, now_ns) for alloc in allocs})
+        if not allocs:
             return True
         grants: dict[str, dict[str, Grant]] = {}
         for alloc in allocs:

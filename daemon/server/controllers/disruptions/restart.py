@@ -16,7 +16,7 @@ from daemon.health.availability import Assessor, Purpose, group_availability
 from daemon.health.budget import Budget
 from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.base import Wire, decode, encode
-from daemon.model.disruption import BUDGET_SINCE, Availability, Grant
+from daemon.model.disruption import Availability, Grant
 from daemon.model.enums import ClientStatus, EvalStatus, JobType
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, TaskGroup
@@ -182,11 +182,10 @@ class Restart:
 
     def transition(self, member: Member) -> DesiredTransition:
         """The mark with which the scheduler replaces an allocation of the batch."""
-        level = self.state.feature_level
-        is_paced = level >= BUDGET_SINCE and self.request.batch_size != ALL_AT_ONCE and not member.was_failing
+        is_paced = self.request.batch_size != ALL_AT_ONCE and not member.was_failing
         return DesiredTransition(
             migrate=True,
-            by_user=level >= DesiredTransition.newer["by_user"],
+            by_user=True,
             batch_size=read_batch_size(self.request.batch_size, self.progress.total) if is_paced else 0,
         )
 

@@ -33,7 +33,6 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.node import LEAVE_MARK, Node
 from daemon.model.policies import START_FIRST
 from daemon.scheduler.reconcile.reschedule import has_attempt
-from daemon.state.commands import NodeDrain
 from daemon.state.state import State
 
 #: when a deadline has passed, deadlines that are this close are handled with it.
@@ -128,7 +127,7 @@ def _check_group(
 
 def marked_but_not_moved(state: State, node: Node) -> tuple[str, ...]:
     """The ids of the allocations that a node's drain has marked but not moved. They may stay if it is cancelled."""
-    if node.drain_strategy is None or state.feature_level < NodeDrain.newer["staying"]:
+    if node.drain_strategy is None:
         return ()
     here = state.allocs_by_node(node.id)
     return tuple(alloc.id for alloc in here if alloc.desired_transition.migrate and not alloc.terminal)

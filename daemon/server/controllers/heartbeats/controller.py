@@ -12,7 +12,7 @@ from daemon.consensus.peer_status import PeerStatus
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import NodeEventKind, NodeStatus
 from daemon.model.errors import EncampError, InvariantBroken, Unavailable
-from daemon.model.node import EVENT_KINDS_SINCE, Node, NodeEvent
+from daemon.model.node import Node, NodeEvent
 from daemon.model.write import WriteId
 from daemon.rpc.timeouts import SILENT_S
 from daemon.server.context import ServerContext
@@ -255,7 +255,6 @@ class HeartbeatController(Controller):
         held = self._choose_held(nodes, now)
         for node in nodes:
             log.warning("node %s (%s) is %s: %s", node.id, node.name, status, reason)
-        kind = NodeEventKind.LOSS if self._context.state.feature_level >= EVENT_KINDS_SINCE else None
         try:
             await self._context.propose(
                 NodeStatusUpdate(
@@ -264,7 +263,10 @@ class HeartbeatController(Controller):
                     status=status,
                     description=reason,
                     event=NodeEvent(
-                        message="Node heartbeat missed", subsystem="Cluster", timestamp_ns=now, kind=kind
+                        message="Node heartbeat missed",
+                        subsystem="Cluster",
+                        timestamp_ns=now,
+                        kind=NodeEventKind.LOSS,
                     ),
                     evaluations=evals.for_nodes(self._context, nodes, held),
                     held=tuple(sorted(held)),

@@ -3,17 +3,13 @@
 from collections.abc import Iterable
 
 from daemon.api.jobs import JobRequest
-from daemon.model.disruption import BUDGET_SINCE
 from daemon.server.controllers.ingress.status import route_warnings
 from daemon.server.submission import Submission
-from daemon.state.state import State
 
 
-def replaced_jobs(state: State, request: JobRequest) -> tuple[str, ...]:
+def replaced_jobs(request: JobRequest) -> tuple[str, ...]:
     """The jobs whose routes the request's job may claim."""
-    if state.feature_level < BUDGET_SINCE or request.job.multiregion is not None:
-        return ()
-    return request.replaces
+    return request.replaces if request.job.multiregion is None else ()
 
 
 def check_conflicts(submission: Submission) -> Iterable[str]:
@@ -23,7 +19,7 @@ def check_conflicts(submission: Submission) -> Iterable[str]:
     """
     if submission.limits:
         return ()
-    replaced = replaced_jobs(submission.state, submission.request)
+    replaced = replaced_jobs(submission.request)
     return submission.state.routes.conflicts(submission.job.claims, replaced)
 
 

@@ -24,7 +24,7 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node
 from daemon.model.route import PORT_PREFIX, Claim, Route, backend_name
 from daemon.model.route_changes import RouteChanges, covering_claim, with_former_protection
-from daemon.model.service import SUSPECTS_SINCE, Service
+from daemon.model.service import Service
 from daemon.state.state import State
 
 
@@ -137,8 +137,6 @@ class _Instances:
         """Add an allocation to each of its routes: as a usable instance, a fallback or a suspect."""
         registered = state.services.of_alloc(alloc.id)
         is_node_reachable = bool(state.services.offered(alloc.id))
-        if not is_node_reachable and state.feature_level < SUSPECTS_SINCE:
-            return
         if not registered:
             return
         version = state.job_version(*job.key, alloc.job_version)

@@ -53,7 +53,7 @@ class RouteFailureController(Controller):
         changed = [
             key for key in sorted(stored.keys() | failures.keys()) if stored.get(key) != failures.get(key)
         ]
-        if changed and state.feature_level >= FailingRoutesPut.since:
+        if changed:
             rows = tuple(
                 FailingRoutes(
                     namespace=namespace, job_id=job_id, routes=failures.get((namespace, job_id), {})

@@ -25,7 +25,6 @@ from daemon.model.errors import InvalidInput
 from daemon.model.fault import Subject
 from daemon.model.ingress import (
     DEFAULT_HOST,
-    PROBES_SINCE,
     FirstProbe,
     Frontend,
     IngressConfig,
@@ -39,7 +38,6 @@ from daemon.model.ingress import (
 )
 from daemon.model.job import Job
 from daemon.model.node import Node
-from daemon.model.older.ingress import translated
 from daemon.model.route import ACME, CLUSTER, NO_TLS, TLS_MODES, Claim
 from daemon.rpc.address import parse_address
 from daemon.server.config import ServerConfig
@@ -432,8 +430,6 @@ class RouteController(Controller):
         """Keep the report of an ingress node, which sends its next one within `wait_s`."""
         now_s = self._context.clock.mono_s()
         node_id = node.id
-        if node.feature_level < PROBES_SINCE:
-            report = translated(report)
         previous = self._reports.get(node_id)
         hanging_before = previous.report.hanging if previous is not None else {}
         self._reports[node_id] = _Heard(report, now_s + wait_s + _LATE_S)
@@ -459,11 +455,9 @@ class RouteController(Controller):
 
     def has_prober(self) -> bool:
         """Whether an ingress node can probe new instances. One that has yet to find a new leader is expected to."""
-        if self._context.state.feature_level < PROBES_SINCE:
-            return False
         for node, report in self.nodes():
             is_working = self.is_new if report is None else not report.problem
-            if is_working and self.is_approved(node) and not node.lost and node.feature_level >= PROBES_SINCE:
+            if is_working and self.is_approved(node) and not node.lost:
                 return True
         return False
 

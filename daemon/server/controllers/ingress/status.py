@@ -10,7 +10,7 @@ from daemon.model.addresses import host_port, is_loopback
 from daemon.model.alert import Alert
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobPhase
-from daemon.model.ingress import CHALLENGE_PATH, PROBES_SINCE, HostCertificate, IngressReport, ProbeResult
+from daemon.model.ingress import CHALLENGE_PATH, HostCertificate, IngressReport, ProbeResult
 from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.route import ACME, NO_TLS, TLS_MODES, Claim, Route
@@ -103,7 +103,6 @@ class Status:
         known = routes.nodes()
         self.nodes = sorted((self._node(node, report) for node, report in known), key=lambda node: node.name)
         self._lost = {node.id for node, _ in known if node.lost}
-        self._older = {node.name for node, report in known if report and node.feature_level < PROBES_SINCE}
         self._public_ports = {node.id: report.public_ports for node, report in known if report}
         self._reports = [(node.name, report) for node, report in known if report and routes.is_approved(node)]
 
@@ -271,13 +270,6 @@ class Status:
                 "its canaries get no requests despite canary_percent, because this version also changes strip_path, "
                 "protocol or the network mode; test them at their own addresses before you promote them"
             )
-        if route.sticky or not route.redirect_http:
-            for name, report in self._reports:
-                if report.public_ports is None:  # only nodes of version 0.4 omit them
-                    yield f"ingress node {name} ignores sticky and redirect_http; upgrade it"
-        if route.has_limits:
-            for name in sorted(self._older):
-                yield f"ingress node {name} ignores the route's timeout, limits and probe setting; upgrade it"
         if f"{route.path}/" == CHALLENGE_PATH and self._view.settings.acme is not None:
             others = (backend.claim.route for backend in self._routes.backends.values())
             if any(other.host == route.host and other.tls == ACME for other in others):

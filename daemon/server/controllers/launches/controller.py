@@ -115,8 +115,6 @@ class LaunchController(Controller):
         now = self._context.clock.wall_ns()
         if now < self._last_wall_ns:
             self._to_replan = list(self._planned)
-            if self._context.state.feature_level < LaunchesReplan.since:
-                log.warning("the clock was set back; periodic jobs follow once all servers are upgraded")
         self._last_wall_ns = now
         await self._replan()
         while self._heap and self._heap[0][0] <= now:
@@ -134,8 +132,8 @@ class LaunchController(Controller):
         return min(INTERVAL_S, next_s)
 
     async def _replan(self) -> None:
-        """Plan jobs again after the clock was set back, once all servers can read that log entry."""
-        while self._to_replan and self._context.state.feature_level >= LaunchesReplan.since:
+        """Plan jobs again after the clock was set back."""
+        while self._to_replan:
             keys = self._to_replan[:REPLANNED_AT_ONCE]
             self._to_replan = self._to_replan[REPLANNED_AT_ONCE:]
             day_ns = self._context.clock.wall_ns()

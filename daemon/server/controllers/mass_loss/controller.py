@@ -15,7 +15,6 @@ from daemon.server.controllers.base import Controller
 from daemon.server.controllers.mass_loss.rules import MINUTE_NS, headroom, losses, per_minute, release_times
 from daemon.server.controllers.subscriptions import Changed, Subscription, on_nodes, on_topic
 from daemon.server.nodes import evals
-from daemon.state.commands import NodeStatusUpdate
 from daemon.state.commands.nodes import NodesRelease
 
 log = logging.getLogger("encamp.server")
@@ -49,7 +48,7 @@ class MassLossController(Controller):
         """The ids of those among these silent nodes whose work is not replaced yet."""
         state = self._context.state
         already_held = {node.id for node in nodes if node.held}
-        if not self._share or state.feature_level < NodeStatusUpdate.newer["held"]:
+        if not self._share:
             return already_held
         newly_lost = sorted(node.id for node in nodes if not node.lost)
         replaced_at_once = headroom(losses(state.nodes(), now_ns), self._share)

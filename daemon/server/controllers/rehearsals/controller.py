@@ -20,7 +20,7 @@ from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, DeadlineExceeded, InvalidInput, NotFound, Unavailable
 from daemon.model.fault import Subject
 from daemon.model.job import Job
-from daemon.model.rehearsal import REHEARSALS_SINCE, JobRehearsals, Rehearsal, Result, Stage
+from daemon.model.rehearsal import JobRehearsals, Rehearsal, Result, Stage
 from daemon.model.volume import DELETING, PENDING, READY
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
@@ -78,8 +78,6 @@ class RehearsalController(Controller):
     async def reconcile(self) -> float | None:
         """Advance the active rehearsals, follow the schedules, and begin one that is due."""
         state = self._context.state
-        if state.feature_level < REHEARSALS_SINCE:
-            return None
         table = state.table("rehearsals")
         for key, rehearsal in [(row.key, row.active) for row in table.values() if row.active]:
             await self._attempt_for(Subject.job(*key), self._advance, rehearsal)

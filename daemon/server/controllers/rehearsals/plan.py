@@ -12,7 +12,7 @@ from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.local_data import leaves_anonymous_volume_unused
 from daemon.model.node import Node
-from daemon.model.rehearsal import DEFAULT_TIMEOUT_NS, REHEARSALS_SINCE, CopyOf, Rehearsal, RehearsedVolume
+from daemon.model.rehearsal import DEFAULT_TIMEOUT_NS, CopyOf, Rehearsal, RehearsedVolume
 from daemon.model.snapshots import taken_together
 from daemon.model.volume import (
     DELETING,
@@ -277,8 +277,6 @@ def _node(state: State, job: Job, originals: Sequence[DynamicVolume], wanted: st
 def _why_not(job: Job, node: Node) -> str:
     if not node.ready:
         return "it takes no new work"
-    if node.feature_level < REHEARSALS_SINCE:
-        return "its agent is too old to isolate a copy; upgrade it"
     if RESTIC_ATTRIBUTE not in node.attributes:
         return NO_RESTIC
     is_in_datacenter = any(fnmatchcase(node.datacenter, pattern) for pattern in job.datacenters)

@@ -15,7 +15,6 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.log_search import (
     LAST_LINES_MAX,
-    LOG_SEARCH_SINCE,
     SEARCH_SILENCE_S,
     GapCause,
     LogFrame,
@@ -39,9 +38,8 @@ from daemon.server.endpoints.log_search.choice import (
     listed_logs,
 )
 from daemon.server.endpoints.log_search.merge import Cursor, merged
-from daemon.server.endpoints.log_search.old_node import page_of_old_node
 from daemon.server.queries import namespace_of
-from daemon.server.routing.to_node import NodeRouter, is_below_level
+from daemon.server.routing.to_node import NodeRouter
 
 #: for the newest lines.
 SEARCH_S = 30.0
@@ -259,11 +257,6 @@ class _Search:
             self._gaps.append(
                 LogGap(cause=GapCause.DELETED, message=message, before_ns=page.rotated_until_ns)
             )
-        if page.unsent_until_ns:
-            message = f"the node of {name} must be upgraded to search its {log.kind}"
-            self._gaps.append(
-                LogGap(cause=GapCause.OLD_NODE, message=message, before_ns=page.unsent_until_ns)
-            )
 
     async def _page(self, asked: api.LogScanRequest) -> api.ScanPage:
         """Raises: EncampError."""
@@ -285,11 +278,6 @@ class _Search:
         """A node is ready for some seconds before it can be reached. A view of the newest lines does not wait."""
         while True:
             try:
-                if is_below_level(node, LOG_SEARCH_SINCE):
-                    state = self._context.state
-                    return await page_of_old_node(
-                        state, self._to_node, node, self._request, asked, self._call
-                    )
                 return await self._to_node.ask(api.NODE_LOG_SCAN, asked, node, self._without_stream)
             except Unavailable as error:
                 if self._request.last or not error.details.get("retry_after_s"):
