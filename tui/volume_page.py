@@ -90,7 +90,7 @@ def _problems(found: VolumeResponse) -> Iterator[Text]:
 
 def _rows(page: RepositoryListResponse, volume: DynamicVolume, zone: tzinfo | None) -> Iterator[Row]:
     """With the snapshots of other volumes of its name, such as a deleted one."""
-    this_cluster = page.writer.id if page.writer else ""
+    this_cluster = page.writer.id
     for repository in page.repositories:
         if repository.volume_name != volume.name:
             continue

@@ -31,7 +31,7 @@ class RepositoryListResponse(Answer, frozen=True, kw_only=True):
     """Repositories without their passwords."""
 
     repositories: tuple[BackupRepository, ...] = ()
-    writer: BackupWriter | None = None
+    writer: BackupWriter
 
 
 class PasswordResponse(Answer, frozen=True, kw_only=True):

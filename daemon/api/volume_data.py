@@ -112,13 +112,11 @@ class StepReport(Write, frozen=True, kw_only=True):
     step: Step
     has_ended: bool = False
     error: Text = ""
-    #: a restart of the agent has caused the error. It has no feature level: an older server must accept the report,
-    #: and reads the error's text instead.
+    #: a restart of the agent has caused the error.
     is_interrupted: bool = False
     done_bytes: Size = 0
     total_bytes: Size = 0
-    snapshots: Annotated[dict[Text, int], Meta(max_length=SNAPSHOTS_LISTED)] | None = None
-    #: by storage id, where one record performs the step for all.
+    #: by storage id.
     listings: dict[Text, Annotated[tuple[Snapshot, ...], Meta(max_length=SNAPSHOTS_LISTED)]] = {}
     warning: Text = ""
 
@@ -133,7 +131,7 @@ class RepositoryOrder(Wire, frozen=True, kw_only=True):
     tags: tuple[str, ...] = ()
     #: the snapshots whose sizes the servers know.
     measured: tuple[str, ...] = ()
-    #: the one to restore; "": the newest.
+    #: the one to restore.
     snapshot: str = ""
     #: no container uses the volume, so it stays empty if it has no snapshots.
     may_be_empty: bool = False
@@ -141,7 +139,7 @@ class RepositoryOrder(Wire, frozen=True, kw_only=True):
     parts: tuple[str, ...] = ()
     checks_with_cache: bool = True
     append_only: bool = False
-    #: the retention, and the tag filters of the snapshots that it applies to; (): all.
+    #: the retention, and the tag filters of the snapshots that it applies to.
     keep: dict[str, int] = {}
     removable: tuple[str, ...] = ()
     #: the tags of snapshots that stay, whatever `keep` says.
@@ -157,7 +155,6 @@ class ArrivingTask(Wire, frozen=True, kw_only=True):
     #: the account that it needs on the host.
     user: str = ""
     namespace: str = ""
-    #: an older node is never asked about a pinned task.
     pinned_image: PinnedImage | None = None
     #: its image is an upload, which the node may fetch only once it has the allocation.
     is_uploaded: bool = False
@@ -170,8 +167,6 @@ class ArrivingTask(Wire, frozen=True, kw_only=True):
 class StepGrant(Answer, frozen=True, kw_only=True):
     """The leader confirms that a step is current."""
 
-    #: for an operation without a `performer`, and for one with.
-    access: RepositoryAccess | None = None
     orders: tuple[RepositoryOrder, ...] = ()
     tasks: tuple[ArrivingTask, ...] = ()
     #: by the storage id of each directory that is swapped: the subpaths that services write; "": all.

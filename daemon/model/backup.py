@@ -38,7 +38,7 @@ class BackupTarget(Wire, frozen=True, kw_only=True):
     snapshot_interval_ns: int = 0
     #: the storage refuses deletions, so no snapshot is ever removed.
     append_only: bool = False
-    #: checks also read a share of the data. None: as before, which for a new target is true.
+    #: checks also read a share of the data. None, in a request: true, unless the target has it off.
     verify_data: bool | None = None
     create_index: int = 0
     modify_index: int = 0

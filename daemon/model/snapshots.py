@@ -27,8 +27,6 @@ PAUSED, RAN_BEFORE = "paused", "before"
 #: half the size is a sharp drop only if at least this much is missing.
 _DROP_BYTES = 1 << 20
 
-#: the feature level at which a snapshot records the releases that have written its data.
-RELEASES_SINCE = 6
 _RELEASES_MAX, _IMAGES_MAX, _NAME_MAX = 8, 32, 300
 
 _Word = Annotated[str, Meta(max_length=64)]

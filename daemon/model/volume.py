@@ -44,17 +44,11 @@ FOLDER_SUFFIX = "..folder"
 SEEDED_SUFFIX = "..seeded"
 ANONYMOUS_SUFFIX = ".anonymous"
 MOUNTED_AT_MAX = 50
-#: the kinds of operations, and the feature level that has added them and bindings.
+#: the kinds of operations.
 MOVE, RESTORE, BACKUP = "move", "restore", "backup"
 OPERATIONS_SINCE = 4
 #: an operation that only reads which snapshots exist.
 LISTING = "listing"
-#: the feature level of pauses, backups of several volumes, the writers of snapshots and the identity of directories.
-PAUSES_SINCE = 5
-#: the feature level at which a failed operation records whether it was interrupted.
-INTERRUPTIONS_SINCE = 6
-#: the feature level of users by path, of restores in place, and of copies that stay on their file system.
-PATHS_SINCE = 6
 
 
 def plugin_attribute(plugin_id: str) -> str:
@@ -77,6 +71,7 @@ class Step(StrEnum):
     #: open the repository, so that no task is stopped for a backup that cannot succeed.
     CHECK = "check"
     BACKUP = "backup"
+    #: only in the log, and in records that no node performs any more.
     OFFLINE_BACKUP = "offline-backup"
     PRUNE = "prune"
     #: a first pass over the files while the users run, so that their pause is short.
@@ -167,7 +162,7 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
     is_scheduled: bool = False
     #: the users keep their allocations until the switch.
     pauses: bool = False
-    #: the id of the record that runs restic for all of them; "": the operation has one volume, and no tags.
+    #: the id of the record that runs restic for all of them.
     performer: str = ""
     #: the writer whose snapshots are restored.
     cluster: str = ""

@@ -187,13 +187,18 @@ def restore(
     """
     if [bool(volume), bool(job), lost].count(True) != 1:
         raise InvalidInput("specify either a volume, -job or -lost")
+    if options["snapshot"] == "":
+        raise InvalidInput(
+            "-snapshot is empty, as from an unset shell variable; name a snapshot, or leave the option out to "
+            "restore the newest"
+        )
+    options["snapshot"] = options["snapshot"] or ""
     session, job = resolve.in_namespace(session, job)
     path, folder, yes = options.pop("path"), options.pop("folder"), options.pop("yes")
     if path or folder:
         _fetch_file(session, volume, path, folder or Path(), options)
         return
     _check_restore_options(session, options, job=job, lost=lost)
-    options["snapshot"] = options["snapshot"] or ""
     restore_set = partial(_restore_set, session, options, yes=yes, detach=detach)
     if lost:
         _restore_lost(session, restore_set)
@@ -223,7 +228,7 @@ def restore(
 
 
 def _fetch_file(session: Session, volume: str, path: str, folder: Path, options: dict[str, Any]) -> None:
-    snapshot, cluster = options.pop("snapshot") or "", options.pop("cluster")
+    snapshot, cluster = options.pop("snapshot"), options.pop("cluster")
     if not (volume and path) or any(options.values()):
         raise InvalidInput("-path takes one volume, and only the options -to, -snapshot and -cluster")
     backup_files.fetch(session, volume, path, folder, snapshot=snapshot, cluster=cluster)
@@ -258,9 +263,6 @@ def _check_restore_options(session: Session, options: dict[str, Any], *, job: st
     """Refuse options that do not go together, and warn of risky ones. Raises: InvalidInput."""
     if options["excluded"] and not job:
         raise InvalidInput("-exclude needs -job")
-    if options["snapshot"] == "":
-        # probably an unset shell variable; not an error, because version 0.4 accepted it
-        session.console.warn("-snapshot is empty, so the newest snapshot is restored")
     if options["snapshot"] and (lost or options["cluster"]):
         raise InvalidInput("-snapshot names one snapshot, so it cannot be combined with -lost or -cluster")
     if lost and not options["force"]:
@@ -278,10 +280,9 @@ def _check_restore_options(session: Session, options: dict[str, Any], *, job: st
 def _is_rehearsal(session: Session) -> bool:
     """In a rehearsal, the machines that seem lost are those of the real cluster, and must keep running."""
     try:
-        writer = session.call(REPOSITORY_LIST).writer
+        return session.call(REPOSITORY_LIST).writer.is_rehearsal
     except PermissionDenied:
         return False
-    return writer is not None and writer.is_rehearsal
 
 
 def _summaries_with_copies(session: Session, namespace: str) -> list[VolumeSummary]:
@@ -450,7 +451,7 @@ def _nodes_in_tunnels(session: Session) -> set[str]:
     try:
         nodes = session.call(NETWORK_STATUS, timeout_s=ASKING_NODES_S).nodes
     except EncampError:
-        # older servers, or a token that may not read nodes
+        # the token may not read nodes
         return set()
     return {pair.peer_id for node in nodes for pair in node.pairs if pair.state is PairState.CONNECTED}
 

@@ -150,7 +150,7 @@ def _warn_of_same_name(session: Session, new: DynamicVolume, namespace: str) -> 
 
 
 def _warn_of_backups(session: Session, new: DynamicVolume, namespace: str) -> None:
-    with suppress(EncampError):  # older servers have no backups, and the token may not list them
+    with suppress(EncampError):  # the token may not list backups
         pages = session.pages(REPOSITORY_LIST, namespace=namespace, prefix=new.name)
         if any(row.volume_name == new.name and row.snapshots for page in pages for row in page.repositories):
             session.console.warn(

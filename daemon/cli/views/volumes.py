@@ -168,7 +168,7 @@ def repositories(rows: Sequence[BackupRepository], now_ns: int) -> Report:
     return table(header, cells) + _failures(rows) if rows else ["No backups"]
 
 
-def snapshots(rows: Sequence[BackupRepository], writer: BackupWriter | None, now_ns: int) -> Report:
+def snapshots(rows: Sequence[BackupRepository], writer: BackupWriter, now_ns: int) -> Report:
     """The table of `volume backups NAME`."""
     found = [
         (snapshot, cluster, repository)
@@ -185,7 +185,7 @@ def snapshots(rows: Sequence[BackupRepository], writer: BackupWriter | None, now
             short(repository.volume_id),
             "-" if snapshot.size_bytes is None else size(snapshot.size_bytes),
             "-" if snapshot.files is None else str(snapshot.files),
-            f"{cluster} (this one)" if writer and cluster == writer.id else cluster,
+            f"{cluster} (this one)" if cluster == writer.id else cluster,
             _method(snapshot),
             clean(", ".join(f"{release.job_id} v{release.version}" for release in snapshot.releases)) or "-",
         )

@@ -92,7 +92,7 @@ class Backups:
             member = self._members.setdefault(order.storage_id, _Member(record, order, restic))
             member.order = order
             member.restic = restic
-        if step in (Step.PAUSED_BACKUP, Step.OFFLINE_BACKUP, Step.RESTORE) or record.copy_of:
+        if step in (Step.PAUSED_BACKUP, Step.RESTORE) or record.copy_of:
             # stopped jobs and restores do not wait for other backups
             await self._perform(step)
             return
@@ -110,7 +110,7 @@ class Backups:
             case Step.PAUSED_BACKUP:
                 await self._back_up_in_pause()
                 await self._for_each_volume(self._list)
-            case Step.BACKUP | Step.OFFLINE_BACKUP:
+            case Step.BACKUP:
                 await self._for_each_volume(partial(self._back_up, step))
                 await self._for_each_volume(self._list)
             case Step.PRUNE:
@@ -152,8 +152,7 @@ class Backups:
                 f'volume "{member.record.copy_of}" has no repository: it was never backed up, or the storage is not '
                 f"mounted. With -job, -exclude leaves it out ({error.message})"
             ) from None
-        if self._operation.performer:
-            snapshots = await member.restic.with_sizes(snapshots, member.order.measured, member.stored)
+        snapshots = await member.restic.with_sizes(snapshots, member.order.measured, member.stored)
         self.listings[member.record.storage_id] = tuple(snapshots)
 
     # ---- backups ----
@@ -289,9 +288,9 @@ class Backups:
         else:
             path = await asyncio.to_thread(directories.flush, path)
             parent = await self._parent_snapshot(member, path)
-        if tags and member.ran_before:
+        if member.ran_before:
             tags.append(RAN_BEFORE)
-        if tags and not member.record.plugin_id:
+        if not member.record.plugin_id:
             tags.append(_DISK_TAG + quote(await asyncio.to_thread(mount_point_of, path)))
             tags += (_INNER_DISK_TAG + quote(subpath) for subpath in member.inner_disks)
         stall_s = 0.0 if step is Step.BACKUP else _OFFLINE_STALL_S
@@ -339,7 +338,7 @@ class Backups:
             ):
                 raise Conflict(writers[0])
             path = await self._path(member)
-            snapshot = member.order.snapshot or await self._newest(member)
+            snapshot = member.order.snapshot
             sources[path] = (
                 snapshot,
                 await in_thread(directories.clear, path, is_registered=not record.plugin_id),
@@ -348,7 +347,7 @@ class Backups:
             self.warnings += _merged_disks(tags)
             if not record.plugin_id:
                 self.warnings += await in_thread(_other_disk, path, tags)
-            if self._operation.performer and not self._operation.skips_space_check:
+            if not self._operation.skips_space_check:
                 needs[path] = await member.restic.restore_size(snapshot)
         await in_thread(directories.require_room, needs)
         if self._operation.is_rehearsal:
@@ -378,13 +377,6 @@ class Backups:
 
         await self._for_each_volume(restore)
         await self._for_each_volume(unwrap)
-
-    async def _newest(self, member: _Member) -> str:
-        """The id of the newest snapshot. Older servers leave the choice to the node."""
-        await self._list(member)
-        if not (snapshots := self.listings[member.record.storage_id]):
-            raise Conflict("the repository has no snapshots")
-        return snapshots[-1].id
 
 
 def _other_disk(path: str, tags: Sequence[str]) -> list[str]:

@@ -565,7 +565,7 @@ class VolumeManager:
                 await self._server.call(NODE_REPORT_UNLISTED, request, timeout_s=NODE_REPORT_CALL_S)
                 return
             except EncampError as error:
-                if isinstance(error, InvalidInput) or "unknown_method" in error.details:
+                if isinstance(error, InvalidInput):
                     return
                 if wait_s == _REPORT_S:  # the first failure
                     log.warning("volume %s at %s has no record: %s", record.name, record.host_path, error)

@@ -23,27 +23,25 @@ _SCHEDULED_RUN_S = 1800.0
 _POLL_S = 0.05
 
 
-async def await_ends(
-    site: Site, volumes: Sequence[DynamicVolume], *, only_batch: bool, with_one_offs: bool = False
+async def await_batch_jobs(
+    site: Site, volumes: Sequence[DynamicVolume], *, with_one_offs: bool = False
 ) -> None:
-    """Wait for users that end by themselves, or that the servers stop. Raises: Conflict.
+    """Wait for the users that end by themselves. Raises: Conflict.
 
     One-off runs count only `with_one_offs`, which is for a step in which the servers stop them.
     """
 
     def awaited() -> list[User]:
         users = (user for user in site.users_of(volumes) if with_one_offs or not user.placed.job.is_one_off)
-        return [user for user in users if user.placed.is_batch or not only_batch]
+        return [user for user in users if user.placed.is_batch]
 
-    if only_batch:
-        await _await_scheduled_runs(site, volumes)
-    limit_s = BATCH_S if only_batch else _stop_limit_s(awaited())
+    await _await_scheduled_runs(site, volumes)
     try:
-        async with asyncio.timeout(limit_s):
+        async with asyncio.timeout(BATCH_S):
             while users := awaited():
                 await users[0].done.wait()
     except TimeoutError:
-        raise _too_slow(users[0], limit_s) from None
+        raise _too_slow(users[0], BATCH_S) from None
 
 
 async def _await_scheduled_runs(site: Site, volumes: Sequence[DynamicVolume]) -> None:
@@ -88,7 +86,7 @@ class Pause:
         `starts_over`: completed tasks run again afterwards, because their work is undone. Raises: Conflict.
         """
         self._site.order.hold_runs(self._allocs_to_pause(is_move), self._key)
-        await await_ends(self._site, self._volumes, only_batch=True, with_one_offs=starts_over or is_move)
+        await await_batch_jobs(self._site, self._volumes, with_one_offs=starts_over or is_move)
         if not starts_over:
             await self._await_prestart_tasks()
         if is_move:

@@ -31,7 +31,7 @@ from daemon.model.volume import DynamicVolume, Step
 from daemon.node.preflight import require_startable
 from daemon.node.volumes.backups import Backups
 from daemon.node.volumes.mirror import Mirror, batches
-from daemon.node.volumes.pause import Volumes, await_ends, check_replaceable
+from daemon.node.volumes.pause import Volumes, await_batch_jobs, check_replaceable
 from daemon.node.volumes.site import Site
 from daemon.rpc.timeouts import NODE_DISK_CALL_S, NODE_REPORT_CALL_S
 from plugins.driver import DriverError
@@ -128,11 +128,11 @@ class Steps:
                 written = grant.written[self._record.storage_id]
                 warnings = list(await self._volumes.swap(self._record.storage_id, written, is_trial=False))
                 self._report = replace(self._report, warning="; ".join(warnings)[:2000])
-        elif step is Step.STOP and self._operation.pauses:
+        elif step is Step.STOP:
             warnings = await self._volumes.take_offline(self._record.storage_id)
             self._report = replace(self._report, warning="; ".join(warnings)[:2000])
-        elif step in (Step.WAIT, Step.STOP):
-            await await_ends(self._site, [self._record], only_batch=step is Step.WAIT)
+        elif step is Step.WAIT:
+            await await_batch_jobs(self._site, [self._record])
             if self._operation.source_node_id != self._operation.target_node_id:
                 await check_replaceable(self._site, [self._record])
         else:
@@ -160,28 +160,12 @@ class Steps:
 
     async def _run_restic(self, step: Step, grant: api.StepGrant) -> None:
         """Perform a step of a backup or restore, and add its snapshots and warnings to the report."""
-        orders = grant.orders
-        record = self._record
-        # older servers send the access to one repository instead of orders
-        if grant.access is not None:
-            order = api.RepositoryOrder(
-                storage_id=record.storage_id,
-                access=grant.access,
-                snapshot=self._operation.snapshot,
-                keep=record.backup.keep if record.backup else {},
-            )
-            orders = (order,)
         try:
-            await self._backups.perform(step, orders)
+            await self._backups.perform(step, grant.orders)
         finally:
             listings = self._backups.listings
             warning = "; ".join(self._backups.warnings)[:2000]
             self._report = replace(self._report, listings=listings, warning=warning)
-            if grant.access is not None and listings:
-                snapshots = {each.id: each.time_ns for each in listings[record.storage_id]}
-                self._report = replace(self._report, snapshots=snapshots)
-        if warning and grant.access is not None:
-            raise Conflict(f"a snapshot was stored, but {warning}")  # older servers know no warnings
 
     # ---- moves ----
 

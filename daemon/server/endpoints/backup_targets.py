@@ -9,7 +9,6 @@ from daemon.api.base import Empty
 from daemon.api.resource import payload
 from daemon.model.backup import RepositoryAccess, location_of
 from daemon.model.errors import Conflict
-from daemon.model.volume import PAUSES_SINCE
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
 from daemon.server.controllers.volumes.repositories import Repositories, find_target
@@ -34,9 +33,10 @@ class BackupTargetEndpoints(PlainEndpoints):
         context = self._context
         target = request.target
         before = self._table.get(target.name)
-        if target.verify_data is None and context.state.feature_level >= PAUSES_SINCE:
-            # on for a new target, unchanged for an existing one: some storage providers charge for reads
-            target = replace(target, verify_data=before is None or bool(before.verify_data))
+        if target.verify_data is None:
+            # some storage providers charge for reads, so a target that has it off keeps that
+            was_off = before is not None and before.verify_data is False
+            target = replace(target, verify_data=not was_off)
         answer = await super().put(replace(request, target=target), call)
         if before is None or before.repository == target.repository:
             return answer

@@ -11,7 +11,7 @@ from daemon.model.job import Job
 from daemon.model.local_data import leaves_anonymous_volume_unused
 from daemon.model.path_mounts import written_by_path
 from daemon.model.snapshots import Snapshot, taken_together
-from daemon.model.volume import PATHS_SINCE, DynamicVolume, anonymous_name
+from daemon.model.volume import DynamicVolume, anonymous_name
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.controllers.volumes.moves import backed_up_together
 from daemon.server.controllers.volumes.repositories import stored_repository
@@ -56,11 +56,6 @@ class DataRollbackEndpoints(AdmittingEndpoints):
         repositories = {name: row.key for name, row in rows.items() if row is not None}
         restore = api.VolumeRestoreRequest(id=volumes[0].id, snapshot=snapshot.id, in_place=True)
         records = self._leader().volumes.planner().restore(volumes, None, repositories, restore)
-        node = state.node(volumes[0].node_id)
-        if node is None or node.feature_level < PATHS_SINCE:
-            raise Conflict(
-                f'the node of volume "{volumes[0].name}" cannot roll back with data; upgrade its agent'
-            )
         writers = {job_id for volume in volumes for job_id in state.volumes.bound_jobs(volume)}
         plan = api.DataRevertPlan(
             index=state.index,

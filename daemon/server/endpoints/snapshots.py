@@ -14,7 +14,6 @@ from daemon.api import catalog as api
 from daemon.consensus.log import Log
 from daemon.model.base import encode
 from daemon.model.errors import EncampError, InvalidInput, Unavailable
-from daemon.model.volume import PAUSES_SINCE
 from daemon.rpc.dispatch import Call, handles
 from daemon.rpc.stream import Stream
 from daemon.server.context import ServerContext
@@ -92,8 +91,7 @@ class SnapshotEndpoints:
             is_complete=True,
             is_rehearsal=request.is_rehearsal,
             rehearsed_jobs=tuple((namespace_of(request.namespace), job_id) for job_id in request.jobs),
-            # older servers lack this field, and always revive the tokens that were deleted since the backup
-            revives_tokens=request.revives_tokens and context.state.feature_level >= PAUSES_SINCE,
+            revives_tokens=request.revives_tokens,
         )
         await context.propose(command)
 

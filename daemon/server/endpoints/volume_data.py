@@ -18,7 +18,6 @@ from daemon.model.seeds import DATA
 from daemon.model.volume import (
     MKDIR,
     MOVE,
-    PAUSES_SINCE,
     READY,
     RESTORE,
     USUAL_CAPABILITIES,
@@ -33,7 +32,7 @@ from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
 from daemon.server.controllers.volumes.found import accepted_with, record_for
 from daemon.server.controllers.volumes.moves import backed_up_together, require_idle
-from daemon.server.controllers.volumes.placement import find_volume, is_current, out_of_reach, too_old
+from daemon.server.controllers.volumes.placement import find_volume, out_of_reach
 from daemon.server.controllers.volumes.repositories import (
     Repositories,
     choose_snapshot,
@@ -125,10 +124,6 @@ class VolumeDataEndpoints:
         require_idle(state, volume, needs_data=False)
         if why := out_of_reach(state, volume):
             raise Conflict(f'volume "{volume.name}" cannot be accepted: {why}')
-        if not is_current(state, volume.node_id):
-            raise Conflict(
-                f'volume "{volume.name}" has no identity before its node and all servers are upgraded'
-            )
         for alloc in state.volumes.users([volume], leaving=False):
             if any(task.state == "running" for task in alloc.task_states.values()):
                 raise Conflict(
@@ -211,9 +206,8 @@ class VolumeDataEndpoints:
             )
             found, token = page(rows, lambda each: each.key, request)
             index = max(state.table_index("volumes"), 1)
-            writer = state.volumes.writer if state.feature_level >= PAUSES_SINCE else None
             return api.RepositoryListResponse(
-                index=index, repositories=tuple(found), next_token=token, writer=writer
+                index=index, repositories=tuple(found), next_token=token, writer=state.volumes.writer
             )
 
         return await blocking(self._context, request, read, "volumes")
@@ -244,7 +238,7 @@ class VolumeDataEndpoints:
         require_idle(state, replace(volume, is_unfilled=False))
         if why := state.volumes.in_use(volume):
             raise Conflict(f'volume "{volume.name}" {why}')
-        if is_current(state, volume.node_id) and not volume.is_unfilled:
+        if not volume.is_unfilled:
             # Mark the volume as unfilled until its node reports that it has files. A separate task keeps this log
             # entry from using up the write id of the client's request.
             await asyncio.ensure_future(self._put(replace(volume, is_unfilled=True)))
@@ -270,7 +264,7 @@ class VolumeDataEndpoints:
         self, operation: Operation[Any, Any], volume: DynamicVolume, call: Call, **fields: Any
     ) -> Any:
         node = self._context.state.node(volume.node_id)
-        if why := out_of_reach(self._context.state, volume) or too_old(node):
+        if why := out_of_reach(self._context.state, volume):
             raise Conflict(f'volume "{volume.name}" cannot be reached: {why}')
         assert node is not None
         request = api.NodeVolumeRequest(id=volume.node_id, storage_id=volume.storage_id, **fields)
@@ -307,7 +301,7 @@ class VolumeDataEndpoints:
         state = self._context.state
         await context.read_barrier()
         node = authenticate(state, request.node_id, request.secret_id)
-        if request.listed_index >= state.restored_index or state.feature_level < PAUSES_SINCE:
+        if request.listed_index >= state.restored_index:
             return Empty(index=state.index)
         async with self._adding:
             record = record_for(state, node, request.volume, context.ids.new())

@@ -8,7 +8,6 @@ from daemon.api import catalog as api
 from daemon.api.base import Empty
 from daemon.model.backup import DAY_NS
 from daemon.model.errors import Conflict, NotFound, Unavailable
-from daemon.model.snapshots import RELEASES_SINCE
 from daemon.model.volume import READY, RESTORE, DynamicVolume, Step, VolumeOperation
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
@@ -56,9 +55,11 @@ class VolumeStepEndpoints:
         """Confirm a step, and give the node what it needs for it.
 
         A node asks before it touches any data, because it may know the step from a server that lags behind.
+        Raises: NotFound, Conflict, Unavailable.
         """
         record = await self._performing(request)
         assert record.operation is not None
+        _require_performable(record.operation)
         state = self._context.state
         access = self._repositories.access
         tasks: tuple[api.ArrivingTask, ...] = ()
@@ -68,9 +69,6 @@ class VolumeStepEndpoints:
         if not request.step.uses_restic:
             return api.StepGrant(index=state.index, tasks=tasks, written=written)
         members = Members(state, record)
-        if not record.operation.performer:
-            # an operation without a performer has only this one volume
-            return api.StepGrant(index=state.index, access=access(members.repository(record)))
         if any(each.copy_of and each.state != READY for each in members.records):
             raise Unavailable("not all new directories have been created yet", retry_after_s=0.5)
         today = self._day_of_step(record)
@@ -95,27 +93,18 @@ class VolumeStepEndpoints:
         record = await self._performing(request)
         context = self._context
         volumes = self._leader().volumes
-        operation = record.operation
-        assert operation is not None
         progress = volumes.progress.setdefault((request.operation_id, request.step), {})
         progress[record.id] = request.done_bytes, request.total_bytes
         if not request.has_ended:
             return Empty(index=context.state.index)
-        if operation.performer and request.step.uses_restic:
+        if request.step.uses_restic:
             return Empty(index=await self._end_for_all(record, request))
-        error = request.error
-        if request.snapshots is not None:
-            await context.propose(
-                BackupRepositoryUpdate(
-                    time_ns=context.clock.now_ns(),
-                    key=operation.repository,
-                    snapshots=request.snapshots,
-                    error=error if request.step == Step.PRUNE else None,
-                )
-            )
-        warning = request.warning if operation.pauses else ""
         index = await volumes.end_step(
-            record, request.step, error, is_interrupted=request.is_interrupted, warning=warning
+            record,
+            request.step,
+            request.error,
+            is_interrupted=request.is_interrupted,
+            warning=request.warning,
         )
         return Empty(index=index)
 
@@ -159,9 +148,6 @@ class VolumeStepEndpoints:
 
     async def _store_listing(self, record: DynamicVolume, key: str, report: api.StepReport) -> None:
         listing = report.listings[record.storage_id]
-        if self._context.state.feature_level < RELEASES_SINCE:
-            # a newer cluster may have written to the repository
-            listing = tuple(replace(snapshot, releases=()) for snapshot in listing)
         command = BackupRepositoryUpdate(time_ns=self._context.clock.now_ns(), key=key, details=listing)
         if report.step is Step.PRUNE and not report.error:
             command = replace(
@@ -172,3 +158,11 @@ class VolumeStepEndpoints:
                 is_damaged=False,
             )
         await self._context.propose(command)
+
+
+def _require_performable(operation: VolumeOperation) -> None:
+    """Nodes run restic only through a performer, and stop users only by a pause. Raises: Conflict."""
+    lacks_performer = not operation.performer and any(step.uses_restic for step in operation.steps)
+    lacks_pause = not operation.pauses and Step.STOP in operation.steps
+    if lacks_performer or lacks_pause:
+        raise Conflict(f"the {operation.kind} was begun before an upgrade, and cannot continue; try again")

@@ -31,7 +31,7 @@ from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
 from daemon.server.controllers.volumes.moves import NO_RESTIC, backed_up_together
 from daemon.server.controllers.volumes.ownership import volumes_of_job
-from daemon.server.controllers.volumes.placement import changed, find_volume, out_of_reach, placed, too_old
+from daemon.server.controllers.volumes.placement import changed, find_volume, out_of_reach, placed
 from daemon.server.controllers.volumes.repositories import find_target, stored_repository
 from daemon.server.leader import Leader
 from daemon.server.nodes import evals
@@ -370,7 +370,7 @@ class VolumeEndpoints:
         node = self._context.state.node(volume.node_id)
         if volume.backup is None or node is None or RESTIC_ATTRIBUTE in node.attributes:
             return ""
-        return f"its node cannot take backups: {too_old(node) or NO_RESTIC}"
+        return f"its node cannot take backups: {NO_RESTIC}"
 
     def _progress(self, operation_id: str, volume: DynamicVolume) -> Collection[tuple[int, int]]:
         """(done bytes, total bytes) for each volume in the current step. Only the leader knows them."""

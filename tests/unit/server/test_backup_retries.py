@@ -19,15 +19,6 @@ LOST = {"error": "in any words", "is_interrupted": True}
         pytest.param(LOST, True, 46, 47, 1440, id="not for ever"),
         pytest.param(LOST, False, 5, 6, 1440, id="a requested backup"),
         pytest.param({"error": "wrong password"}, True, 0, 2, 1440, id="a lasting cause"),
-        pytest.param({"error": "node m1 is unreachable"}, True, 0, 2, 15, id="a lost node in version 0.5"),
-        pytest.param(
-            {"error": "on node m1: the agent was restarted before the volumes were read"},
-            True,
-            0,
-            2,
-            15,
-            id="a restart in version 0.5",
-        ),
     ],
 )
 def test_minutes_after_midnight(failure, is_scheduled, tried, now, due):

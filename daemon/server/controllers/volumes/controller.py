@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from daemon.fleet.fleet import Fleet
 from daemon.model.base import NS_PER_S
-from daemon.model.disruption import BUDGET_SINCE, Disruption
+from daemon.model.disruption import Disruption
 from daemon.model.enums import JobStatus, Trigger
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.evaluation import Evaluation
@@ -16,10 +16,8 @@ from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.volume import (
     BACKUP,
-    INTERRUPTIONS_SINCE,
     LISTING,
     MOVE,
-    PAUSES_SINCE,
     READY,
     RESTORE,
     Adoption,
@@ -35,7 +33,7 @@ from daemon.server.controllers.subscriptions import Changed, Subscription, on_no
 from daemon.server.controllers.volumes import rules
 from daemon.server.controllers.volumes.found import successor
 from daemon.server.controllers.volumes.moves import Planner, backed_up_together, require_idle
-from daemon.server.controllers.volumes.placement import is_current, lacks_identity, out_of_reach
+from daemon.server.controllers.volumes.placement import lacks_identity, out_of_reach
 from daemon.server.controllers.volumes.replacements import unmet_dependency
 from daemon.server.controllers.volumes.repositories import Repositories, repository_of, stored_repository
 from daemon.state.commands import (
@@ -89,20 +87,11 @@ class VolumeController(Controller):
         self._reverts: dict[str, JobRegister] = {}
         #: operation id -> when its reservation ends.
         self._reserved_until_s: dict[str, float] = {}
-        #: the nodes with volumes that will get an identity when their agent is back or upgraded.
+        #: the nodes with volumes that will get an identity when their agent is back.
         self._unidentified: set[str] = set()
 
     def subscriptions(self) -> list[Subscription]:
-        return [
-            on_topic("volumes", self.wake),
-            on_topic("cluster", self._observe_cluster),
-            on_nodes(self._observe_nodes),
-        ]
-
-    def _observe_cluster(self) -> None:
-        """Wake if an upgrade of the servers may let volumes get their identity."""
-        if self._unidentified:
-            self.wake()
+        return [on_topic("volumes", self.wake), on_nodes(self._observe_nodes)]
 
     def _observe_nodes(self, nodes: Changed[Node]) -> None:
         """Wake for drains that move volumes, and for nodes whose volumes lack an identity."""
@@ -181,7 +170,7 @@ class VolumeController(Controller):
     async def _follow_data(self, volume: DynamicVolume) -> bool:
         """Switch a volume to the copy to which its data went, if there is one. Returns whether it has switched."""
         state = self._context.state
-        if state.feature_level < PAUSES_SINCE or (copy := successor(state, volume)) is None:
+        if (copy := successor(state, volume)) is None:
             return False
         log.warning("volume %s follows its data to %s", volume.name, copy.place)
         await self.switch((volume, copy))
@@ -201,7 +190,7 @@ class VolumeController(Controller):
         """
         context = self._context
         state = self._context.state
-        if volume.status != READY or not lacks_identity(state, volume) or out_of_reach(state, volume):
+        if volume.status != READY or not lacks_identity(volume) or out_of_reach(state, volume):
             return False
         adoption = Adoption.ANY
         if (row := stored_repository(state, volume)) is not None and row.snapshots:
@@ -324,14 +313,7 @@ class VolumeController(Controller):
             )
         if not (with_companions or volume.backup.stop_tasks):
             return [volume]
-        volumes = backed_up_together(state, volume)
-        if is_current(state, volume.node_id):
-            return volumes
-        if with_companions and len(volumes) > 1:
-            raise Conflict(
-                f'the node of volume "{volume.name}" backs up only one volume at a time; upgrade its agent'
-            )
-        return [volume]
+        return backed_up_together(state, volume)
 
     def _new_local_operation(
         self, volume: DynamicVolume, kind: str, steps: tuple[Step, ...]
@@ -343,7 +325,7 @@ class VolumeController(Controller):
             steps=steps,
             source_node_id=volume.node_id,
             target_node_id=volume.node_id,
-            performer=volume.id if is_current(context.state, volume.node_id) else "",
+            performer=volume.id,
             modify_time_ns=context.clock.now_ns(),
         )
 
@@ -353,7 +335,7 @@ class VolumeController(Controller):
         first = volumes[0]
         state.volumes.writer.require_real("takes no backups")
         operation = self._new_local_operation(first, BACKUP, rules.backup_steps(state, volumes))
-        operation = replace(operation, is_scheduled=is_scheduled and state.feature_level >= BUDGET_SINCE)
+        operation = replace(operation, is_scheduled=is_scheduled)
         records = []
         for volume in volumes:
             assert volume.backup is not None and first.backup is not None
@@ -394,7 +376,7 @@ class VolumeController(Controller):
             log.warning(
                 "the %s of volume %s has failed: %s", operation.kind, record.copy_of or record.name, error
             )
-        is_voluntary = operation.kind != RESTORE and context.state.feature_level >= BUDGET_SINCE
+        is_voluntary = operation.kind != RESTORE
         command = VolumeStepEnd(
             time_ns=context.clock.now_ns(),
             operation_id=operation.id,
@@ -402,7 +384,7 @@ class VolumeController(Controller):
             step=step,
             awaits_budget=step is Step.WAIT and is_voluntary and not is_granted,
             error=error,
-            is_interrupted=is_interrupted and context.state.feature_level >= INTERRUPTIONS_SINCE,
+            is_interrupted=is_interrupted,
             warning=warning,
             snapshots=snapshots or {},
             evaluations=self._evaluations(records or [record], operation.jobs),

@@ -25,8 +25,6 @@ from daemon.model.volume import (
     DELETING,
     MKDIR,
     MOVE,
-    PATHS_SINCE,
-    PAUSES_SINCE,
     PENDING,
     READY,
     RESTORE,
@@ -41,11 +39,9 @@ from daemon.model.volume import (
 from daemon.scheduler.ids import Ids
 from daemon.server.controllers.volumes.placement import (
     VolumesByNode,
-    is_current,
     is_remote,
     lacks_identity,
     out_of_reach,
-    too_old,
     why_not,
 )
 from daemon.state.state import State
@@ -181,10 +177,7 @@ def require_idle(state: State, volume: DynamicVolume, *, needs_data: bool = True
         raise Conflict(f"{name} {state.volumes.in_use(volume)}")
     if volume.copy_of or volume.state == DELETING or (needs_data and volume.status != READY):
         raise Conflict(f"{name} is {volume.status}; `encamp volume status {volume.id[:8]}` shows more")
-    if why := out_of_reach(state, volume):
-        if needs_data:
-            raise Conflict(f"{name} is unavailable: {why}")
-    elif why := too_old(state.node(volume.node_id)):
+    if needs_data and (why := out_of_reach(state, volume)):
         raise Conflict(f"{name} is unavailable: {why}")
 
 
@@ -243,31 +236,22 @@ class Planner:
         operation = VolumeOperation(
             id="",
             kind=RESTORE,
-            steps=(Step.RESTORE,) if away else (Step.RESTORE, Step.WAIT, Step.STOP),
+            steps=(Step.LIST, Step.RESTORE) if away else (Step.LIST, Step.RESTORE, Step.WAIT, Step.STOP),
             snapshot=request.snapshot,
             cluster=request.cluster,
             skips_space_check=request.skip_space_check,
-            is_forced=bool(away) and self.state.feature_level >= PATHS_SINCE,
+            is_forced=bool(away),
         )
         in_place = {volume.name for volume in volumes if request.in_place and not volume.plugin_id}
-        if in_place and node.feature_level < PATHS_SINCE:
-            raise Conflict(f"node {node.name} cannot restore in place; upgrade its agent")
         stays = node.id == volumes[0].node_id
         if in_place and stays:
             operation = replace(operation, steps=(*operation.steps, Step.SWAP))
-        records = self._records(volumes, node, operation)
-        if min(node.feature_level, self.state.feature_level) >= PATHS_SINCE:
-            records = _near_their_paths(records, in_place)
-        if is_current(self.state, node.id):
-            # an up-to-date node first lists the snapshots, and then restores all volumes through one record
-            steps = (Step.LIST, *operation.steps)
-            first_copy = records[1]  # each volume is followed by its copy
-            records = tuple(record.operating(steps=steps, performer=first_copy.id) for record in records)
-        elif len(volumes) > 1 or request.cluster:
-            raise Conflict(
-                f"node {node.name} can only restore one volume at a time, by -snapshot; upgrade its agent"
-            )
-        return tuple(each.operating(repository=repositories[each.copy_of or each.name]) for each in records)
+        records = _near_their_paths(self._records(volumes, node, operation), in_place)
+        first_copy = records[1]  # each volume is followed by its copy
+        return tuple(
+            record.operating(performer=first_copy.id, repository=repositories[record.copy_of or record.name])
+            for record in records
+        )
 
     def _restoring_node(
         self, volumes: Sequence[DynamicVolume], node: Node | None, *, is_away: bool, force: bool
@@ -301,7 +285,7 @@ class Planner:
         """What an operation reserves on its destination."""
         operation = records[0].operation
         assert operation is not None
-        if operation.source_node_id == operation.target_node_id or self.state.feature_level < PAUSES_SINCE:
+        if operation.source_node_id == operation.target_node_id:
             return None
         _, linked_slots = together(self.state, records[0])
         slots = _wanted(linked_slots)
@@ -385,7 +369,7 @@ class Planner:
             id=self.new_id(),
             source_node_id=volumes[0].node_id,
             target_node_id=node.id,
-            pauses=Step.STOP in operation.steps and is_current(self.state, volumes[0].node_id),
+            pauses=Step.STOP in operation.steps,
             modify_time_ns=self.now_ns,
         )
         records = []
@@ -398,7 +382,7 @@ class Planner:
                 name=f"{volume.name}.incoming-{copy_id[:8]}",
                 copy_of=volume.name,
             )
-            if lacks_identity(self.state, replace(copy, backup=volume.backup)):
+            if lacks_identity(replace(copy, backup=volume.backup)):
                 copy = replace(copy, adoption=Adoption.ANY)
             records += [replace(each, operation=operation) for each in (volume, copy)]
         return tuple(records)
@@ -429,8 +413,6 @@ class Planner:
                     copy = replace(_empty_copy_on(volume, node), node_id="", node_pool=volume.node_pool)
                 if why := why_not(node, copy, others.of(node.id)):
                     return why
-            if why := too_old(node):
-                return why
             if needs_restic and RESTIC_ATTRIBUTE not in node.attributes:
                 return NO_RESTIC
             return next(find_obstacles(self.fleet.row_of[node.id]), "")

@@ -14,7 +14,6 @@ from daemon.model.local_data import data_paths, leaves_anonymous_volume_unused
 from daemon.model.path_mounts import is_reached_by_path, subpath_in
 from daemon.model.snapshots import (
     OWN_SCHEDULE,
-    RELEASES_SINCE,
     Release,
     Snapshot,
     of_one_cluster,
@@ -91,8 +90,6 @@ class Members:
     def _release_tags(self, record: DynamicVolume) -> list[str]:
         """The current versions, also during a deployment: a migration may have converted the data already."""
         state = self._state
-        if state.feature_level < RELEASES_SINCE:
-            return []
         writers = {
             *state.volumes.bound_jobs(record),
             *(writer.job_id for writer in state.volumes.writers(record)),

@@ -14,8 +14,6 @@ from daemon.model.scopes import DEFAULT
 from daemon.model.volume import (
     DELETING,
     MKDIR,
-    OPERATIONS_SINCE,
-    PAUSES_SINCE,
     PENDING,
     READY,
     Adoption,
@@ -81,11 +79,7 @@ def placed(
     record = replace(
         wanted, node_id=node.id, node_pool=node.node_pool, state=PENDING, revision=1, modify_index=0
     )
-    if record.is_unfilled and not is_current(state, node.id):
-        raise Conflict(
-            f"node {node.name} cannot create a volume from a snapshot or an archive; upgrade its agent"
-        )
-    return replace(record, adoption=Adoption.ANY) if lacks_identity(state, record) else record
+    return replace(record, adoption=Adoption.ANY) if lacks_identity(record) else record
 
 
 def is_remote(node: Node) -> bool:
@@ -101,22 +95,13 @@ def _why_not_private(node: Node, wanted: DynamicVolume) -> str:
     return ""
 
 
-def is_current(state: State, node_id: str) -> bool:
-    """Whether the servers and this node have the feature level PAUSES_SINCE.
-
-    That level adds paused backups, snapshots that name their cluster, and identities of directories.
-    """
-    node = state.node(node_id)
-    return node is not None and min(node.feature_level, state.feature_level) >= PAUSES_SINCE
-
-
-def lacks_identity(state: State, volume: DynamicVolume) -> bool:
+def lacks_identity(volume: DynamicVolume) -> bool:
     """Whether a volume should get the identity of its directory now.
 
     An external plugin may create its directory anew at each boot, so its volumes get one only if they have backups.
     """
     is_lasting = volume.plugin_id in ("", MKDIR) or volume.backup is not None
-    return is_lasting and not (volume.identity or volume.adoption) and is_current(state, volume.node_id)
+    return is_lasting and not (volume.identity or volume.adoption)
 
 
 def why_not(node: Node, wanted: DynamicVolume, others: tuple[DynamicVolume, ...]) -> str:
@@ -128,8 +113,6 @@ def why_not(node: Node, wanted: DynamicVolume, others: tuple[DynamicVolume, ...]
     pool = wanted.node_pool or ("all" if wanted.node_id else "default")
     if pool not in ("all", node.node_pool):
         return f'it is not in node pool "{pool}"'
-    if plugin_attribute(MKDIR) not in node.attributes:
-        return "its agent is too old for dynamic volumes"
     if wanted.plugin_id and plugin_attribute(wanted.plugin_id) not in node.attributes:
         return f'it has no plugin "{wanted.plugin_id}"'
     for each in wanted.constraints:
@@ -204,12 +187,6 @@ def out_of_reach(state: State, volume: DynamicVolume) -> str:
     if node is None:
         return "its node is gone"
     return "" if node.status == NodeStatus.READY else f"its node {node.name} is {node.status}"
-
-
-def too_old(node: Node | None) -> str:
-    """Why a node cannot take part in an operation; "" when it can."""
-    is_old = node is not None and node.feature_level < OPERATIONS_SINCE
-    return "the node's agent is older than version 0.4; upgrade it" if is_old else ""
 
 
 def find_volume(state: State, namespace: str, text: str) -> DynamicVolume:

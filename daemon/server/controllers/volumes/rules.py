@@ -15,12 +15,9 @@ from daemon.model.disruption import Availability
 from daemon.model.enums import JobType, NodeStatus, TaskStateName
 from daemon.model.health import migrate_rules
 from daemon.model.job import Job, TaskGroup
-from daemon.model.older import texts as older_texts
-from daemon.model.older import volumes as older_volumes
 from daemon.model.policies import PeriodicConfig
 from daemon.model.stops import StopReason
-from daemon.model.volume import BACKUP, MOVE, DynamicVolume, Step, VolumeOperation
-from daemon.server.controllers.volumes.placement import is_current
+from daemon.model.volume import BACKUP, MOVE, DynamicVolume, Step
 from daemon.state.job_index import JobKey
 from daemon.state.state import State
 
@@ -51,13 +48,9 @@ def backup_due_ns(volume: DynamicVolume, wall_ns: int) -> int:
     # tasks are stopped again only if that is likely to help, and only near the time that the user has chosen
     retry_ns = max(wall_ns, volume.backup_tried_ns + _INTERRUPTED_RETRY_NS)
     is_near_scheduled_time = next_launch_ns(schedule, retry_ns - BACKUP_RETRY_NS) <= volume.backup_tried_ns
-    if last.is_scheduled and _was_interrupted(last) and is_near_scheduled_time:
+    if last.is_scheduled and last.is_interrupted and is_near_scheduled_time:
         return min(due_ns, retry_ns)
     return due_ns
-
-
-def _was_interrupted(operation: VolumeOperation) -> bool:
-    return operation.is_interrupted or older_texts.is_interruption(operation.error)
 
 
 def backup_steps(state: State, volumes: Sequence[DynamicVolume]) -> tuple[Step, ...]:
@@ -70,9 +63,7 @@ def backup_steps(state: State, volumes: Sequence[DynamicVolume]) -> tuple[Step, 
     is_unused = all(job is not None and job.is_one_off for job in jobs)
     if not any(each.stop_tasks or (each.before and is_unused) for each in policies):
         return Step.CHECK, Step.BACKUP, Step.PRUNE
-    if is_current(state, volumes[0].node_id):
-        return Step.CHECK, Step.UPLOAD, Step.WAIT, Step.PAUSED_BACKUP, Step.PRUNE
-    return Step.CHECK, Step.WAIT, Step.STOP, Step.OFFLINE_BACKUP, Step.PRUNE
+    return Step.CHECK, Step.UPLOAD, Step.WAIT, Step.PAUSED_BACKUP, Step.PRUNE
 
 
 class Obstacle(NamedTuple):
@@ -87,7 +78,7 @@ def obstacle(state: State, record: DynamicVolume) -> Obstacle | None:
     assert operation is not None
     if record.copy_of and record.state_description:
         return Obstacle(f"the new directory was not created: {record.state_description}")
-    if (operation.is_forced or older_volumes.is_forced(operation)) and not record.copy_of:
+    if operation.is_forced and not record.copy_of:
         if node is not None and node.status == NodeStatus.READY:
             return Obstacle(f"node {node.name} has returned, and its data may be newer than the backup")
         return None
@@ -207,4 +198,4 @@ def _has_failed_to_move(volume: DynamicVolume, since_ns: int) -> bool:
     last = volume.operation
     if last is None or last.kind != MOVE or not last.error:
         return False
-    return last.modify_time_ns > since_ns and not _was_interrupted(last)
+    return last.modify_time_ns > since_ns and not last.is_interrupted

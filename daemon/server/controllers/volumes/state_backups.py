@@ -20,7 +20,6 @@ from daemon.model.backup import DAY_NS, BackupRepository, BackupTarget, not_remo
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, EncampError
 from daemon.model.snapshots import OWN_SCHEDULE
-from daemon.model.volume import PAUSES_SINCE
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.subscriptions import Subscription, on_topic
@@ -157,21 +156,15 @@ class StateBackups(Controller):
                 "fetch`, or use another location"
             ) from None
         state = self._context.state
-        has_tags = state.feature_level >= PAUSES_SINCE
-        tags = (*state.volumes.writer.tags(target.name), OWN_SCHEDULE) if has_tags else ()
+        tags = (*state.volumes.writer.tags(target.name), OWN_SCHEDULE)
         # frozen first, so that the blobs of all its uploads are stored before it
         frozen = state.snapshot()
         uploads_error = await self._store_uploads(target, row, tags)
         # not through a pipe: if this server died, restic would store a truncated file as the newest snapshot
         with await in_thread(_as_file, frozen) as file:
             await restic.back_up_file(STATE_FILE, file, tags)
-        if has_tags:
-            update = await self._maintain(restic, target, row, passwords)
-            return replace(update, error=uploads_error)
-        await restic.set_other_passwords(passwords)
-        await restic.prune(_KEEP, ())
-        snapshots = {each.id: each.time_ns for each in await restic.snapshots()}
-        return BackupRepositoryUpdate(time_ns=0, key=row.key, snapshots=snapshots, error="")
+        update = await self._maintain(restic, target, row, passwords)
+        return replace(update, error=uploads_error)
 
     async def _store_uploads(self, target: BackupTarget, row: BackupRepository, tags: tuple[str, ...]) -> str:
         """Store the blobs of uploads. Returns why that has failed, or "": the state is worth storing in any case."""

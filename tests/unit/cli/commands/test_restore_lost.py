@@ -7,6 +7,7 @@ from daemon.api import catalog as api
 from daemon.api.private_network import NETWORK_STATUS, NetworkNodeStatus, NetworkStatusResponse
 from daemon.model.errors import NotFound
 from daemon.model.private_network import PairState, PairStatus
+from daemon.model.snapshots import BackupWriter
 from daemon.model.volume import RESTORE, BackupPolicy, DynamicVolume, VolumeOperation
 
 VOLUME = DynamicVolume(id="a" * 36, name="pg", node_id="n", backup=BackupPolicy(target="offsite"))
@@ -26,7 +27,7 @@ def test_the_volume_of_a_rebooting_node_is_left_alone(agent, encamp, at_first, a
         return api.VolumeSummariesResponse(summaries=(summary,))
 
     agent.on(api.VOLUME_SUMMARIES, summaries)
-    agent.on(api.REPOSITORY_LIST, lambda request: api.RepositoryListResponse())
+    agent.on(api.REPOSITORY_LIST, lambda request: api.RepositoryListResponse(writer=BackupWriter(id="ours")))
     agent.on(api.VOLUME_GET, lambda request: api.VolumeResponse(volume=VOLUME))
     result = encamp("volume", "restore", "-lost", "-force")
     assert result.code == 1 and why in result.err
@@ -40,7 +41,7 @@ def test_a_node_that_responds_in_its_tunnels_keeps_its_data(agent, encamp, backu
         node_id="o", name="m2", pairs=(PairStatus(peer_id="n", state=PairState.CONNECTED),)
     )
     agent.on(api.VOLUME_SUMMARIES, lambda request: api.VolumeSummariesResponse(summaries=(summary,)))
-    agent.on(api.REPOSITORY_LIST, lambda request: api.RepositoryListResponse())
+    agent.on(api.REPOSITORY_LIST, lambda request: api.RepositoryListResponse(writer=BackupWriter(id="ours")))
     agent.on(api.VOLUME_GET, lambda request: api.VolumeResponse(volume=VOLUME))
     agent.on(NETWORK_STATUS, NetworkStatusResponse(is_enabled=True, nodes=(peer,)))
     result = encamp("volume", "restore", "-lost", "-force")
@@ -62,7 +63,7 @@ def test_a_copy_that_is_newer_than_the_backup_holds_back_the_whole_set(
         api.VolumeSummary(volume=copy, node_name="m2", is_lost=is_copy_lost),
     )
     agent.on(api.VOLUME_SUMMARIES, lambda request: api.VolumeSummariesResponse(summaries=summaries))
-    agent.on(api.REPOSITORY_LIST, lambda request: api.RepositoryListResponse())
+    agent.on(api.REPOSITORY_LIST, lambda request: api.RepositoryListResponse(writer=BackupWriter(id="ours")))
     restored = replace(VOLUME, operation=VolumeOperation(id="1", kind=RESTORE))
     agent.on(api.VOLUME_GET, lambda request: api.VolumeResponse(volume=restored, backed_up_with=("wal",)))
     agent.on(api.SERVER_MEMBERS, api.MembersResponse(feature_level=5))
@@ -94,10 +95,17 @@ def test_only_an_unused_volume_without_a_snapshot_is_left_out(agent, encamp, wor
         return api.Empty()
 
     agent.on(api.VOLUME_SUMMARIES, lambda request: api.VolumeSummariesResponse(summaries=(used, old)))
-    agent.on(api.REPOSITORY_LIST, lambda request: api.RepositoryListResponse())
+    agent.on(api.REPOSITORY_LIST, lambda request: api.RepositoryListResponse(writer=BackupWriter(id="ours")))
     agent.on(api.VOLUME_GET, lambda request: api.VolumeResponse(volume=restored))
     agent.on(api.SERVER_MEMBERS, api.MembersResponse(feature_level=5))
     agent.on(api.VOLUME_RESTORE, restore)
     result = encamp("volume", "restore", "-detach", *words)
     assert result.code == (0 if is_left_out else 1), result.err
     assert ("are left out: old" in result.err) == is_left_out
+
+
+@pytest.mark.parametrize("words", [["pg"], ["-job", "db"], ["-path", "row", "pg"]])
+def test_an_empty_snapshot_is_not_the_newest(agent, encamp, words):
+    result = encamp("volume", "restore", "-snapshot", "", *words)
+    assert result.code == 1 and "-snapshot is empty" in result.err
+    assert not agent.called(api.VOLUME_RESTORE)

@@ -108,7 +108,6 @@ def test_a_state_is_saved_inspected_and_restored(
 
     agent.on_stream(api.SNAPSHOT_SAVE, send)
     agent.on_stream(api.SNAPSHOT_RESTORE, take)
-    agent.on(api.REPOSITORY_LIST, api.REPOSITORY_LIST.response())
     file = tmp_path / "backup.snap"
     result = encamp("operator", "snapshot", "save", str(file))
     assert result.code == 0 and "State at index 7 written to" in result.out

@@ -2,6 +2,7 @@
 
 import asyncio
 import uuid
+from collections import defaultdict
 
 import pytest
 from msgspec.structs import replace
@@ -17,16 +18,19 @@ from daemon.model.levels import ATTRIBUTE
 from daemon.model.policies import Constraint, ParameterizedConfig, PeriodicConfig
 from daemon.model.snapshots import Snapshot
 from daemon.model.volume import (
+    BACKUP,
+    MOVE,
     USUAL_CAPABILITIES,
     Adoption,
     BackupPolicy,
     DynamicVolume,
     Step,
+    VolumeOperation,
     VolumeOutcome,
     plugin_attribute,
 )
 from daemon.model.write import WriteId
-from daemon.state.commands import BackupRepositoryUpdate, VolumesPut
+from daemon.state.commands import BackupRepositoryUpdate, VolumeOperationBegin, VolumesPut
 from tests.support import quotakit
 from tests.support.aclkit import ask, token_for
 from tests.support.httpkit import HttpKit
@@ -49,6 +53,8 @@ def using(*names, job="db", count=1, group=None, **asked):
 class Site:
     def __init__(self, kit):
         self.kit, self.state, self.nodes, self.lost = kit, kit.server.context.state, {}, set()
+        #: what restic would list, by the name of the volume.
+        self.stored = defaultdict(list)
 
     async def call(self, operation, **fields):
         if operation.kind is Kind.WRITE:
@@ -97,7 +103,21 @@ class Site:
             record = next((each for each in self.state.volumes.all() if each.step_to_perform), None)
             if record is None or record.step == until:
                 return record
-            await self.report(record, snapshots={"0123abcd": 5} if record.step == Step.PRUNE else None)
+            await self.report(record, listings=self.run_restic(record) if record.step.uses_restic else {})
+
+    def run_restic(self, record):
+        """Returns the snapshots of each volume of the operation afterwards."""
+        members = self.state.volumes.in_operation(record.operation.id)
+        if record.step in (Step.BACKUP, Step.PAUSED_BACKUP):
+            for member in members:
+                snapshot = Snapshot(
+                    id=uuid.uuid4().hex[:8],
+                    time_ns=5 + len(self.stored[member.name]),
+                    cluster=self.state.volumes.writer.id,
+                    backup_id=record.operation.id[:8],
+                )
+                self.stored[member.name].append(snapshot)
+        return {each.storage_id: tuple(self.stored[each.copy_of or each.name]) for each in members}
 
     async def lose(self, name):
         self.lost.add(name)
@@ -233,7 +253,7 @@ async def test_a_colocated_job_moves_with_all_its_volumes(site):
     await site.kit.run_and_settle(replace(using(), colocate=True, task_groups=tuple(groups)))
     await site.call(api.VOLUME_MOVE, id="pg", node_id="b")
     assert await site.perform(Step.COPY) and site.places() == ["a"] * 3
-    assert await site.perform(Step.SYNC) and not site.places()
+    assert await site.perform(Step.SYNC) and site.places() == ["a"] * 3
     await site.perform()
     assert site.places() == ["b"] * 3 and all(each.previous_allocation for each in site.kit.live("db"))
     assert site.volumes() == [
@@ -261,13 +281,14 @@ async def test_an_interrupted_move_leaves_the_source_in_use(site, step, how):
     assert site.places() == ["a"] and site.volumes() == [("pg", "a", "ready")]
 
 
-async def test_a_job_whose_deployment_has_failed_starts_again_after_a_backup(site):
+async def test_a_job_whose_deployment_has_failed_keeps_its_allocation_in_a_backup(site):
     await site.volume(backup=NIGHTLY)
     await site.kit.run_and_settle(using("pg"))
     await site.call(api.DEPLOYMENT_FAIL, deployment_id=site.state.latest_deployment("default", "db").id)
     await site.call(api.VOLUME_BACKUP, id="pg")
-    assert await site.perform(Step.OFFLINE_BACKUP) and not site.places()
-    assert await site.perform(Step.PRUNE) and site.places() == ["a"]
+    before = site.kit.live("db")
+    assert await site.perform(Step.PAUSED_BACKUP) and await site.perform(Step.PRUNE)
+    assert [each.id for each in site.kit.live("db")] == [each.id for each in before]
 
 
 @pytest.mark.parametrize(
@@ -443,8 +464,9 @@ async def test_a_schedule_begins_backups_and_their_password_outlives_the_volume(
     [row] = (await site.call(api.REPOSITORY_LIST)).repositories
     assert "is down" in row.error and row.snapshots and row.secret is None
     await site.call(api.VOLUME_DELETE, id="pg", force=True)
-    assert (await site.call(api.BACKUP_PASSWORD, name="pg")).repositories == (grant.access,)
-    assert grant.access.password.encode() not in b"".join(site.state.snapshot().pieces())
+    [order] = grant.orders
+    assert (await site.call(api.BACKUP_PASSWORD, name="pg")).repositories == (order.access,)
+    assert order.access.password.encode() not in b"".join(site.state.snapshot().pieces())
     await site.call(api.TARGET_DELETE, name="offsite")
 
 
@@ -455,17 +477,16 @@ async def test_snapshots_that_have_vanished_from_the_target_are_reported(site):
     await site.call(api.TARGET_PUT, target=BackupTarget(name="offsite", repository="/elsewhere"))
     assert "new location" in (await site.call(api.VOLUME_GET, id="pg")).repository.error
     await site.call(api.VOLUME_BACKUP, id="pg")
-    await site.report(await site.perform(Step.CHECK), snapshots={})
+    site.stored.clear()
     await site.perform()
     assert (await site.call(api.VOLUME_GET, id="pg")).repository.lost_ns == 5
 
 
 async def test_accepting_confirming_and_taking_over_can_arrive_twice(site):
-    site.nodes["d"] = await site.kit.node("d", attributes=ATTRIBUTES | {ATTRIBUTE: "5"})
-    await site.volume(node="d", backup=NIGHTLY, is_unfilled=True)
+    await site.volume(backup=NIGHTLY, is_unfilled=True)
     await site.call(api.VOLUME_ACCEPT, id="pg")
     await site.settle()
-    assert site.volumes() == [("pg", "d", "ready")]
+    assert site.volumes() == [("pg", "a", "ready")]
 
     (row,) = (await site.call(api.REPOSITORY_LIST)).repositories
     context = site.kit.server.context
@@ -531,7 +552,7 @@ async def test_batch_work_is_awaited_and_not_stopped(site, type):
         make_job("db", type=type, group={"volumes": using("pg").task_groups[0].volumes})
     )
     await site.call(api.VOLUME_BACKUP, id="pg")
-    assert await site.perform(Step.WAIT) and await site.perform(Step.STOP) and site.places() == ["a"]
+    assert await site.perform(Step.WAIT) and await site.perform(Step.PAUSED_BACKUP) and site.places() == ["a"]
 
 
 async def test_the_launches_of_a_periodic_job_share_one_volume(site):
@@ -565,12 +586,15 @@ async def test_dispatched_jobs_keep_to_their_volume_unless_they_had_several(site
 
 
 @pytest.mark.parametrize(("size", "adoption"), [(0, Adoption.ANY), (100, Adoption.UNLESS_EMPTY)])
-async def test_an_upgraded_node_adopts_no_empty_directory_whose_backups_have_data(site, size, adoption):
+async def test_a_volume_without_an_identity_adopts_no_empty_directory_if_its_backups_have_data(
+    site, size, adoption
+):
     await site.volume(backup=NIGHTLY)
     await site.call(api.VOLUME_BACKUP, id="pg")
     await site.perform()
-    await site.call(
-        api.NODE_REGISTER, node=replace(site.nodes["a"], attributes=ATTRIBUTES | {ATTRIBUTE: "5"})
+    [volume] = site.state.volumes.all()
+    await site.kit.server.context.propose(
+        VolumesPut(time_ns=1, volumes=(replace(volume, adoption=Adoption.NONE, operation=None),))
     )
     record = await site.perform(Step.LIST)
     await site.report(
@@ -578,6 +602,21 @@ async def test_an_upgraded_node_adopts_no_empty_directory_whose_backups_have_dat
     )
     await asyncio.sleep(2)
     assert (await site.call(api.VOLUME_GET, id="pg")).volume.adoption is adoption
+
+
+@pytest.mark.parametrize(
+    ("kind", "steps"), [(BACKUP, (Step.OFFLINE_BACKUP, Step.PRUNE)), (MOVE, (Step.STOP, Step.SYNC))]
+)
+async def test_no_node_may_continue_an_operation_as_version_0_4_has_planned_it(site, kind, steps):
+    await site.volume(backup=NIGHTLY)
+    [volume] = site.state.volumes.all()
+    [row] = (await site.call(api.REPOSITORY_LIST)).repositories
+    record = replace(volume, operation=VolumeOperation(id="old", kind=kind, steps=steps, repository=row.key))
+    await site.kit.server.context.propose(VolumeOperationBegin(time_ns=1, volumes=(record,)))
+    with pytest.raises(Conflict, match="before an upgrade") as refusal:
+        await site.report(record, api.NODE_BEGIN_STEP)
+    await site.report(record, error=refusal.value.message)
+    assert site.volumes() == [("pg", "a", "ready")]
 
 
 async def test_a_new_target_verifies_its_data_and_an_existing_one_keeps_its_choice(site):

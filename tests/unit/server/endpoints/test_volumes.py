@@ -158,7 +158,7 @@ async def test_a_new_volume_is_pending_until_its_own_node_has_made_it(site):
 async def test_a_name_is_refused_on_the_node_that_has_it_and_a_second_node_takes_it(site):
     first = await site.put()
     await site.kit.node()
-    with pytest.raises(Conflict, match=r"(?=.*has a volume of that name)(?=.*too old)"):
+    with pytest.raises(Conflict, match=r"(?=.*has a volume of that name)(?=.*no plugin)"):
         await site.put()
     second = await site.node("two")
     assert (await site.put()).node_id == second.node_id != first.node_id
