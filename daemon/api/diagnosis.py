@@ -46,7 +46,7 @@ class Diagnosis(Answer, frozen=True, kw_only=True):
     """What only an agent itself knows. Times are by its own clock, and 0 stands for none."""
 
     newer: ClassVar[dict[str, int]] = dict.fromkeys(
-        ("faults", "crashes", "log_problem", "discarded_entry"), 7
+        ("faults", "crashes", "log_problem", "discarded_entry", "exempt_jobs"), 7
     )
 
     wall_ns: int = 0
@@ -79,6 +79,8 @@ class Diagnosis(Answer, frozen=True, kw_only=True):
     log_problem: str = ""
     #: of a server: the error of an entry that it has discarded a short time ago.
     discarded_entry: str = ""
+    #: of a server: the jobs that predate some limits of their restricted namespaces, as `JOB@NAMESPACE`.
+    exempt_jobs: tuple[str, ...] = ()
     #: of a server: the settings that all servers must share, by their dotted keys.
     settings: dict[str, Any] = {}
 

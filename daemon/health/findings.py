@@ -432,6 +432,15 @@ def _routes(facts: Facts) -> Found:
         yield "ok", f"{many(len(facts.routes), 'route')} without a problem", ""
 
 
+def _namespaces(facts: Facts) -> Found:
+    if jobs := {job for agent in facts.agents for job in agent.said.exempt_jobs}:
+        yield (
+            "warning",
+            f"older than some limits of their restricted namespaces, and exempt from them: {some_names(list(jobs))}",
+            "Submit each job again with any change, such as a new key in `meta`. All limits then apply.",
+        )
+
+
 def _notifiers(facts: Facts) -> Found:
     if facts.notifiers:
         yield "ok", f"alerts are sent to {some_names(list(facts.notifiers))}", ""
@@ -485,6 +494,7 @@ _RULES: dict[str, Callable[[Facts], Found]] = {
     "Tunnels": _private_network,
     "Routes": _routes,
     "Spreads": _spreads,
+    "Namespaces": _namespaces,
     "Notifiers": _notifiers,
     "Alerts": _alerts,
 }

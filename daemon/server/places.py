@@ -53,6 +53,14 @@ def beyond_limits(state: State, job: Job, space: Namespace, *, is_stored: bool) 
     return problems
 
 
+def exempt_jobs(state: State, rights: Rights) -> tuple[str, ...]:
+    """The jobs that the caller may list, and that predate some limits of their restricted namespaces."""
+    spaces = filter(None, map(state.scopes.namespace, state.scopes.namespaces()))
+    restricted = {space.name for space in spaces if space.restricted and rights.has("list-jobs", space.name)}
+    jobs = (job for job in state.jobs() if job.namespace in restricted) if restricted else ()
+    return tuple(f"{job.id}@{job.namespace}" for job in jobs if job.restricted is None and not job.parent_id)
+
+
 def memory_beyond_quota(state: State, job: Job) -> Iterator[str]:
     """The tasks that may use more memory than a whole quota has, because it does not limit `memory_max`."""
     quota = state.scopes.quota_of(job.namespace)

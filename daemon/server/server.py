@@ -265,7 +265,7 @@ class Server:
         relay = Relay(log_, self.peers, dispatcher)
         heartbeats = self._heartbeats = HeartbeatBatcher(dispatcher)
         me = partial(self.directory.record, log_)
-        self._diagnosis = DiagnosisEndpoints(log_.server_id, self.directory, self.peers, dispatcher)
+        self._diagnosis = DiagnosisEndpoints(context, log_.server_id, self.directory, self.peers, dispatcher)
         servers = ServerEndpoints(context, log_, self.get_leader, me, self.regions.servers, self._in_pool)
         dispatcher.add(
             AuditEndpoints(context, self.config.audit, self.peers, me),

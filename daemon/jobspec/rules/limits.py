@@ -9,7 +9,7 @@ lazy from daemon.jobspec.rules.restricted import check_restricted
 def check_limits(job: Job, space: Namespace, *, is_exempt: bool = False) -> list[Problem]:
     """All that the job uses, and the namespace does not allow.
 
-    `is_exempt`: from the rules that restricted namespaces have had only since feature level 4.
+    `is_exempt`: from the rules that restricted namespaces have had only since version 0.4.
     """
     report = Report()
     is_priority_checked = space.max_priority or not is_exempt

@@ -13,6 +13,8 @@ from daemon.rpc.dispatch import Call, Dispatcher, handles
 from daemon.rpc.probe import PROBE_S
 from daemon.server.cluster.directory import Directory
 from daemon.server.cluster.peers import Peers
+from daemon.server.context import ServerContext
+from daemon.server.places import exempt_jobs
 
 _LISTENERS_S = 0.5
 
@@ -20,7 +22,10 @@ _LISTENERS_S = 0.5
 class DiagnosisEndpoints:
     """The agent of each server has the handler that examines it."""
 
-    def __init__(self, own_id: str, directory: Directory, peers: Peers, dispatcher: Dispatcher) -> None:
+    def __init__(
+        self, context: ServerContext, own_id: str, directory: Directory, peers: Peers, dispatcher: Dispatcher
+    ) -> None:
+        self._context = context
         self._own_id = own_id
         self._directory = directory
         self._peers = peers
@@ -30,7 +35,9 @@ class DiagnosisEndpoints:
     async def diagnose(self, request: api.IdQuery, call: Call) -> api.Diagnosis:
         """The diagnosis of the server with this id."""
         asked = api.DiagnoseRequest(listeners=await self._listeners_besides(request.id))
-        return replace(await self._ask(request.id, asked), token_use={}, faults=())
+        diagnosis = await self._ask(request.id, asked)
+        exempt = exempt_jobs(self._context.state, call.rights)
+        return replace(diagnosis, token_use={}, faults=(), exempt_jobs=exempt)
 
     async def _listeners_besides(self, id_: str) -> tuple[str, ...]:
         others = await self._peers.listeners(

@@ -97,7 +97,6 @@ class FleetNode:
 
     def __init__(self, number: int, crowd: Crowd, keys: Keys, dispatcher: Dispatcher | None) -> None:
         node = make_node(number, classes=5, cpu=10_000, memory_mb=8_192, disk_mb=50_000)
-        # without its level, the servers take it for an old agent, and never let it send heartbeats less often
         self._node = msgspec.structs.replace(
             node,
             attributes={**node.attributes, ATTRIBUTE: str(LEVEL)},

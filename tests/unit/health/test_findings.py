@@ -76,6 +76,7 @@ def problems(server=(), node=(), agent=(), state=(), volume=(), ahead_s=100, **m
         ),
         ({"agent": {"http_problem": "no renewal"}}, "Certificates", "no renewal"),
         ({"ca_expires_ns": NOW + DAY}, "Certificates", "CA"),
+        ({"agent": {"exempt_jobs": ("web@red",)}}, "Namespaces", "exempt from them: web@red"),
         ({"agent": {"settings": {}}}, "Settings", "acl.enabled"),
         ({"agent": {"snapshot_problem": "cannot write"}}, "Backups", "cannot write"),
         ({"state": {"snapshots": {"a": NOW - 3 * DAY}}}, "Backups", "overdue"),

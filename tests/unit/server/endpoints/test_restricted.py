@@ -13,6 +13,7 @@ from daemon.model.quota import QuotaLimit, QuotaResources, QuotaSpec
 from daemon.model.resources import DeviceRequest, Network, Resources
 from daemon.model.scopes import Namespace
 from daemon.model.service import Service
+from daemon.rpc.dispatch import handles
 from daemon.server.config import ServerConfig
 from daemon.state.commands import JobRegister
 from tests.support.aclkit import add_node
@@ -38,6 +39,11 @@ async def restrict(kit, restricted=True, **fields):
 
 def red(**fields):
     return make_job(namespace="red", **fields)
+
+
+async def reported_as_exempt(kit):
+    server_id = (await kit.call(api.SERVER_MEMBERS, api.Query())).server_id
+    return (await kit.call(api.SERVER_DIAGNOSE, api.IdQuery(id=server_id))).exempt_jobs
 
 
 def stored(kit):
@@ -176,6 +182,12 @@ async def test_a_bind_of_its_own_files_runs_only_where_a_node_confines_it(kit):
 
 
 async def test_a_job_of_an_earlier_version_keeps_its_limits_until_it_changes(kit):
+    class Agent:
+        @handles(api.AGENT_DIAGNOSE)
+        async def diagnose(self, request, call):
+            return api.Diagnosis()
+
+    kit.dispatcher.add(Agent())
     job = red(priority=80, group={"services": (Service(name="db", address="db.example"),)})
     await restrict(kit, restricted=False)
     await kit.run(job)
@@ -191,8 +203,11 @@ async def test_a_job_of_an_earlier_version_keeps_its_limits_until_it_changes(kit
     version = stored(kit).version
     assert (await kit.run(job)).version == version
     assert not (await restrict(kit)).warnings
+    assert await reported_as_exempt(kit) == ("web@red",)
     await do(kit, api.JOB_SCALE, job_id="web", count=2)
     await do(kit, api.JOB_DEREGISTER, id="web")
     await do(kit, api.JOB_REVERT, job_id="web", job_version=stored(kit).version)
     with pytest.raises(InvalidInput, match="at most 50.*only its own allocation"):
         await kit.run(replace(job, meta={"new": "version"}))
+    await kit.run(red())
+    assert await reported_as_exempt(kit) == ()
