@@ -189,7 +189,7 @@ def test_a_service_gets_the_challenges_for_its_own_certificate(machines, caddy):
 @pytest.mark.long
 def test_an_upgrade_keeps_the_ports_open_and_lets_connections_end(machines, tmp_path):
     node, *_, desk = machines
-    released = sources.unpack(tmp_path, 4)
+    released = sources.unpack(tmp_path, 6)
     if released is None:
         pytest.skip("needs the history of the repository")
     current = node.env
@@ -199,7 +199,6 @@ def test_an_upgrade_keeps_the_ports_open_and_lets_connections_end(machines, tmp_
     upload, chat, browser = (Browser(desk, node) for _ in range(3))
     assert browser.wait()["status"] == 200
     by_address = Browser(desk, node, node.ip)
-    assert by_address.once("/.encamp/health")["status"] == 404
     home = f"{node.dir}/data/client/ingress/caddy"
     (old,) = (each for each in psutil.process_iter(["cwd"]) if each.info["cwd"] == home)
     upload.request("POST", "/", b"a" * 9000, {"Content-Length": "9001"})
@@ -212,8 +211,7 @@ def test_an_upgrade_keeps_the_ports_open_and_lets_connections_end(machines, tmp_
             node.restart_agent(meanwhile=lambda: None)
             wait_for("the handover", lambda: f"pid={old.pid}," not in node.shell("ss", "-ltnp"), 90)
             load.next(50)
-        # with the Caddy of 0.4, a request can meet the end of its idle connection
-        assert len(load.failed) <= 1 and "Refused" not in str(load.failed)
+        assert not load.failed
         assert by_address.once("/.encamp/health")["status"] == 200
         upload.send(b"b")
         assert json.load(upload.getresponse())["size"] == 9001

@@ -11,7 +11,6 @@ from functools import partial
 import pytest
 
 from contrib.cluster import local
-from tests.released.sources import unpack
 from tests.support.engine import new_engine
 from tests.support.harness import environment, wait_for
 from tests.support.images import BUSYBOX
@@ -68,8 +67,8 @@ def write_context(folder, content):
 
 
 class Site:
-    def __init__(self, stack, make_agent, folder, nodes=1, released=()):
-        """`released`: the names of the agents that run the last release. n1 is also the server."""
+    def __init__(self, stack, make_agent, folder, nodes=1):
+        """n1 is also the server."""
         self._stack = stack
         self._folder = folder
         self.project = folder / "shop"
@@ -82,9 +81,6 @@ class Site:
 
         def start(name, config, **options):
             agent = self.agents[name] = make_agent(config, name=name, **options)
-            if name in released:
-                source = unpack(folder / f"source-{name}", 5) or pytest.skip("this clone has no history")
-                agent.prefix = ("env", f"PYTHONPATH={source}")
             return agent.start()
 
         self.agent = start("n1", plugins.pop("n1"))

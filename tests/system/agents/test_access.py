@@ -14,7 +14,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.released.sources import unpack
 from tests.support.engine import private_engine
 from tests.support.harness import Agent, wait_for
 from tests.support.images import BUSYBOX
@@ -252,28 +251,6 @@ def test_a_node_can_refuse_both(make_agent):
     run(agent, "shop", ECHO, network='port "echo" {}')
     assert "disable_remote_exec" in refusal(agent, "forward", "shop", "echo")
     assert "disable_remote_exec" in refusal(agent, "cp", "shop:local", ".")
-
-
-@pytest.mark.long
-def test_older_agents_refuse_clearly(make_agent, tmp_path):
-    released = unpack(tmp_path / "released", 5) or pytest.skip("this clone has no history")
-    old_server = make_agent(name="old")
-    old_server.prefix = ("env", f"PYTHONPATH={released}")
-    run(old_server.start(), "shop", ECHO, network='port "echo" {}')
-    server = make_agent().start()
-    address = re.search(r"tcp://(127\.0\.0\.1:\d+)", server.log.read_text())[1]
-    config = f'client {{\n enabled = true\n servers = ["{address}"]\n}}\n'
-    old_node = make_agent(
-        config + 'plugin "raw_exec" {\n config { enabled = true }\n}', dev=False, name="node"
-    )
-    old_node.prefix = old_server.prefix
-    server.run("node", "eligibility", "-disable", "-self")
-    old_node.start(wait=False)
-    wait_for("both nodes", lambda: len(server.json("node", "status", "-json")) == 2)
-    run(server, "shop", ECHO, network='port "echo" {}')
-    for words in (("forward", "shop", "echo"), ("cp", "shop:local", "."), ("cp", "agent.hcl", "shop:local")):
-        assert "a server does not support this command yet" in refusal(old_server, *words)
-        assert "runs an older version of encamp" in refusal(server, *words)
 
 
 def invite(server, user, rules):

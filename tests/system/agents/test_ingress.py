@@ -17,7 +17,6 @@ from grpclib.client import Channel, StreamStreamMethod
 from grpclib.config import Configuration
 from websockets.sync.client import connect
 
-from tests.released.sources import unpack
 from tests.support import grpc_app
 from tests.support.harness import wait_for
 from tests.support.ingress import CADDY, Browser, Load, Pebble, certificate, form_cluster, on, routed
@@ -329,20 +328,3 @@ def test_a_request_waits_for_an_instance_and_is_repeated_only_if_that_is_safe(ma
     shop.wait(503)
     began_s = time.monotonic()
     assert shop.once("/", b"order")["status"] == 503 and time.monotonic() - began_s > 4
-
-
-@pytest.mark.long
-def test_a_deployment_awaits_no_probe_from_an_ingress_node_of_the_last_release(machines, tmp_path):
-    server, ingress, _, desk = machines
-    released = unpack(tmp_path / "released", 5) or pytest.skip("this clone has no history")
-    ingress.env |= {"PYTHONPATH": str(released)}
-    server.set_up("init", "-no-ingress")
-    ingress.add_settings(f'client {{\ningress {{\ncaddy = "{CADDY}"\n}}\n}}')
-    assert "It is an ingress node" in ingress.set_up("join", server.token("-role", "node", "-ingress"))
-    assert "0.5." in ingress.run("version")
-    # only a new node would hold an instance back
-    on_server = f'constraint {{\nattribute = "${{node.unique.name}}"\nvalue = "{server.name}"\n}}'
-    for version in "12":
-        job = routed(route='tls = "none"', version=version, count=2, group=on_server)
-        run(server, job)
-        assert Browser(desk, ingress).wait()["version"] == version

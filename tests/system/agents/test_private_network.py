@@ -11,7 +11,6 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.released.sources import unpack
 from tests.support.harness import wait_for
 from tests.support.private_network import (
     PORT,
@@ -353,19 +352,3 @@ def test_a_node_joins_from_outside_the_network_of_its_servers(machines):
     first.as_root("cluster", "network", "enable")
     shop = run_job(first, "shop", group("db", first), group("web", outside))
     assert shop["web"].reaches(shop["db"])
-
-
-def test_a_released_node_is_left_out(machines, tmp_path):
-    first, second, _ = machines
-    released = unpack(tmp_path / "released", 5) or pytest.skip("this clone has no history")
-    second.env = second.env | {"PYTHONPATH": str(released)}
-    found_cluster(first, second)
-    old = run_job(first, "old", group("plain", second, mode="bridge"))
-    assert "m2: its version of encamp has no private network" in first.as_root(
-        "cluster", "network", "enable", code=1
-    )
-    first.as_root("cluster", "network", "enable", "-force")
-    assert run_job(first, "shop", group("db", first))["db"].address.startswith("10.83.1.")
-    job = f'job "late" {{\n{group("db", second)}\n}}'
-    assert "private" in first.as_root("job", "plan", "-", stdin=job, code=None)
-    assert instances(first, "old") == old

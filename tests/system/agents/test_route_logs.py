@@ -6,7 +6,6 @@ import subprocess
 
 import pytest
 
-from tests.released.sources import unpack
 from tests.support.harness import wait_for
 from tests.support.ingress import CADDY, Browser, form_cluster, routed
 from tests.support.members import ENCAMP
@@ -84,16 +83,3 @@ def test_each_team_sees_the_requests_of_its_own_paths_on_all_nodes(machines):
     output = desk.run("route", "logs", "-context", "data", HOST, code=1)
     assert "the requests of ingress node m2 are missing" in output
     assert "/successor" in output and "/cart" not in output
-
-
-@pytest.mark.long
-def test_an_ingress_node_of_the_last_release_is_named(machines, tmp_path):
-    new, old, _, desk = machines
-    old.env["PYTHONPATH"] = str(unpack(tmp_path / "released", 5) or pytest.skip("this clone has no history"))
-    form_cluster(new, old, role="node")
-    new.as_root("job", "run", "-", stdin=routed(route=PLAIN))
-    for node in (new, old):
-        Browser(desk, node).wait(200, f"/{node.name}")
-    output = new.as_root("route", "logs", HOST, code=1)
-    assert "ingress node m2 are missing: its version of encamp keeps no requests" in output
-    assert "GET /m1" in output and "GET /m2" not in output

@@ -245,16 +245,3 @@ def test_a_backup_does_not_stop_the_database_under_a_scheduled_run(make_site, tm
     site.run("volume", "backup", "-job", "shop")
     [run] = site.agent.json("job", "status", "-json", "shop")["Schedules"][0]["Runs"]
     assert run["Outcome"] == "complete", site.run("logs", "-timestamps", "shop/report")
-
-
-@pytest.mark.long
-@pytest.mark.parametrize(("released", "code"), [("n1", 1), ("n2", 2)])
-def test_released_agents_refuse_runs_and_schedules(make_site, released, code):
-    site = make_site(nodes=2, released=(released,))
-    home = {"x-encamp": {"node": "n2", "edition": 2}}
-    site.write("", {"web": SLEEPER}, **home)
-    site.run("job", "run", "compose.yaml")
-    assert "upgrade" in site.run("once", "shop/web", "true", code=code)
-    site.write("", {"web": SLEEPER, "report": SLEEPER | {"x-encamp": {"cron": "@daily"}}}, **home)
-    assert "upgrade" in site.run("job", "run", "compose.yaml", code=1)
-    assert len(site.agent.running("shop")) == 1

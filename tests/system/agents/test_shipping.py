@@ -240,40 +240,6 @@ def test_a_project_that_is_built_on_its_node_changes_only_with_its_content(make_
     assert site.contents() == {"web": "one"}
 
 
-def test_servers_of_the_last_release_run_a_project_as_before_and_refuse_an_upload(make_site):
-    site = make_site(released=["n1"])
-    name = f"{REGISTRY}/app"
-    for code in ("one", "two"):
-        site.write(code, {"web": BUILT | {"image": name}})
-        site.run("job", "run", "-build", ".")
-        assert site.contents() == {"web": code}
-    site.write("three", {"web": BUILT})
-    for words in (("deploy",), ("rollback", "shop"), ("image", "push", name), ("job", "outdated")):
-        assert "upgrade" in site.run(*words, code=1).lower()
-    assert site.contents() == {"web": "two"}
-
-
-def test_a_project_on_a_node_of_the_last_release_is_pinned_after_its_upgrade(make_site):
-    site = make_site(2, released=["n2"])
-    name = f"{REGISTRY}/app"
-    site.publish(name, "one")
-    site.write("", {"web": IDLE | {"image": name}}, **{"x-encamp": {"node": "n2"}})
-    site.run("job", "run", ".")
-    before = alloc_ids(site)
-    site.publish(name, "two")
-    site.engines["n2"].docker("pull", name)
-
-    node = site.agents["n2"]
-    node.stop()
-    node.prefix = ()
-    node.start()
-    wait_for(
-        "the pin", lambda: site.run("job", "run", ".") and "digest" in site.run("job", "history", "shop")
-    )
-    site.run("job", "restart", "-yes", "shop")
-    assert site.contents() == {"web": "one"} and alloc_ids(site) == before
-
-
 def test_a_failed_release_says_what_has_failed_and_what_still_runs(make_site):
     site = make_site()
 
