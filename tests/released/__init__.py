@@ -1,1 +1,1 @@
-"""The first release, beside which later versions have to work, and whose data they open."""
+"""What releases have left: their data, which this version opens, and the names that programs import."""

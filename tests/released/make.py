@@ -1,40 +1,31 @@
-"""Writes what a release leaves on disk: `python -m tests.released.make 2` makes level2.tar.xz anew.
+"""Writes what a release leaves on disk: `python -m tests.released.make 6` makes level6.tar.xz anew.
 
 One server, one node, and the keys of both. There are jobs of several kinds, versions, a rollout, enough entries for a
-snapshot beside the log, a backup, task logs, and a task that was running when its agent was stopped. From level 2
-on there are also a variable, a dynamic volume, and a job with a service, a template and an identity. From level 3 on
-there are a namespace with a quota, an intention, and a job with the record that `apply` keeps of it. From level 4
-on there are a notifier, a silence, a join token, a route, and a volume with a file and a backup of it. From level 5 on
-there are a sticky route, a mount of a volume's subfolder, and a silence of one job. From level 6 on there is a job with
-an uploaded folder and a value of `env set`.
+snapshot beside the log, a backup, task logs, and a task that was running when its agent was stopped; and one of most
+other things that a cluster stores. The archives of earlier levels have those that their release knew (test_data.py),
+and are never made again.
 """
 
 import json
-import shutil
 import subprocess
 import sys
-import tarfile
-import tempfile
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from pathlib import Path
 
 from contrib.cluster.local import LocalCluster
+from tests.released.archives import directory_of, pack
 from tests.released.sources import unpack
 from tests.support.harness import wait_for
 from tests.support.jobs import service
 
 #: a snapshot is taken after 8,192 entries.
 MANY_ENTRIES = """
-try:
-    from daemon.api import catalog as m, catalog as methods
-    from daemon.rpc.sync_client import Connection
-except ImportError:  # where the first two releases have them
-    from daemon.rpc import messages as m, methods
-    from daemon.rpc.blocking import Connection
+from daemon.api import catalog
+from daemon.rpc.sync_client import Connection
 with Connection.open() as connection:
     for number in range(8300):
-        connection.call(methods.JOB_STABLE, m.JobStableRequest(job_id="web", job_version=0, stable=number % 2 == 0))
+        request = catalog.JobStableRequest(job_id="web", job_version=0, stable=number % 2 == 0)
+        connection.call(catalog.JOB_STABLE, request)
 """
 CLOCK = """
 job "clock" {
@@ -121,28 +112,9 @@ def backup_target(cluster: LocalCluster) -> str:
     return str(path)
 
 
-def archive_of(level: int) -> Path:
-    """The data of the release with this feature level."""
-    return Path(__file__).with_name(f"level{level}.tar.xz")
-
-
-@contextmanager
-def directory_of(level: int) -> Iterator[Path]:
-    """Where the data is written, and opened again: the record of a volume has its absolute path."""
-    place = Path(f"/tmp/encamp-released-{level}")
-    if place.exists():
-        # left by a run that was killed, perhaps with mounts in it
-        place.rename(tempfile.mkdtemp(dir=place.parent))
-    place.mkdir()
-    try:
-        yield place
-    finally:
-        shutil.rmtree(place, ignore_errors=True)
-
-
 def main(level: int) -> None:
     """Run the release, let it work, and pack what is left."""
-    with directory_of(level) as place:
+    with directory_of(f"level{level}") as place:
         released = unpack(place / "released", level)
         assert released is not None, "the history of this clone does not reach back to the release"
         version = {"PYTHONPATH": str(released)}
@@ -152,18 +124,13 @@ def main(level: int) -> None:
         try:
             cluster.start()
             wait_for("the node", lambda: cluster.ready_nodes() == 1, 60)
-            _work(cluster, place, version, level)
+            _work(cluster, place, version)
+            pack(cluster, f"level{level}")
         finally:
-            for member in reversed(cluster.members.values()):
-                member.stop()
-                assert member.process is not None
-                member.process.wait(40)
-        with tarfile.open(archive_of(level), "w:xz", preset=9) as archive:
-            archive.add(cluster.directory, "cluster", filter=_kept)
-        cluster.stop()
+            cluster.stop()
 
 
-def _work(cluster: LocalCluster, place: Path, version: dict[str, str], level: int) -> None:
+def _work(cluster: LocalCluster, place: Path, version: dict[str, str]) -> None:
     def run(*arguments: str) -> str:
         done = cluster.run(*arguments, environment=version)
         assert done.returncode == 0, done
@@ -178,31 +145,26 @@ def _work(cluster: LocalCluster, place: Path, version: dict[str, str], level: in
     submit(service("web", args='["-c", "echo second version; exec sleep 300"]'))
     submit(service("done", type_="batch", args='["-c", "echo done"]'))
     submit(CLOCK)
-    if level >= 2:
-        run("var", "put", "-job", "reader", "app/word", "word=kept")
-        submit(READER)
-        (place / "volume.hcl").write_text('name = "data"')
-        run("volume", "create", str(place / "volume.hcl"))
-    if level >= 3:
-        (place / "quota.hcl").write_text(QUOTA)
-        run("quota", "apply", str(place / "quota.hcl"))
-        run("namespace", "apply", "-quota", "small", "team")
-        run("intention", "create", "-deny", "reader", "web")
-        (cluster.directory / "applied").mkdir()
-        (cluster.directory / "applied/declared.nomad.hcl").write_text(DECLARED)
-        run("apply", "-yes", str(cluster.directory / "applied"))
-    if level >= 4:
-        submit(ROUTED)
-        _use_level_4(cluster, place, run)
-    if level >= 5:
-        submit(STICKY)
-        submit(MOUNTING)
-        run("alerts", "silence", "-job", "web", "-for", "7d")
-    if level >= 6:
-        (place / "site").mkdir()
-        (place / "site/page").write_text("uploaded")
-        run("env", "set", "-new", "shipped", "GREETING=encrypted")
-        submit(SHIPPED)
+    run("var", "put", "-job", "reader", "app/word", "word=kept")
+    submit(READER)
+    (place / "volume.hcl").write_text('name = "data"')
+    run("volume", "create", str(place / "volume.hcl"))
+    (place / "quota.hcl").write_text(QUOTA)
+    run("quota", "apply", str(place / "quota.hcl"))
+    run("namespace", "apply", "-quota", "small", "team")
+    run("intention", "create", "-deny", "reader", "web")
+    (cluster.directory / "applied").mkdir()
+    (cluster.directory / "applied/declared.nomad.hcl").write_text(DECLARED)
+    run("apply", "-yes", str(cluster.directory / "applied"))
+    submit(ROUTED)
+    _store_secrets(cluster, place, run)
+    submit(STICKY)
+    submit(MOUNTING)
+    run("alerts", "silence", "-job", "web", "-for", "7d")
+    (place / "site").mkdir()
+    (place / "site/page").write_text("uploaded")
+    run("env", "set", "-new", "shipped", "GREETING=encrypted")
+    submit(SHIPPED)
     run("job", "tag", "apply", "-name", "good", "-version", "0", "web")
     subprocess.run(
         [sys.executable, "-c", MANY_ENTRIES],
@@ -212,11 +174,11 @@ def _work(cluster: LocalCluster, place: Path, version: dict[str, str], level: in
     wait_for("a snapshot", lambda: list(cluster.directory.glob("server1/data/server/**/*snap*")), 60)
     run("operator", "snapshot", "save", str(cluster.directory / "backup.snap"))
     # the test of the data counts its starts
-    is_first_run = level < 2 or run("job", "logs", "reader").count("kept") == 1
+    is_first_run = run("job", "logs", "reader").count("kept") == 1
     assert is_first_run, "this took so long that the tasks have restarted; try again on an idle machine"
 
 
-def _use_level_4(cluster: LocalCluster, place: Path, run: Callable[..., str]) -> None:
+def _store_secrets(cluster: LocalCluster, place: Path, run: Callable[..., str]) -> None:
     host, port = WEBHOOK
     (place / "notifier.hcl").write_text(f'name = "ops"\nurl = "http://{host}:{port}/kept"\nafter = "1h"')
     run("notifier", "apply", str(place / "notifier.hcl"))
@@ -232,12 +194,6 @@ def _use_level_4(cluster: LocalCluster, place: Path, run: Callable[..., str]) ->
     Path(volume["HostPath"], "row").write_text("backed up")
     run("volume", "backup", "data")
     Path(volume["HostPath"], "row").write_text("written after the backup")
-
-
-def _kept(info: tarfile.TarInfo) -> tarfile.TarInfo | None:
-    """Without what is alive: sockets and FIFOs. And without the agents' logs."""
-    is_data = info.isfile() or info.isdir() or info.issym() or info.islnk()
-    return info if is_data and not info.name.endswith(".log") else None
 
 
 if __name__ == "__main__":

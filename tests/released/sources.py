@@ -1,7 +1,6 @@
 """The sources of the releases, from the history of this repository."""
 
 import compileall
-import shutil
 import subprocess
 import tarfile
 from io import BytesIO
@@ -10,24 +9,9 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 #: feature level -> the commit of its release.
 COMMITS = {1: "61c253f", 2: "82ec855", 3: "c6d74a7b", 4: "c79f8809", 5: "540f86ef", 6: "5dc2c57b"}
-#: the first two releases need system calls that conda-forge's Python lacks. All their processes import this package.
-_PORTABLE_PLUGINS = """
-import os, signal
-from plugins import syscalls
-
-os.P_PIDFD, os.MFD_CLOEXEC = syscalls.P_PIDFD, 1
-os.pidfd_open = lambda pid, flags=0: syscalls.pidfd_open(pid)
-signal.pidfd_send_signal = syscalls.pidfd_send_signal
-os.memfd_create = lambda name, flags: syscalls.memfd_create(name)
-
-def spawn(path, argv, env, *, setsid=False, **options):
-    return os.posix_spawnp("setsid" if setsid else path, ["setsid", *argv] if setsid else argv, env, **options)
-
-os.posix_spawn = spawn
-"""
 
 
-def unpack(directory: Path, level: int = 1) -> Path | None:
+def unpack(directory: Path, level: int) -> Path | None:
     """The release's packages, for a PYTHONPATH; None where the history is cut off before it (a shallow clone)."""
     public = "encamp" if level >= 5 else "encamp.py"
     parts = ("daemon", "plugins", "gossip", public, "setup.cfg")
@@ -38,9 +22,6 @@ def unpack(directory: Path, level: int = 1) -> Path | None:
         return None
     with tarfile.open(fileobj=BytesIO(packed.stdout)) as archive:
         archive.extractall(directory, filter="data")
-    if level <= 2:
-        shutil.copy(ROOT / "plugins/syscalls.py", directory / "plugins")
-        (directory / "plugins/__init__.py").write_text(_PORTABLE_PLUGINS)
     # otherwise all agents of a cluster compile the same modules at the same time
     compileall.compile_dir(directory, quiet=1)
     return directory

@@ -1,14 +1,14 @@
 """What each release left on disk is opened by this version, whole: the archives that make.py has made."""
 
 import shutil
-import tarfile
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from contrib.cluster.local import LocalCluster
-from tests.released.make import CLOCK, WEBHOOK, archive_of, backup_target, directory_of
+from tests.released.archives import opened, said
+from tests.released.make import CLOCK, WEBHOOK, backup_target
 from tests.released.sources import COMMITS
 from tests.support.forkserver import fork_server
 from tests.support.harness import wait_for
@@ -25,22 +25,14 @@ def level(request: pytest.FixtureRequest) -> int:
 
 @pytest.fixture
 def cluster(level: int) -> Iterator[LocalCluster]:
-    with directory_of(level) as place:
-        with tarfile.open(archive_of(level)) as archive:
-            archive.extractall(place, filter="tar")
-        cluster = LocalCluster(place / "cluster", servers=1, nodes=1, subnet=reserve_subnet())
+    with opened(f"level{level}") as directory:
+        cluster = LocalCluster(directory, servers=1, nodes=1, subnet=reserve_subnet())
         try:
             cluster.start()
             wait_for("the node", lambda: cluster.ready_nodes() == 1, 60, lambda: logs(cluster))
             yield cluster
         finally:
             cluster.stop()
-
-
-def said(cluster: LocalCluster, *arguments: str) -> str:
-    done = cluster.run(*arguments)
-    assert done.returncode == 0, done
-    return done.stdout
 
 
 class Webhook(Handler):
