@@ -143,13 +143,13 @@ sim: $(VENV)/.dev  ## simulate a whole cluster and tell its story: SEED=n, PLAN=
 soak: $(VENV)/.dev  ## simulate clusters from new seeds: MINUTES=10, PLAN=name
 	@$(BIN)/python -m tests.sim $(if $(MINUTES),--minutes $(MINUTES)) $(if $(PLAN),--plan $(PLAN))
 
-chaos: browser  ## judge a cluster on real machines under operations and faults; needs root: ROUND=names, MINUTES=10, SEED=n, ENCAMP=version, S3=1, FIREWALL=ufw, ENGINE=name, NETWORKD=0, OUT=DIR
+chaos: browser  ## judge a cluster on real machines under operations and faults; needs root: ROUND=names, MINUTES=10, SEED=n, ENCAMP=version, S3=1, FIREWALL=ufw, ENGINE=name, OUT=DIR
 	@contrib/dev/prepare-machine systemd dbus docker.io runc busybox-static iproute2 iptables nftables mount e2fsprogs curl \
 		openssl python3 restic postgresql caddy pebble dnsmasq-base musl-tools libc6-dev udev libnss3-tools docker-registry \
 		wireguard-tools wireguard-go tcpdump
 	@exec $(BIN)/python -m tests.chaos --cache "$(CACHE)" $(if $(ROUND),--round="$(ROUND)") $(if $(MINUTES),--minutes="$(MINUTES)") \
 		$(if $(SEED),--seed="$(SEED)") $(if $(ENCAMP),--encamp="$(ENCAMP)") $(if $(S3),--s3) $(if $(FIREWALL),--firewall="$(FIREWALL)") \
-		$(if $(ENGINE),--engine="$(ENGINE)") $(if $(NETWORKD),--networkd="$(NETWORKD)") $(if $(OUT),--out="$(OUT)")
+		$(if $(ENGINE),--engine="$(ENGINE)") $(if $(OUT),--out="$(OUT)")
 
 mutate: $(VENV)/.test  ## show which small mistakes in a pure core its tests miss: FILE=path, TESTS="paths"
 	@test -x $(BIN)/cosmic-ray || $(INSTALL) -e '.[mutate]'

@@ -33,7 +33,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(
         prog="make chaos",
         usage="%(prog)s [ROUND=NAMES] [MINUTES=N] [SEED=N] [ENCAMP=VERSION] [S3=1] [FIREWALL=NAME]"
-        " [ENGINE=NAME] [NETWORKD=0] [OUT=DIR]",
+        " [ENGINE=NAME] [OUT=DIR]",
     )
     parser.add_argument("--round", default="")
     parser.add_argument("--minutes", type=float)
@@ -42,7 +42,6 @@ def main() -> int:
     parser.add_argument("--s3", action="store_true")
     parser.add_argument("--firewall", choices=list(FIREWALLS), default="")
     parser.add_argument("--engine", choices=list(engines.ENGINES), default=engines.DEFAULT.name)
-    parser.add_argument("--networkd", choices=["0", "1"], default="1")
     parser.add_argument("--out", type=lambda text: Path(text).absolute())
     parser.add_argument("--cache", type=Path, required=True)
     options = parser.parse_args()
@@ -65,7 +64,6 @@ def main() -> int:
             out=options.out,
             firewall=options.firewall,
             engine=MachineEngine(engine, options.cache.resolve()),
-            has_networkd=options.networkd == "1",
         )
         if options.s3:
             session.s3_program = s3.install(options.cache / "chaos")

@@ -16,7 +16,7 @@ from tests.chaos.clients import Repeated
 from tests.chaos.cluster import Cluster
 from tests.chaos.laptop import USER, Laptop, invite
 from tests.chaos.machine import Machine
-from tests.chaos.programs import Failure, Refusal, Skipped, pause, wait_until
+from tests.chaos.programs import Failure, pause, wait_until
 from tests.support.webkit import serving
 
 JOB = "survey"
@@ -46,10 +46,6 @@ _EXIT = re.compile(r"exit status (\d+)\n\Z")
 
 
 def batch(cluster: Cluster) -> None:
-    try:
-        cluster.encamp("batch run -help")
-    except Refusal:
-        raise Skipped("this version has no `encamp batch`") from None
     machines = {machine.public_address: machine.name for machine in cluster.machines}
     witness = Witness(network.OUTSIDE, machines, cluster.timeline.now_s)
     with serving(witness), Laptop.of(cluster) as laptop:

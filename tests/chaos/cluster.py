@@ -19,7 +19,7 @@ from tests.chaos.clients import SHOP, Clients
 from tests.chaos.engine import DEFAULT_ENGINE, MachineEngine
 from tests.chaos.installation import Installation
 from tests.chaos.machine import FIREWALLS, Machine
-from tests.chaos.programs import Failure, Refusal, Skipped, at_once, retry, run, wait_until
+from tests.chaos.programs import Failure, at_once, retry, run, wait_until
 from tests.chaos.sandbox import WORK, Cgroup
 from tests.chaos.timeline import JOBS, Explained, Step, Timeline
 from tests.chaos.visitors import Visitors
@@ -94,8 +94,6 @@ class Cluster:
         self._struck: set[Machine] = set()
         #: the versions that the operator has deployed.
         self.versions = {"shop": 1, "notes": 1, "ledger": 1}
-        #: without it, as in versions before 0.6.0, the ledger is on one machine.
-        self.has_private_network = False
         #: by name: those of the machines that a round has removed again.
         self.journals: dict[str, str] = {}
         self.command = installation.command
@@ -150,9 +148,8 @@ class Cluster:
             "worker.nomad.hcl",
             "report.nomad.hcl",
             "media.nomad.hcl",
+            "stranger.nomad.hcl",
         ]
-        if self.has_private_network:
-            files.append("stranger.nomad.hcl")
         at_once(self.encamp, [*(f"job run {file}" for file in files), self.run_ledger()])
         # a new host name has a certificate from this authority until the ordered one arrives
         self.clients.tls.load_verify_locations(cadata=self.encamp("ingress ca"))
@@ -167,10 +164,6 @@ class Cluster:
         self._cleanup.enter_context(visitors)
 
     def _enable_private_network(self) -> None:
-        try:
-            self._type("cluster network enable -help")
-        except Refusal:
-            return
         if self._firewall:
             # it exits with 2 while the port is closed
             said = self.machines[0].shell(f"{self.command} cluster network enable || true")
@@ -179,20 +172,14 @@ class Cluster:
         self.insist("cluster network enable")
         self.encamp("namespace apply other")
         at_once(self._start_container, self.machines)
-        self.has_private_network = True
 
     @staticmethod
     def _start_container(machine: Machine) -> None:
         options = "--detach --restart=always --init --name=stranger"
         machine.run("docker", "run", *options.split(), "notes:glibc", "sleep", "1002d")
 
-    def require_private_network(self) -> None:
-        if not self.has_private_network:
-            raise Skipped("this version has no private network")
-
     def run_ledger(self) -> str:
-        spread = "-f ledger/spread.yaml" if self.has_private_network else ""
-        return f"job run -var VERSION={self.versions['ledger']} {spread} ledger/compose.yaml"
+        return f"job run -var VERSION={self.versions['ledger']} -f ledger/spread.yaml ledger/compose.yaml"
 
     def _fill_share(self) -> None:
         values = {

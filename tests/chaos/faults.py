@@ -60,7 +60,6 @@ PROCESSES = {
 def _find(cluster: Cluster, name: str) -> tuple[Machine, psutil.Process]:
     """On the victim if it has such a process, or else on another machine."""
     if name == "tunnel":
-        cluster.require_private_network()
         if Path("/sys/module/wireguard").exists():
             raise Skipped("this kernel has WireGuard, so the tunnel is no process")
     machines = [cluster.victim(), *cluster.machines]
@@ -103,7 +102,7 @@ def _alerts_of_process(cluster: Cluster, name: str, machine: Machine) -> tuple[E
 
 def _closed_to_newcomers(cluster: Cluster, name: str, machine: Machine) -> tuple[str, ...]:
     """Without its agent, a node does not learn of new replicas, and so does not let them reach the ledger's store."""
-    is_closed = name == "agent" and cluster.has_private_network and machine.processes(STORE)
+    is_closed = name == "agent" and machine.processes(STORE)
     return ("ledger",) if is_closed else ()
 
 
@@ -264,7 +263,6 @@ def broken_link(cluster: Cluster) -> None:
 
 def blocked_tunnel(cluster: Cluster) -> None:
     """The UDP port of the private network is blocked between the ledger's store and one of its replicas."""
-    cluster.require_private_network()
     store = cluster.host_of("ledger")
     replica = next((machine for machine in cluster.running(FRONT) if machine is not store), None)
     if replica is None:
@@ -382,7 +380,6 @@ def break_network(cluster: Cluster) -> None:
     job = cluster.target if cluster.target in ("notes", "ledger") else "db"
     damages = _DAMAGES
     if job == "ledger":
-        cluster.require_private_network()
         damages = _PRIVATE_DAMAGES
     for part, command in damages.items():
         machine = cluster.host_of(job)

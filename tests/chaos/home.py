@@ -84,7 +84,6 @@ def _set_outer_address(address: str) -> None:
 
 
 def behind_nat(cluster: Cluster) -> None:
-    cluster.require_private_network()
     with _router(), cluster.spare_machine(_AtHome) as machine:
         try:
             with cluster.operation("behind-nat"):

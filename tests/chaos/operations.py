@@ -10,7 +10,7 @@ import psutil
 from tests.chaos import alerts, audits
 from tests.chaos.checks import RESTART_S
 from tests.chaos.clients import SLOW_REQUEST_S
-from tests.chaos.cluster import COUNTS, STORE, TASKS, VOLUMES, Cluster
+from tests.chaos.cluster import COUNTS, STORE, TASKS, Cluster
 from tests.chaos.machine import Machine
 from tests.chaos.programs import Failure, Refusal, expect, pause, retry, wait_until
 from tests.chaos.timeline import Explained
@@ -90,7 +90,6 @@ def failing_version(cluster: Cluster) -> None:
 def scale(cluster: Cluster) -> None:
     with _changing_shop(cluster, "scale"):
         for count in (COUNTS["shop"] - 1, COUNTS["shop"] + 1):
-            # version 0.4 refuses it until the deployment of the previous count has ended
             cluster.insist(f"job scale shop {count}")
             _wait_for_instances(cluster, count)
 
@@ -245,18 +244,12 @@ def move(cluster: Cluster) -> None:
     _wait_for_orders(cluster)
 
 
-def _volumes_of_db(cluster: Cluster) -> tuple[str, ...]:
-    """The arguments of the commands that cover them all. Version 0.4 takes one volume at a time."""
-    return ("-job db",) if "-job" in cluster.encamp("volume backup -help") else VOLUMES
-
-
 def backup(cluster: Cluster) -> None:
     began = datetime.now(UTC)
     acknowledged = set(cluster.clients.orders)
-    for volumes in _volumes_of_db(cluster):
-        with cluster.operation("backup", interrupts=("db",)):
-            cluster.encamp(f"volume backup {volumes}")
-        _wait_for_orders(cluster)
+    with cluster.operation("backup", interrupts=("db",)):
+        cluster.encamp("volume backup -job db")
+    _wait_for_orders(cluster)
     audits.backup(cluster, began, acknowledged)
 
 
@@ -282,14 +275,12 @@ def restore(cluster: Cluster) -> None:
     with _database_stopped(cluster, "cold-backup"):
         began = datetime.now(UTC)
         acknowledged = set(cluster.clients.orders)
-        for volumes in _volumes_of_db(cluster):
-            cluster.encamp(f"volume backup {volumes}")
+        cluster.encamp("volume backup -job db")
     audits.backup(cluster, began, acknowledged)
     with _database_stopped(cluster, "restore"):
         cluster.clients.undone_orders |= cluster.clients.orders - acknowledged
         cluster.clients.orders &= acknowledged
-        for volumes in _volumes_of_db(cluster):
-            cluster.insist(f"volume restore {volumes}")
+        cluster.insist("volume restore -job db")
 
 
 # ---- the Compose project ----
@@ -326,7 +317,6 @@ def private_port(cluster: Cluster) -> None:
 
 def deploy_ledger(cluster: Cluster) -> None:
     """Only the replicas change."""
-    cluster.require_private_network()
     cluster.versions["ledger"] += 1
     with cluster.operation("deploy-ledger", changes=("ledger",)):
         cluster.insist(cluster.run_ledger())
@@ -335,7 +325,6 @@ def deploy_ledger(cluster: Cluster) -> None:
 
 def move_ledger(cluster: Cluster) -> None:
     """The store gets another machine and address, which the replicas must find."""
-    cluster.require_private_network()
     source = cluster.host_of("ledger")
     with cluster.operation("move-ledger", interrupts=("ledger",)):
         cluster.encamp("volume move ledger")

@@ -46,7 +46,7 @@ def play(cluster: Cluster, round_: Round) -> Result:
             audits.mounts(cluster, allocations)
         if cluster.clients.is_served("ledger"):
             audits.entries(cluster)
-        if is_clean and cluster.has_private_network:
+        if is_clean:
             audits.segment_probes(cluster)
         audits.ports(cluster)
         audits.probes(cluster)
@@ -56,8 +56,7 @@ def play(cluster: Cluster, round_: Round) -> Result:
 
 def _audit_meanwhile(cluster: Cluster) -> None:
     audits.single_writer(cluster)
-    if cluster.has_private_network:
-        audits.segment(cluster)
+    audits.segment(cluster)
 
 
 def _act(cluster: Cluster, round_: Round, name: str) -> None:

@@ -30,7 +30,6 @@ class Run:
     s3_program: Path | None = None
     firewall: str = ""
     engine: MachineEngine = DEFAULT_ENGINE
-    has_networkd: bool = True
     _results: list[Result] = field(default_factory=list)
     _cluster: Cluster | None = None
 
@@ -60,8 +59,7 @@ class Run:
         print(f"{_clock()} setting up a cluster with {self.installation.command}")
         self._cluster = Cluster(self.installation, cgroup, cleanup, self.firewall, self.engine)
         cleanup.callback(self._leave_cluster)
-        if self.has_networkd:
-            self._cluster.use_networkd()
+        self._cluster.use_networkd()
         if self.s3_program is not None:
             self._cluster.use_s3(self.s3_program)
         self._cluster.set_up()

@@ -32,7 +32,6 @@ _TOGETHER = 'All 2 replicas of "web" are on one node, because they share the vol
 
 
 def spread(cluster: Cluster) -> None:
-    cluster.require_private_network()
     with shipping.with_alice(cluster, installs=False) as alice:
         with cluster.operation("first-deploy"):
             alice.deploy_first()

@@ -57,8 +57,6 @@ def upgrade(cluster):
             _upgrade(cluster, machine, installer.name)
         cluster.command = _COMMAND
         cluster.is_upgraded = True
-        # 0.5 has probed with GET
-        cluster.clients.outside.strangers.clear()
         pause(_WATCH_S)
         cluster.encamp("cluster status")
     for process, job in before.items():

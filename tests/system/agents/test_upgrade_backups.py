@@ -1,4 +1,4 @@
-"""Backups go on in a cluster that is being upgraded, and what only new agents can do is refused until they all can."""
+"""Backups and restores go on in a cluster that is being upgraded."""
 
 import shutil
 
@@ -22,7 +22,6 @@ host_path = "%(path)s"
 backup {
   target     = "nas"
   stop_tasks = true
-  %(more)s
 }
 """
 
@@ -61,14 +60,9 @@ class Site:
 
         wait_for(" ".join(map(str, words)), succeeds, 90, lambda: errors[-1] + logs(self.cluster))
 
-    def refusal(self, *words, text=""):
-        done = self.attempt(*words, text=text)
-        assert done.returncode == 1 and "Traceback" not in done.stderr, done.stdout + done.stderr
-        return done.stderr
-
-    def volume(self, name, more=""):
+    def volume(self, name):
         [node] = (node for node in self.cluster.read("node", "status", "-json") if node["Name"] == name)
-        return _VOLUME % {"node": name, "id": node["ID"], "path": self.root / name, "more": more}
+        return _VOLUME % {"node": name, "id": node["ID"], "path": self.root / name}
 
     def back_up(self, name, content):
         (self.root / name / "photo").write_text(content)
@@ -76,8 +70,7 @@ class Site:
         (self.root / name / "photo").write_text("damaged")
 
 
-@pytest.mark.parametrize("level", [5])
-def test_no_old_agent_ignores_in_place_or_a_rehearsal(upgrade):
+def test_old_and_new_nodes_back_up_and_restore(upgrade):
     site, members = Site(upgrade), upgrade.cluster.members
     (upgrade.directory / "backups").mkdir()
     for name in ("node1", "server1"):
@@ -87,19 +80,14 @@ def test_no_old_agent_ignores_in_place_or_a_rehearsal(upgrade):
         site.run("volume", "register", text=site.volume(name))
         upgrade.accepted(name, "server1", upgrade.new, group=f'volume "data" {{ source = "{name}" }}')
         site.back_up(name, "first")
-        assert "upgrade" in site.refusal("volume", "restore", "-in-place", name)
-    scheduled = site.volume("node1", 'rehearse = "0 5 * * 0"')
-    assert "upgrade" in site.refusal("volume", "register", "-id", "node1", text=scheduled)
 
     for name in ("server2", "server3"):
         upgrade.upgrade(members[name])
-    site.run("volume", "restore", "-in-place", "node1")
-    assert (site.root / "node1/photo").read_text() == "first"
+    upgrade.await_new_level()
+    for name in ("node1", "node2"):
+        site.run("volume", "restore", "-in-place", name)
+        assert (site.root / name / "photo").read_text() == "first"
     site.back_up("node2", "second")
-    assert "upgrade" in site.refusal("volume", "restore", "-in-place", "node2")
-    assert (site.root / "node2/photo").read_text() == "damaged"
-    site.run("volume", "restore", "-path", "photo", "-to", site.root / "out", "node2")
-    assert (site.root / "out/photo").read_text() == "second"
 
     upgrade.upgrade(members["node2"])
     site.run("volume", "restore", "-in-place", "node2")

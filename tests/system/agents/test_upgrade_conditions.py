@@ -1,4 +1,4 @@
-"""A cluster of version 0.5 is upgraded to one whose nodes state conditions, and whose servers record why they stop."""
+"""Servers of the last release follow new ones, and a job stays healthy while its node is upgraded."""
 
 import time
 from collections.abc import Callable, Iterator
@@ -17,7 +17,7 @@ from tests.system.agents.test_upgrade_health import elect, upgrade_members
 
 __all__ = ["upgrade"]
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(600), pytest.mark.parametrize("level", [5])]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
 SPREAD = 'spread { attribute = "${node.unique.name}" }'
 CHECKED_SERVICE = """
@@ -31,28 +31,6 @@ service {
   }
 }
 """
-ROUTED_SERVICE = """
-network {
-  port "http" {}
-}
-service {
-  name = "routed"
-  port = "http"
-  route {
-    host = "shop.test"
-    tls  = "none"
-    SETTING
-  }
-}
-"""
-#: the keys of a route that version 0.5 does not know.
-ROUTE_SETTINGS = {
-    "response_timeout": '"30s"',
-    "max_latency": '"2s"',
-    "max_error_percent": "5",
-    "error_statuses": '["403"]',
-    "probe": "false",
-}
 
 
 class Web:
@@ -155,14 +133,6 @@ def test_an_old_server_follows_new_servers_and_nodes(upgrade: Upgrade) -> None:
     upgrade_members(upgrade, "node1", "node2", "server1", "server2")
     make_leader(upgrade, "server1")
 
-    for key, value in ROUTE_SETTINGS.items():
-        group = ROUTED_SERVICE.replace("SETTING", f"{key} = {value}")
-        for server in ("server1", "server3"):
-            refusal = upgrade.submit("routed", server, upgrade.new, group=group)
-            assert refusal.returncode == 1, refusal
-            assert key in refusal.stderr, refusal
-            assert "finish the upgrade of server server3" in refusal.stderr, refusal
-
     web.deploy("first")
     web.deploy("second")
     web.replace_tasks("job", "restart", "web")
@@ -203,14 +173,7 @@ def test_a_job_stays_healthy_beside_an_old_node_and_through_its_upgrade(upgrade:
     upgrade_members(upgrade, "node1", "server1", "server2", "server3")
     wait_for_node(upgrade, "node1")
     wait_for_node(upgrade, "node2")
-    # this job is accepted only after the cluster has reached the new level
-    unprobed = ROUTED_SERVICE.replace("SETTING", "probe = false")
-    wait_for(
-        "the new level",
-        lambda: upgrade.submit("routed", "server1", upgrade.new, count=0, group=unprobed).returncode == 0,
-        60,
-    )
-    succeed(upgrade, "job", "stop", "-purge", "routed")
+    upgrade.await_new_level()
     wait_for("the end of the servers' alerts", lambda: not alerts(), 60, lambda: str(alerts()))
 
     with watching(alerts) as alert_lists:

@@ -1,4 +1,4 @@
-"""Deployments, drains, health and alerts while servers or nodes of version 0.5 remain, which record no conditions."""
+"""Deployments, drains, health and alerts while servers or nodes of the last release remain."""
 
 import json
 import sys
@@ -17,7 +17,7 @@ from tests.system.agents.test_upgrade import Upgrade, upgrade
 
 __all__ = ["receivers", "upgrade"]
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(600), pytest.mark.parametrize("level", [5])]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
 COUNT = 2
 #: it starts slowly, so that a step which does not wait for its check leaves too few instances.
@@ -212,12 +212,6 @@ def test_a_deployment_outlasts_the_last_old_server_and_new_servers_judge_an_old_
 ) -> None:
     cluster = upgrade.cluster
 
-    def has_new_level() -> bool:
-        return (
-            upgrade.submit("newer", "server1", upgrade.new, count=0, task="fail_on_oom = true").returncode
-            == 0
-        )
-
     def deployment_status() -> str:
         return cluster.read("job", "status", "-json", "shop")["LatestDeployment"]["Status"]
 
@@ -231,8 +225,7 @@ def test_a_deployment_outlasts_the_last_old_server_and_new_servers_judge_an_old_
     wait_for("its first step", lambda: any(alloc["JobVersion"] == 1 for alloc in shop.allocs()), 60)
 
     upgrade_members(upgrade, "server3")
-    wait_for("the new level", has_new_level, 60)
-    shop.command("job", "stop", "-purge", "newer")
+    upgrade.await_new_level()
     assert deployment_status() == "running"
     hold.unlink()
     wait_for("its end", lambda: deployment_status() == "successful", 90, shop.status)
