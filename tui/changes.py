@@ -19,7 +19,7 @@ from tui.targets import named, question_for
 lazy from daemon.api.consequences import rollback_warnings
 lazy from daemon.api.deployments import JOB_REVERT_PLAN
 lazy from daemon.cli.views.plan import diff_lines
-lazy from daemon.compose.hidden import hidden_in_history
+lazy from daemon.jobspec.hidden import hidden_in_diff
 
 Target = Mapping[str, str]
 #: the question and the command; None if the user has cancelled.
@@ -181,7 +181,7 @@ async def _revert_plan(app: Host, current: Job, version: int) -> Report:
     warnings = [
         Styled(clean(f"Warning: {text}"), "yellow") for text in rollback_warnings(plan, with_data=False)
     ]
-    lines = diff_lines(hidden_in_history(plan.diff, current, plan.job), brief=True)
+    lines = diff_lines(hidden_in_diff(plan.diff, current, plan.job), brief=True)
     # the first line only names the job
     return [*warnings, *(lines[1:] or ["The two versions do not differ."])]
 

@@ -10,7 +10,7 @@ import sys
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 import msgspec
@@ -23,15 +23,16 @@ from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.job import Job, JobSource
 from daemon.model.text import NotText, read_text
 lazy from daemon.cli import connect
-lazy from daemon.cli.compose import updates
-lazy from daemon.cli.compose.own_node import find_own_node
+lazy from daemon.cli.compose.facts import cluster_facts
 lazy from daemon.cli.text import clean, many
-lazy from daemon.compose.edition import Deployed, LookUp
+lazy from daemon.compose.facts import ClusterFacts, LookUp, offline
 lazy from daemon.compose.project import Options
 lazy from daemon.compose.read import ComposeResult, read_compose
-lazy from daemon.compose.storage import Needs
 lazy from daemon.jobspec.diagnostics import render
 lazy from daemon.jobspec.parse import ParseResult, parse_job
+
+if TYPE_CHECKING:
+    from daemon.compose.plan import ProjectPlan
 
 #: no job file written by hand is this large; a wrong file is refused before it is parsed.
 FILE_BYTES_MAX = 4 * 1024 * 1024
@@ -47,6 +48,15 @@ class BadJobFile(EncampError):
     """The job file has errors, which have been shown already."""
 
     code = "invalid"
+
+
+class Loaded(NamedTuple):
+    """What a file says. `plan`: what else a Compose project needs. `file`: as the user has named it."""
+
+    job: Job
+    source: JobSource
+    plan: "ProjectPlan | None"  # noqa: UP037
+    file: str = "-"
 
 
 var_option = option(
@@ -139,6 +149,15 @@ discard_option = option(
     "-discard", "discards", is_flag=True, help="Compose: accept a change that leaves a service's data behind."
 )
 
+share_data_option = option(
+    "-share-data",
+    "shares_data",
+    is_flag=True,
+    help="Compose: accept that a service with data begins to use `order: start-first`.",
+)
+adopt_option = option(
+    "-adopt", "adopts", is_flag=True, help="Compose: take over the project with its data from Docker Compose."
+)
 prefer_option = option(
     "-prefer",
     type=click.Choice(["folder", "service"]),
@@ -197,7 +216,6 @@ def parse(
     json_input: bool,
     hcl1: bool,
     look_up: LookUp | None = None,
-    default_edition: int = 2,
     **compose: Any,
 ) -> ParseResult:
     """Read and parse a job file or a Compose file; prints nothing.
@@ -211,7 +229,7 @@ def parse(
     if is_compose and not (json_input or hcl1 or _JOB.search(data)):
         if var_files:
             raise InvalidInput("-var-file is for job files; a Compose file takes -env-file")
-        return parse_compose(name, data, variables, look_up, default_edition=default_edition, **compose)
+        return parse_compose(name, data, variables, look_up, **compose)
     if any(compose.values()):
         raise InvalidInput(
             f"-f, -name, -env-file, -profile, -discard and -adopt are for Compose files, and {name} is a job file"
@@ -232,7 +250,7 @@ def parse_compose(
 ) -> ComposeResult:
     """Parse a Compose file. `label`: its name in messages."""
     environment = dict(os.environ) | dict(map(assignment, variables))
-    return read_compose(data, label, Options(environment=environment, **options), look_up)
+    return read_compose(data, label, Options(environment=environment, **options), look_up or offline)
 
 
 def checked[R: "ParseResult"](console: Console, file: str, result: R) -> R:
@@ -246,19 +264,17 @@ def checked[R: "ParseResult"](console: Console, file: str, result: R) -> R:
 
 def load(
     console: Console, settings: Settings, *, file: str, is_offline: bool = False, **given: Any
-) -> tuple[Job, JobSource, Needs | None]:
-    """The job of a file, with region and namespace from the flags, and what a Compose file needs besides. Prints the
-    warnings.
+) -> Loaded:
+    """The job of a file, with region and namespace from the flags. Prints the warnings.
 
     If the file names a region, the whole command goes there, unless a flag names another one. If it names no
     node pool, the job has none, and the servers choose that of its namespace.
     Raises: BadJobFile after it has printed the errors.
     """
 
-    def look_up(namespace: str, name: str) -> Deployed:
+    def look_up(namespace: str, name: str) -> ClusterFacts:
         session = opened.enter_context(connect.session(settings, console, is_typed=False))
-        deployed = updates.deployed(session, session.namespace or namespace, name)
-        return deployed._replace(find_own_node=partial(find_own_node, session))
+        return cluster_facts(session, session.namespace or namespace, name)
 
     with ExitStack() as opened:
         parsed = parse(file, look_up=None if is_offline else look_up, **given)
@@ -271,7 +287,7 @@ def load(
         job = msgspec.structs.replace(job, enclosure=None, mounts=None)
     settings.region = settings.region or result.region
     settings.note_namespace(job.namespace)
-    return job, result.source, getattr(result, "needs", None)
+    return Loaded(job, result.source, getattr(result, "plan", None), file)
 
 
 def warn_of_overrides(console: Console, settings: Settings, result: ParseResult) -> None:

@@ -3,23 +3,13 @@
 from contextlib import suppress
 
 from daemon.api.allocs import ALLOC_LIST
-from daemon.api.autopilot import FEATURES, Features
+from daemon.api.autopilot import FEATURES
 from daemon.cli.session import Session
 from daemon.model.addresses import host_port
-from daemon.model.errors import EncampError, Unavailable
+from daemon.model.errors import EncampError
 from daemon.model.job import Job
 
 _LISTED_MAX = 3
-
-
-def features(session: Session) -> Features:
-    """The defaults, if the servers are older than this call."""
-    try:
-        return session.call(FEATURES)
-    except Unavailable as error:
-        if not error.details.get("too_old"):
-            raise
-    return Features()
 
 
 def port_lines(session: Session, job: Job, index: int) -> list[str]:
@@ -36,8 +26,7 @@ def port_lines(session: Session, job: Job, index: int) -> list[str]:
     # an allocation keeps the mappings of its start, when its node may have had other settings
     has_older: set[tuple[str, str]] = set()
     with suppress(EncampError):
-        known = features(session)
-        if not (declared and known.has_private_ports):
+        if not (declared and session.call(FEATURES).has_private_ports):
             return []
         for alloc in session.call(ALLOC_LIST, job=job.id, namespace=job.namespace).allocations:
             for port in alloc.allocated_resources.shared.ports:

@@ -5,13 +5,13 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from daemon.compose.edition import META, Edition
-from daemon.compose.storage import Needs
+from daemon.compose.facts import ClusterFacts
+from daemon.compose.plan import ProjectPlan
 from daemon.model.job import Job
 from daemon.model.local_data import OF_THE_SYSTEM
 from daemon.model.mounts import Mount, MountKind
 from daemon.model.older.mounts import mounts_of
-from daemon.model.volume import MOUNTED_AT_MAX, anonymous_name
+from daemon.model.volume import MOUNTED_AT_MAX, VolumeKind, anonymous_name
 from plugins.docker_driver.mounts import anonymous_folder
 
 _WORDS = {
@@ -22,19 +22,20 @@ _WORDS = {
 }
 
 
-def abandoned(job: Job, needs: Needs, edition: Edition) -> Iterator[str]:
+def abandoned(job: Job, plan: ProjectPlan) -> Iterator[str]:
     """A sentence for each case."""
-    before = edition.job
+    cluster = plan.cluster
+    before = cluster.job
     if before is None:
-        yield from _of_purged(job, needs, edition)
+        yield from _of_purged(job, plan)
     elif before.task_groups:
-        paths = {name: each.path for name, each in edition.registered.items() if not each.is_superseded}
-        if needs.place.volume not in ("", *edition.volumes):
-            paths[needs.place.volume] = needs.place.directory
+        paths = {name: each.path for name, each in cluster.registered.items() if not each.is_superseded}
+        if plan.place.volume not in ("", *cluster.volumes):
+            paths[plan.place.volume] = plan.place.directory
         old = [_by_path(mount, paths) for mount in mounts_of(before)]
-        new = [_by_path(mount, paths) for mount in needs.mounts]
+        new = [_by_path(mount, paths) for mount in plan.mounts]
         yield from _of_mounts(old, new)
-        yield from _of_anonymous(before, job, edition)
+        yield from _of_anonymous(before, job, cluster)
 
 
 def _by_path(mount: Mount, paths: dict[str, str]) -> Mount:
@@ -52,14 +53,14 @@ def _in_words(mount: Mount) -> str:
     return f"{mount.subpath} of {volume}" if mount.subpath else volume
 
 
-def covered(job: Job, edition: Edition) -> dict[str, dict[str, str]]:
+def covered(job: Job, cluster: ClusterFacts) -> dict[str, dict[str, str]]:
     """By volume: its folders that new mounts would hide, each with its name in a message."""
     hidden: dict[str, dict[str, str]] = {}
-    if edition.job is None or not edition.is_current:
+    if cluster.job is None:
         return hidden
-    before = mounts_of(edition.job)
+    before = mounts_of(cluster.job)
     known = {(mount.service, mount.target) for mount in before}
-    groups = {task.name: group.name for group in edition.job.task_groups for task in group.tasks}
+    groups = {task.name: group.name for group in cluster.job.task_groups for task in group.tasks}
     for mount in mounts_of(job):
         if (mount.service, mount.target) in known or mount.kind is MountKind.ANONYMOUS:
             continue
@@ -70,7 +71,7 @@ def covered(job: Job, edition: Edition) -> dict[str, dict[str, str]]:
         if former and _may_have_data(mount) and mount.origin != (MountKind.VOLUME, *former):
             places.append(former)
         for volume, folder in places:
-            if volume in edition.volumes:
+            if volume in cluster.volumes:
                 hidden.setdefault(volume, {})[folder] = f'{mount.target} of "{mount.service}"'
     return hidden
 
@@ -90,18 +91,19 @@ def _may_have_data(mount: Mount) -> bool:
     )
 
 
-def must_stop_first(job: Job, edition: Edition) -> Iterator[str]:
-    """Services whose copies would reach their volume only after another service has begun to use that."""
-    before = edition.job
-    if before is None or before.stop:
-        return
+def copies_into_volumes(job: Job, before: Job) -> Iterator[Mount]:
+    """The mounts of `job` whose volumes take over the copies in the allocations of `before`."""
     copies = {(mount.service, mount.target) for mount in mounts_of(before) if mount.kind is MountKind.COPY}
+    return (mount for mount in mounts_of(job) if mount.is_seeded and (mount.service, mount.target) in copies)
+
+
+def must_stop_first(job: Job, before: Job | None) -> Iterator[str]:
+    """Services whose copies would reach their volume only after another service has begun to use that."""
     groups = {task.name: group for group in job.task_groups for task in group.tasks}
-    for mount in mounts_of(job):
+    for mount in copies_into_volumes(job, before) if before is not None else ():
         group = groups[mount.service]
-        takes_copy = mount.is_seeded and (mount.service, mount.target) in copies
         is_shared = any(mount.source in other.volumes for other in job.task_groups if other is not group)
-        if takes_copy and group.depends_on and is_shared:
+        if group.depends_on and is_shared:
             yield mount.service
 
 
@@ -114,19 +116,23 @@ def mounted_at(job: Job, volume: str) -> tuple[str, ...]:
     )[:MOUNTED_AT_MAX]
 
 
-def _of_purged(job: Job, needs: Needs, edition: Edition) -> Iterator[str]:
-    for name in needs.bypassed:
+def _of_purged(job: Job, plan: ProjectPlan) -> Iterator[str]:
+    cluster = plan.cluster
+    for name in plan.bypassed:
         yield f'`directory` would start the project without its data in the volume "{name}"'
-    mounts = {f"{job.id} {mount.service} {mount.target}": mount for mount in needs.mounts}
-    continued = {place for name in needs.volumes.keys() & edition.volumes for place in mounted_at(job, name)}
-    for name in sorted(edition.mounted_at.keys() - {*needs.volumes, *needs.bypassed}):
-        for place in edition.mounted_at[name]:
+    mounts = {f"{job.id} {mount.service} {mount.target}": mount for mount in plan.mounts}
+    continued = {place for name in plan.volumes.keys() & cluster.volumes for place in mounted_at(job, name)}
+    for name in sorted(cluster.mounted_at.keys() - {*plan.volumes, *plan.bypassed}):
+        for place in cluster.mounted_at[name]:
             if (new := mounts.get(place)) and place not in continued:
                 yield f'"{new.service}" had the volume "{name}" at {new.target}, and would get {_in_words(new)}'
     own = {anonymous_name(job.id, group.name) for group in job.task_groups}
-    if not own <= edition.volumes:
-        for name in sorted(edition.volumes - own):
-            if name.startswith(f"{job.id}.") and name.endswith(".anonymous") and not edition.is_vacant(name):
+    if not own <= cluster.volumes:
+        for name in sorted(cluster.volumes - own):
+            is_former = (
+                cluster.owners.get(name) == job.id and VolumeKind.of_name(name) is VolumeKind.ANONYMOUS
+            )
+            if is_former and not cluster.is_vacant(name):
                 yield f'the anonymous volumes of a former service would stay unused in the volume "{name}"'
 
 
@@ -152,18 +158,16 @@ def _is_link(old: Mount, new: Mount) -> bool:
     return are_paths and os.path.realpath(old.source) == new.source
 
 
-def _of_anonymous(before: Job, after: Job, edition: Edition) -> Iterator[str]:
-    if META in after.meta and META not in before.meta and not before.stop:
-        yield "edition 2 would empty the anonymous volumes of all services, and each VOLUME of their images"
+def _of_anonymous(before: Job, after: Job, cluster: ClusterFacts) -> Iterator[str]:
     new_groups = {task.name: group for group in after.task_groups for task in group.tasks}
     known = {task.name for group in before.task_groups for task in group.tasks}
     for group in before.task_groups:
         volume = anonymous_name(before.id, group.name)
-        if not group.keep_anonymous_volumes or volume not in edition.volumes:
+        if not group.keep_anonymous_volumes or volume not in cluster.volumes:
             continue
         for task in group.tasks:
             new = new_groups.get(task.name)
             is_renamed = new is None and bool(new_groups.keys() - known)
             is_cut_off = new is not None and not (new.name == group.name and new.keep_anonymous_volumes)
-            if (is_renamed or is_cut_off) and not edition.is_vacant(volume):
+            if (is_renamed or is_cut_off) and not cluster.is_vacant(volume):
                 yield f'the anonymous volumes of "{task.name}" would stay unused in the volume "{volume}"'

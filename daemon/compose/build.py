@@ -66,7 +66,7 @@ class Build:
 
 def image_of(service: Service) -> str:
     """The name of its image; "" if it has none."""
-    is_built = service.edition > 1 and service.get("build") is not None
+    is_built = service.get("build") is not None
     return str(service.get("image") or (f"{service.project.name}-{service.name}".lower() if is_built else ""))
 
 

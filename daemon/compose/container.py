@@ -5,12 +5,12 @@ import re
 from typing import Any
 
 from daemon.compose.build import image_of
+from daemon.compose.plan import ProjectPlan
 from daemon.compose.service import Service
-from daemon.compose.storage import Needs, Storage
+from daemon.compose.storage import Storage
 from daemon.compose.variables import Private
 from daemon.jobspec.writer import Writer
 from daemon.model.base import NS_PER_S
-from daemon.model.editions import RELEASES_EDITION
 from daemon.model.enclosure import TaskValues
 from daemon.model.job import IMAGE_REVISION, KILL_TIMEOUT_MAX_S, Task
 from daemon.model.wording import some_names
@@ -48,7 +48,7 @@ def write_task(
         service.at("stop_grace_period"),
         kill_timeout=format_duration(service.get("stop_grace_period", 10 * NS_PER_S)),
     )
-    if service.edition > 1 and service.get("stop_grace_period", 0) > KILL_TIMEOUT_MAX_S * NS_PER_S:
+    if service.get("stop_grace_period", 0) > KILL_TIMEOUT_MAX_S * NS_PER_S:
         out.set(full_kill_timeout=True)
     with out.block("config"):
         for key, values in _config(service, storage, network_mode):
@@ -72,7 +72,7 @@ def write_task(
         out.mapping("logging", {key: each for key, each in logging.items() if each}, service.at("logging"))
         if service.get("healthcheck.test") or service.get("healthcheck.disable"):
             out.mapping("healthchecks", {"disable": True})
-        elif service.edition > 1:
+        else:
             given = service.get("healthcheck", {}).items()
             timings = {
                 key: each if key == "retries" else format_duration(each) for key, each in given if each
@@ -87,8 +87,10 @@ def write_task(
                     cgroup_permissions=plain.get("permissions"),
                 )
         storage.write(out, "mount")
-    _environment(out, service, storage.needs)
-    if (before := storage.needs.deployed.get(service.name)) is not None and IMAGE_REVISION in before.meta:
+    _environment(out, service, storage.plan)
+    if (
+        before := service.cluster.running_tasks.get(service.name)
+    ) is not None and IMAGE_REVISION in before.meta:
         out.mapping("meta", {IMAGE_REVISION: before.meta[IMAGE_REVISION]})
     _resources(out, service, before)
     storage.write(out, "volume_mount", "template")
@@ -101,21 +103,19 @@ def _check_env_file(service: Service) -> None:
     """As in Compose, `-env-file` does not replace an `env_file`. A staging copy would get production's secrets."""
     names = service.project.contradicted.get(service.name)
     if names:
-        report = service.error if service.edition >= RELEASES_EDITION else service.warn
-        report(
+        service.error(
             "environment",
             f"`env_file` would take {some_names(names)} from .env, although -env-file gives other values",
             "write `env_file: ${ENV_FILE:-.env}`, and let the other file name itself, as in ENV_FILE=staging.env",
         )
 
 
-def _environment(out: Writer, service: Service, needs: Needs) -> None:
+def _environment(out: Writer, service: Service, plan: ProjectPlan) -> None:
     _check_env_file(service)
     values = service.get("environment", {})
     private = {name: str(value) for name, value in values.items() if isinstance(value, Private)}
-    needs.private_names[service.name] = frozenset(private)
-    if private and service.edition >= RELEASES_EDITION:
-        needs.encrypted.append(TaskValues(group=service.group, task=service.name, values=private))
+    if private:
+        plan.encrypted.append(TaskValues(group=service.group, task=service.name, values=private))
         out.comment("The servers keep these values encrypted. Only a run of the Compose file sends them.")
         out.set(service.at("environment"), encrypted_env=sorted(private))
         values = {name: value for name, value in values.items() if name not in private}
@@ -128,7 +128,7 @@ def _config(service: Service, storage: Storage, network_mode: str) -> list[tuple
     return [
         ("image", {"image": image_of(service) or "none"}),
         ("pull_policy", _pull_policy(service)),
-        ("cpus", {"cpus": service.edition > 1 and _cpu_limit(service)}),
+        ("cpus", {"cpus": _cpu_limit(service)}),
         # the engine clears the image's entry point only for one empty word
         ("entrypoint", {"entrypoint": [""] if entrypoint == [] else entrypoint}),
         ("command", {"args": service.get("command")}),
@@ -148,8 +148,6 @@ def _config(service: Service, storage: Storage, network_mode: str) -> list[tuple
 
 def _pull_policy(service: Service) -> dict[str, Any]:
     policy = service.get("pull_policy", "missing")
-    if service.edition == 1:
-        return {"force_pull": policy == "always"}
     if not service.get("image"):
         # a public registry may have another image of the name that is made up for a build
         return {"pull_policy": "never"}
@@ -174,7 +172,7 @@ def _resources(out: Writer, service: Service, deployed: Task | None) -> None:
     limits, reserved = (service.get(f"deploy.resources.{key}", {}) for key in ("limits", "reservations"))
     most_mb = math.ceil(limits.get("memory", service.get("mem_limit", 0)) / 2**20)
     least_mb = math.ceil(reserved.get("memory", service.get("mem_reservation", 0)) / 2**20)
-    cpus = reserved.get("cpus") or (service.edition == 1 and _cpu_limit(service))
+    cpus = reserved.get("cpus")
     with out.block("resources", place=service.at("deploy.resources")):
         if cpus:
             out.comment(f"A share of the processors, not a limit: {_CPU_MHZ} MHz for each of `cpus`.")

@@ -7,28 +7,28 @@ from uuid import UUID
 from daemon.compose import deploy, differences, forms, spreading, traefik
 from daemon.compose.build import builds_of, image_of, registry_of
 from daemon.compose.container import write_task
-from daemon.compose.edition import META, SINCE, Edition
+from daemon.compose.facts import ClusterFacts
 from daemon.compose.folders import Homes, folder_name, relative_mounts, seeded_name, volume_name
 from daemon.compose.in_place import choose_place
 from daemon.compose.keys import REFUSED
-from daemon.compose.layout import Layout, layout_of
 from daemon.compose.leaks import check_build
 from daemon.compose.lifetime import CONDITIONS, is_once, may_end, restart_policy, write_restart
 from daemon.compose.network import Network
-from daemon.compose.project import Options, Project
+from daemon.compose.plan import ProjectPlan
+from daemon.compose.project import Project
 from daemon.compose.registration import write_services
 from daemon.compose.schedule import check_schedule, is_scheduled, write_schedule
 from daemon.compose.service import Service
-from daemon.compose.storage import Needs, Storage
+from daemon.compose.storage import Storage
 from daemon.jobspec.diagnostics import Diagnostic, error, nearest
 from daemon.jobspec.rules.volumes import check_volume
 from daemon.jobspec.validate import errors
 from daemon.jobspec.writer import Writer
-from daemon.model.editions import RELEASES_EDITION
 from daemon.model.enclosure import Enclosure
 from daemon.model.encrypted_env import value_problems
+from daemon.model.job import COMPOSE_META, Job
 from daemon.model.levels import ATTRIBUTE
-from daemon.model.seeds import SEEDS_SINCE
+from daemon.model.projects import CONVERTED, ENCRYPTED
 from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, BackupPolicy, DynamicVolume
 from plugins.images import UPLOAD_SCHEME
 
@@ -36,19 +36,18 @@ _NODE_NAME = "${node.unique.name}"
 
 
 def convert(
-    project: Project, edition: Edition, options: Options, found: list[Diagnostic]
-) -> tuple[Writer, Needs]:
+    project: Project, cluster: ClusterFacts, arguments: tuple[str, ...], found: list[Diagnostic]
+) -> tuple[Writer, ProjectPlan]:
     """The job file, and what it needs. Raises: DiagnosticError."""
-    services = [Service(project, name, found, edition) for name in project.section("services")]
-    given, place = project.whole.plain().get("x-encamp", {}), project.whole.keys.get("x-encamp")
-    layout, node = layout_of(project, edition.number), given.get("node", "")
+    services = [Service(project, name, found, cluster) for name in project.section("services")]
+    given, place = project.settings, project.whole.keys.get("x-encamp")
     settings = {
         key: value for key, value in given.items() if key in ("namespace", "node_pool", "datacenters")
     }
     out = Writer(project.whole.range)
-    needs = _needs(project, services, edition, options)
-    found += differences.of_project(project, edition.number, spread=layout is Layout.NODE_PORTS)
-    if edition.is_first and edition.number > 1:
+    plan = _empty_plan(project, services, cluster, arguments)
+    found += differences.of_project(project)
+    if cluster.is_first:
         differences.on_arrival(
             services, [each for each in services if not restart_policy(each, once=_ends(each, services))]
         )
@@ -60,51 +59,49 @@ def convert(
             check_build(service)
         if service.group != service.name:
             _check_guest(service, services)
-        if layout is Layout.PRIVATE:
+        if project.is_spread:
             spreading.warn_of_docker_provider(service, services)
-    if layout is Layout.NODE_PORTS:
-        spreading.warn_of_unlisted_ports(services)
     owners = [each for each in services if each.group == each.name]
-    networks = [
-        Network(each, count=each.replicas, layout=layout, has_private_ports=edition.has_private_ports)
-        for each in owners
-    ]
+    networks = [Network(each) for each in owners]
     Network.share_numbers(networks)
-    out.line(f"# Converted from {Path(project.whole.range.source.name).name!a}.")
+    out.line(f"{CONVERTED}{Path(project.whole.range.source.name).name!a}.")
     with out.block("job", project.name):
         out.set(place, **settings)
-        if layout is Layout.COLOCATED:
-            out.comment("On one node, the groups reach each other by their aliases, at any port.")
-            out.set(colocate=True)
-        if layout is Layout.PRIVATE:
+        if project.is_spread:
             out.comment("Replicas prefer different nodes.")
             with out.block("spread", place=place):
                 out.line('attribute = "${node.unique.id}"')
-        if node:
+        else:
+            out.comment("On one node, the groups reach each other by their aliases, at any port.")
+            out.set(colocate=True)
+        if node := given.get("node"):
             deploy.constraint(out, place, "node.unique.name", node)
-        elif layout is Layout.COLOCATED:
-            _prefer_own_node(out, edition, needs)
-        if edition.number > 1:
-            out.mapping("meta", {META: str(edition.number)})
-            out.comment("Older nodes do not know all keys of the driver.")
-            deploy.constraint(out, None, f"attr.{ATTRIBUTE}", str(SINCE[edition.number]), ">=")
+        elif not project.is_spread:
+            _prefer_own_node(out, plan)
+        out.mapping("meta", {COMPOSE_META: ENCRYPTED})
+        _keep_level_constraint(out, cluster.job)
         with out.block("update"):
             out.set(min_healthy_time="2s")
         for service, network in zip(owners, networks, strict=True):
             with out.block("group", service.name, service.place):
-                _group(out, service, services, needs, network)
-    found += [error(problem, None) for problem in value_problems(Enclosure(tasks=tuple(needs.encrypted)))]
-    return out, needs
+                _group(out, service, services, plan, network)
+    found += [error(problem, None) for problem in value_problems(Enclosure(tasks=tuple(plan.encrypted)))]
+    return out, plan
 
 
-def _prefer_own_node(out: Writer, edition: Edition, needs: Needs) -> None:
+def _keep_level_constraint(out: Writer, stored: Job | None) -> None:
+    """Without the one that its job has, an unchanged file would make a new version."""
+    for constraint in stored.constraints if stored is not None else ():
+        if constraint.l_target == f"${{attr.{ATTRIBUTE}}}":
+            deploy.constraint(out, None, f"attr.{ATTRIBUTE}", constraint.r_target, constraint.operand)
+
+
+def _prefer_own_node(out: Writer, plan: ProjectPlan) -> None:
     """Later versions keep the preference, so that the job does not differ with the machine that submits it."""
-    if edition.job is not None:
-        names = [affinity.r_target for affinity in edition.job.affinities if affinity.l_target == _NODE_NAME]
+    if (stored := plan.cluster.job) is not None:
+        names = [affinity.r_target for affinity in stored.affinities if affinity.l_target == _NODE_NAME]
     else:
-        is_folder_elsewhere = needs.place.directory and not os.path.isdir(needs.place.directory)
-        needs.own_node = None if is_folder_elsewhere else edition.find_own_node()
-        names = [needs.own_node.name] if needs.own_node is not None else []
+        names = [plan.own_node.name] if plan.own_node is not None else []
     for name in names:
         out.comment("The project was first run on this node.")
         with out.block("affinity"):
@@ -112,31 +109,34 @@ def _prefer_own_node(out: Writer, edition: Edition, needs: Needs) -> None:
             out.set(value=name, weight=100)
 
 
-def _needs(project: Project, services: list[Service], edition: Edition, options: Options) -> Needs:
+def _empty_plan(
+    project: Project, services: list[Service], cluster: ClusterFacts, arguments: tuple[str, ...]
+) -> ProjectPlan:
     """What is known before the services are converted."""
-    needs = Needs(
-        existing=edition.volumes,
-        deployed_job=edition.job,
-        is_current=edition.feature_level >= SEEDS_SINCE and edition.is_current,
-        place=choose_place(project, services, edition, options),
+    place = choose_place(project, services, cluster)
+    is_in_place = bool(place.directory or place.volume)
+    is_bypassing = is_in_place and place.volume not in cluster.volumes
+    is_free = cluster.job is None and not (project.is_spread or project.settings.get("node"))
+    is_folder_elsewhere = place.directory and not os.path.isdir(place.directory)
+    return ProjectPlan(
+        cluster=cluster,
+        arguments=arguments,
+        place=place,
         backup=_backup(project),
+        homes={} if is_in_place else Homes(project, services, cluster).by_path,
+        bypassed=sorted(_names_of_paths(project, services) & cluster.volumes) if is_bypassing else [],
+        builds=builds_of(services),
+        own_node=cluster.find_own_node() if is_free and not is_folder_elsewhere else None,
     )
-    if edition.job is not None and not edition.job.stop:
-        needs.deployed = {task.name: task for group in edition.job.task_groups for task in group.tasks}
-        needs.feature_level = edition.feature_level
-    if needs.place.directory or needs.place.volume:
-        paths = {mount.path for mount in relative_mounts(services)}
-        names = {
-            folder_name(project),
-            *(name(project, path) for path in paths for name in (volume_name, seeded_name)),
-        }
-        if needs.place.volume not in edition.volumes:
-            needs.bypassed = sorted(names & edition.volumes)
-    else:
-        needs.homes = Homes(project, services, edition, adopts=options.adopts).by_path
-    if edition.number > 1:
-        needs.builds = builds_of(services)
-    return needs
+
+
+def _names_of_paths(project: Project, services: list[Service]) -> set[str]:
+    """The names of all volumes in which the project's relative paths could be."""
+    paths = {mount.path for mount in relative_mounts(services)}
+    return {
+        folder_name(project),
+        *(name(project, path) for path in paths for name in (volume_name, seeded_name)),
+    }
 
 
 def _backup(project: Project) -> BackupPolicy | None:
@@ -157,17 +157,12 @@ def _backup(project: Project) -> BackupPolicy | None:
     return policy
 
 
-def _overlap_obstacle(members: list[Service], storages: list[Storage], network: Network) -> str:
+def _overlap_obstacle(network: Network, *, once: bool) -> str:
     """Why an old and a new container cannot run at the same time; "": they can."""
-    if members[0].edition == 1:
-        return "the project has edition 1"
-    may_share_data = members[0].edition >= RELEASES_EDITION
-    if any(each.volumes or each.has_writable_mounts for each in storages) and not may_share_data:
-        return "two containers would share a volume or a writable host path"
-    if network.mode == "host" or (network.has_static_ports and not network.uses_node_ports):
+    if once:
+        return "the service runs only once"
+    if network.mode == "host" or network.has_static_ports:
         return "two containers would need the same port of the node"
-    if not (may_share_data or all(each.get("x-encamp.stateless") for each in members)):
-        return "the image may keep data in a VOLUME; if it does not, set `x-encamp: {stateless: true}`"
     return ""
 
 
@@ -188,7 +183,9 @@ def _write_lifetime(out: Writer, service: Service, services: list[Service]) -> N
         out.set(service.at("restart"), may_complete=True)
 
 
-def _group(out: Writer, service: Service, services: list[Service], needs: Needs, network: Network) -> None:
+def _group(
+    out: Writer, service: Service, services: list[Service], plan: ProjectPlan, network: Network
+) -> None:
     """The group of a service, and of its guests: the services that use its network."""
     members = [service, *(each for each in services if each.group == service.name != each.name)]
     count, once, scheduled = service.replicas, _ends(service, services), is_scheduled(service)
@@ -204,24 +201,20 @@ def _group(out: Writer, service: Service, services: list[Service], needs: Needs,
             )
     routes = [traefik.routing(each, network) for each in members]
     links = (link.partition(":") for each in services for link in each.get("links", []))
-    network.write(
-        out,
-        [alias for name, _, alias in links if name == service.name],
-        has_names=not (once and network.uses_node_ports),
-    )
-    storages = [Storage(each, needs) for each in members]
+    network.write(out, [alias for name, _, alias in links if name == service.name])
+    storages = [Storage(each, plan) for each in members]
     for storage in storages:
         storage.read()
-    if network.layout is Layout.PRIVATE:
+    if service.project.is_spread:
         spreading.check_host_paths(members, storages)
-    if service.edition > 1 and not all(each.get("x-encamp.stateless") for each in members):
+    if not all(each.get("x-encamp.stateless") for each in members):
         out.comment("Data in an image's VOLUME, a host path or a local image keeps the group on its node.")
-        local_images = {image_of(member) for member in members if _has_local_image(member, needs)}
-        if network.layout is Layout.PRIVATE:
-            local_images.clear()  # this edition uploads or pushes all that it builds
+        local_images = {image_of(member) for member in members if _has_local_image(member)}
+        if service.project.is_spread:
+            local_images.clear()
         writes_host_paths = any(storage.writes_host_paths for storage in storages)
         if local_images and not writes_host_paths:
-            needs.bound_by_image[service.name] = local_images
+            plan.bound_by_image[service.name] = local_images
         out.set(
             keep_anonymous_volumes=not scheduled or None,
             sticky_node=bool(local_images) or writes_host_paths or None,
@@ -233,10 +226,7 @@ def _group(out: Writer, service: Service, services: list[Service], needs: Needs,
             out.set(type="host", source=source)
     if not scheduled:
         write_restart(out, service, once=once)
-        obstacle = "the service runs only once" if once else _overlap_obstacle(members, storages, network)
-        deploy.update(out, members, count, once=once, obstacle=obstacle)
-    if not once and service.edition == 1:
-        write_services(out, service, routes[0])
+        deploy.update(out, members, count, once=once, obstacle=_overlap_obstacle(network, once=once))
     for each, storage, route in zip(members, storages, routes, strict=True):
         with out.block("task", each.name, each.place):
             out.set(driver="docker")
@@ -247,16 +237,16 @@ def _group(out: Writer, service: Service, services: list[Service], needs: Needs,
                     out.set(hook="poststart", sidecar=not may_end(each))
                     out.set(wait_for_checks=condition == "service_healthy" or None)
                 write_restart(out, each, once=False)
-            if not once and each.edition > 1:
+            if not once:
                 write_services(out, each, route)
 
 
-def _has_local_image(service: Service, needs: Needs) -> bool:
+def _has_local_image(service: Service) -> bool:
     """Whether its image may be only in the engine that has built it."""
     image = image_of(service)
     if service.get("build") is None or registry_of(image) or image.startswith(UPLOAD_SCHEME):
         return False
-    deployed = needs.deployed_job and needs.deployed_job.task(service.group, service.name)
+    deployed = service.cluster.job and service.cluster.job.task(service.group, service.name)
     pin = deployed.image_pin if deployed else None
     return not (pin and pin.upload)
 
@@ -265,9 +255,7 @@ def _check_guest(service: Service, services: list[Service]) -> None:
     """A service with `network_mode: service:NAME`."""
     owners = {each.name: each for each in services if each.group == each.name}
     owner, where = owners.get(service.group), "network_mode"
-    if service.edition == 1:
-        service.error(where, "network_mode: service:NAME needs edition 2")
-    elif owner is None:
+    if owner is None:
         message = f'there is no service "{service.group}" with a network of its own'
         service.error(where, message, nearest(service.group, owners))
     elif any(each.replicas != 1 or is_once(each, services) for each in (service, owner)):
@@ -294,18 +282,11 @@ def _check(service: Service) -> None:
             'convert the file, and move the group into a job of the type "system"',
         )
     if not image_of(service):
-        service.error(
-            "build",
-            f'the service "{service.name}" has no image',
-            "add `image:`" + (" or `build:`" if service.edition > 1 else "; `build:` needs edition 2"),
-        )
-    elif service.get("build") is not None and service.edition == 1:
-        service.warn("build", "the image is not built: nodes pull it")
+        service.error("build", f'the service "{service.name}" has no image', "add `image:` or `build:`")
 
 
 def _dependencies(out: Writer, service: Service, known: dict[str, str], *, is_restarted: bool) -> None:
     """`known`: the group of each service. `is_restarted`: a start that comes too early is no failure for good."""
-    starts_early = is_restarted and service.edition >= RELEASES_EDITION
     linked = {each.partition(":")[0]: {"restart": True} for each in service.get("links", [])}
     for name, wanted in (linked | service.get("depends_on", {})).items():
         where, condition = f"depends_on.{name}", (wanted or {}).get("condition", "service_started")
@@ -323,8 +304,8 @@ def _dependencies(out: Writer, service: Service, known: dict[str, str], *, is_re
                 )
             with out.block("depends_on", place=service.at(where)):
                 out.set(group=known[name], condition=CONDITIONS[condition])
-                out.set(restart=(service.edition > 1 and (wanted or {}).get("restart")) or None)
-                out.set(skip_min_healthy_time=(starts_early and condition == "service_healthy") or None)
+                out.set(restart=(wanted or {}).get("restart") or None)
+                out.set(skip_min_healthy_time=(is_restarted and condition == "service_healthy") or None)
         elif (wanted or {}).get("required", True):
             service.error(
                 where, f'there is no service "{name}", or its profile is not enabled', nearest(name, known)

@@ -7,7 +7,6 @@ from daemon.compose.service import Service
 from daemon.jobspec.source import Range
 from daemon.jobspec.writer import Writer
 from daemon.model.base import NS_PER_S
-from daemon.model.editions import RELEASES_EDITION
 from daemon.model.policies import START_FIRST, STOP_FIRST
 from plugins.durations import format_duration
 
@@ -47,7 +46,7 @@ def placement(out: Writer, service: Service) -> None:
             "remove the key if the image exists for the architecture of your nodes",
         )
     where = "deploy.placement.constraints"
-    for text in service.get(where, []) if service.edition > 1 else ():
+    for text in service.get(where, []):
         if (found := _CONSTRAINT.fullmatch(text)) is None:
             service.error(where, f'expected a constraint such as "node.hostname == a", found "{text}"')
         elif found[1] in _TARGETS or found[1].startswith("node.labels."):
@@ -82,7 +81,7 @@ def update(out: Writer, members: list[Service], count: int, *, once: bool, obsta
     if "parallelism" in config:
         values["max_parallel"] = config["parallelism"] or max(count, 1)
     values |= _start_order(members, config, is_start_first="order" in values)
-    values |= _on_failure(service, config.get("failure_action"), once=once)
+    values |= _on_failure(config.get("failure_action"))
     if watched_ns := max(config.get("delay", 0), config.get("monitor", 0)):
         values["min_healthy_time"] = format_duration(watched_ns)
     needed_ns = watched_ns + sum(_patience_ns(member) for member in members if not once)
@@ -97,24 +96,19 @@ def update(out: Writer, members: list[Service], count: int, *, once: bool, obsta
 
 
 def _start_order(members: list[Service], config: dict[str, Any], *, is_start_first: bool) -> dict[str, bool]:
-    """In edition 3, a routed service starts its replacement first where the servers find that safe."""
-    if members[0].edition < RELEASES_EDITION:
-        return {}
+    """A routed service starts its replacement first where the servers find that safe."""
     if is_start_first:
         return {"share_data": True}
     is_routed = any(member.get("x-encamp.route") for member in members)
     return {"prefer_start_first": True} if is_routed and "order" not in config else {}
 
 
-def _on_failure(service: Service, action: str | None, *, once: bool) -> dict[str, Any]:
+def _on_failure(action: str | None) -> dict[str, Any]:
     """The keys that say when a release has failed, and what follows."""
-    is_release = service.edition >= RELEASES_EDITION
-    values: dict[str, Any] = {}
-    if action == "rollback" or (is_release and action is None):
+    values: dict[str, Any] = {"probation": _PROBATION}
+    if action in ("rollback", None):
         values["auto_revert"] = True
-    if is_release or (action == "rollback" and service.edition > 1 and service.has_probation and not once):
-        values["probation"] = _PROBATION
-    if is_release and action != "rollback":
+    if action != "rollback":
         values["protect_data"] = True
     return values
 

@@ -46,15 +46,6 @@ _NO_EFFECT = (
     ("secrets.*", "driver driver_opts labels template_driver", ""),
     ("configs.*", "name driver driver_opts labels template_driver", ""),
 )
-_NO_EFFECT_IN_EDITION_1 = (
-    ("volumes.*.external", "name", "write `external: true`, with `name:` beside it"),
-    ("secrets.*", "name", "an external secret is the variable's item with the key of this entry"),
-    ("secrets.*.external", "name", "an external secret is the variable's item with the key of this entry"),
-    ("services.*.volumes.*.bind", "create_host_path", "opt in to edition 2"),
-    ("services.*.deploy", "placement", "opt in to edition 2"),
-    ("services.*.depends_on.*", "restart", "opt in to edition 2"),
-    ("services.*.healthcheck", "start_interval", "opt in to edition 2"),
-)
 #: it does not know the label `loadbalancer.server.url`.
 _OLD_TRAEFIK = re.compile(r"(.*/)?traefik:v?([12]|3\.[0-3])\b.*")
 #: values that ask for what happens anyway.
@@ -67,20 +58,15 @@ _NEUTRAL = {
 }
 
 
-def of_project(project: Project, edition: int, *, spread: bool) -> Iterator[Diagnostic]:
-    """Warnings about keys without effect, and about networks."""
-    for path, keys, advice in _NO_EFFECT + (_NO_EFFECT_IN_EDITION_1 if edition == 1 else ()):
+def of_project(project: Project) -> Iterator[Diagnostic]:
+    """Warnings about keys without effect."""
+    for path, keys, advice in _NO_EFFECT:
         named = [word for word in path.split(".")[2:] if word != "*"]
         for mapping in _mappings(project.whole, path.split(".")):
             for key in keys.split():
                 if key in mapping.data and mapping.data[key].data != _NEUTRAL.get(key):
                     message = f"{'.'.join([*named, key])} has no effect"
                     yield warning(message, _place(mapping, key), suggestion=advice)
-    networks = project.section("networks")
-    for name, network in networks.items() if spread else ():
-        if len(networks) > 1 or network.plain().keys() & {"external", "internal", "name"}:
-            message = f'with spread, the network "{name}" isolates nothing, and connects to no other project'
-            yield warning(message, _place(project.whole.data["networks"], name))
 
 
 def _place(mapping: Value, key: str) -> Range:
@@ -101,13 +87,6 @@ def check_service(service: Service) -> None:
     """Add the warnings about keys that have another effect."""
     if service.get("domainname") and not service.get("hostname"):
         service.warn("domainname", "domainname has no effect without hostname")
-    if service.edition == 1:
-        if service.get("stop_grace_period", 0) > KILL_TIMEOUT_MAX_S * NS_PER_S:
-            message = (
-                f"in edition 1, a node waits at most {KILL_TIMEOUT_MAX_S}s, unless its agent allows more"
-            )
-            service.warn("stop_grace_period", message, "raise client.max_kill_timeout")
-        return
     if (
         service.get("healthcheck.start_interval")
         and service.get("healthcheck.test")
@@ -155,7 +134,7 @@ def on_arrival(services: list[Service], without_policy: list[Service]) -> None:
     warn(
         filter(is_shared, services),
         "networks",
-        "an external network connects only to encamp's projects of edition 2 in this namespace and on this node",
+        "an external network connects only to encamp's projects in this namespace and on this node",
         "with several nodes, set the same `x-encamp: {node: NAME}` in these projects",
     )
     warn(

@@ -14,8 +14,7 @@ from itertools import chain, islice
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from daemon.compose.edition import Edition
-from daemon.compose.layout import Layout, layout_of
+from daemon.compose.facts import ClusterFacts
 from daemon.compose.project import Project
 from daemon.compose.service import Service
 from daemon.jobspec.body import Value
@@ -107,14 +106,14 @@ def has_files(path: str | Path) -> bool:
 class Homes:
     """The volumes of the relative paths of a project that is not mounted in place."""
 
-    def __init__(self, project: Project, services: list[Service], edition: Edition, *, adopts: bool) -> None:
+    def __init__(self, project: Project, services: list[Service], cluster: ClusterFacts) -> None:
         """Raises: DiagnosticError."""
         self._project = project
-        self._edition = edition
-        self._adopts = adopts
+        self._cluster = cluster
+        self._adopts = project.options.adopts
         self._mounts = sorted(relative_mounts(services), key=lambda mount: mount.path.parts)
         self._sent_bytes = self._sent_files = 0
-        groups = edition.job.task_groups if edition.job is not None else ()
+        groups = cluster.job.task_groups if cluster.job is not None else ()
         self._copies = {
             target for group in groups for task in group.tasks for target, _ in writable_copies(task)
         }
@@ -150,13 +149,12 @@ class Homes:
                 mount.service.warn(mount.entry, message, "mount that path in this service too")
 
     def _existing(self, mount: RelativeMount, path: Path) -> Home | None:
-        existing = self._edition.volumes
+        existing = self._cluster.volumes
         if (name := seeded_name(self._project, path)) in existing:
             return self._seeded(mount, path, name)
         name = volume_name(self._project, path)
         # a file that was forgotten at first has become a folder
-        is_file_now = self._edition.is_current and os.path.isfile(path)
-        if name not in existing or self._edition.number == 1 or is_file_now:
+        if name not in existing or os.path.isfile(path):
             return None
         if path != mount.path and (
             has_files(mount.path) or volume_name(self._project, mount.path) in existing
@@ -174,13 +172,9 @@ class Homes:
 
     def _new(self, mount: RelativeMount) -> Home | None:
         path, source = mount.path, mount.values["source"]
-        has_copy = self._edition.is_current and mount.values["target"] in self._copies
+        has_copy = mount.values["target"] in self._copies
         is_plain = not (has_files(path) or has_copy) or (self._adopts and os.path.isdir(path))
-        if (
-            is_plain
-            and self._edition.number > 1
-            and mount.values.get("bind", {}).get("create_host_path", True)
-        ):
+        if is_plain and mount.values.get("bind", {}).get("create_host_path", True):
             name = volume_name(self._project, path)
             if not self._adopts:
                 mount.service.warn(
@@ -189,29 +183,22 @@ class Homes:
                     _IN_PLACE,
                 )
             return Home(path, name, Filling.NONE)
-        if (
-            not self._edition.is_current
-            or mount.service.get("x-encamp.stateless")
-            or not (os.path.exists(path) or has_copy)
-        ):
+        if mount.service.get("x-encamp.stateless") or not (os.path.exists(path) or has_copy):
             return None
-        if mount.service.replicas > 1 and layout_of(self._project, self._edition.number) is Layout.NODE_PORTS:
-            advice = "add :ro, or set `x-encamp: {stateless: true}` if what the service writes may be lost"
-            mount.service.error(mount.entry, f"replicas on several nodes cannot share {source}", advice)
         name = seeded_name(self._project, path)
         advice = f"what the service writes stays there; add :ro if it only reads. {_IN_PLACE}"
         mount.service.warn(mount.entry, f'{source} is copied into the volume "{name}" on the node', advice)
         return self._seeded(mount, path, name)
 
     def _seeded(self, mount: RelativeMount, path: Path, name: str) -> Home:
-        has_news = name not in self._edition.volumes or self._was_edited(path)
+        has_news = name not in self._cluster.volumes or self._was_edited(path)
         if self._fits(mount, path):
             if has_news and (link := next(filter(Path.is_symlink, path.rglob("*")), None)):
                 message = f'the link {link.relative_to(path)} becomes a copy in the volume "{name}"'
                 mount.service.warn(mount.entry, message, "a project that is mounted in place keeps its links")
             return Home(path, name, Filling.SEED)
         effect = (
-            "gets none of your edits and new files" if name in self._edition.volumes else "gets it only once"
+            "gets none of your edits and new files" if name in self._cluster.volumes else "gets it only once"
         )
         message = f'{mount.values["source"]} cannot be sent with a job, so the volume "{name}" {effect}'
         if has_news:
@@ -220,9 +207,9 @@ class Homes:
 
     def _was_edited(self, path: Path) -> bool:
         """Since the project's last version, whose submission has warned already. True if that is unknown."""
-        if self._edition.job is None:
+        if self._cluster.job is None:
             return True
-        since_ns = self._edition.job.submit_time_ns
+        since_ns = self._cluster.job.submit_time_ns
         try:
             entries = islice(chain([path], path.rglob("*")), _EXAMINED_MAX)
             return any(entry.lstat().st_mtime_ns > since_ns for entry in entries)
@@ -241,7 +228,7 @@ class Homes:
                 if size > SENT_BYTES_MAX or count > SENT_FILES_MAX:
                     return False
         except DiagnosticError:
-            if seeded_name(self._project, path) not in self._edition.volumes:
+            if seeded_name(self._project, path) not in self._cluster.volumes:
                 raise
             return False
         self._sent_bytes, self._sent_files = size, count
@@ -249,7 +236,7 @@ class Homes:
 
     def _has_own_volume(self, mount: RelativeMount) -> bool:
         return any(
-            name(self._project, mount.path) in self._edition.volumes for name in (volume_name, seeded_name)
+            name(self._project, mount.path) in self._cluster.volumes for name in (volume_name, seeded_name)
         )
 
     def _was_separate(self, mount: RelativeMount, outer: Home) -> bool:
@@ -257,12 +244,12 @@ class Homes:
         was_copy = any(
             each.path == outer.path and each.values["target"] in self._copies for each in self._mounts
         )
-        return self._has_own_volume(mount) and (was_copy or outer.volume in self._edition.volumes)
+        return self._has_own_volume(mount) and (was_copy or outer.volume in self._cluster.volumes)
 
     def _check_nested(self, mount: RelativeMount, outer: Home) -> None:
         own = self._has_own_volume(mount)
         is_left_out = outer.filling is Filling.NONE and has_files(mount.path) and not self._adopts
-        if own or (is_left_out and outer.volume not in self._edition.volumes) or not self._edition.is_current:
+        if own or (is_left_out and outer.volume not in self._cluster.volumes):
             advice = (
                 "mount only one of them, or set `x-encamp: {directory: PATH}` to use a folder of the node"
             )

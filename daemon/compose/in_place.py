@@ -5,9 +5,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from daemon.compose import forms
-from daemon.compose.edition import Edition
+from daemon.compose.facts import ClusterFacts
 from daemon.compose.folders import folder_name, has_files, relative_mounts
-from daemon.compose.project import Options, Project
+from daemon.compose.project import Project
 from daemon.compose.service import Service
 
 
@@ -23,29 +23,29 @@ class InPlace(NamedTuple):
     is_elsewhere: bool = False
 
 
-def choose_place(project: Project, services: list[Service], edition: Edition, options: Options) -> InPlace:
+def choose_place(project: Project, services: list[Service], cluster: ClusterFacts) -> InPlace:
     """Raises: DiagnosticError."""
-    settings = project.whole.plain().get("x-encamp", {})
+    settings, options = project.settings, project.options
     directory, volume = settings.get("directory", ""), folder_name(project)
     if directory and not directory.startswith("/"):
         forms.refuse(
             project.section("x-encamp")["directory"], "directory must be an absolute path on the node"
         )
-    if volume in edition.volumes:
-        return _recorded(project, services, edition, directory)
+    if volume in cluster.volumes:
+        return _recorded(project, services, cluster, directory)
     if directory:
         return InPlace(directory, volume if "backup" in settings else "")
-    is_wanted = settings.get("in_place", True) and not (options.root or settings.get("spread"))
-    if not (is_wanted and edition.is_current and edition.number > 1 and any(relative_mounts(services))):
+    is_wanted = settings.get("in_place", True) and not (options.root or project.is_spread)
+    if not (is_wanted and any(relative_mounts(services))):
         return InPlace()
     folder = os.path.realpath(project.folder)
-    if not _is_new(project, edition) or not (node_id := edition.find_node(folder, settings)):
+    if not _is_new(project, cluster) or not (node_id := cluster.find_node(folder, settings)):
         return InPlace()
     # volumes cannot overlap
     overlaps = any(
-        _overlap(folder, other.path) for other in edition.registered.values() if other.node_id == node_id
+        _overlap(folder, other.path) for other in cluster.registered.values() if other.node_id == node_id
     )
-    if options.adopts and (overlaps or not edition.may_register()):
+    if options.adopts and (overlaps or not cluster.may_register()):
         # the plan of the adoption shows the copies
         return InPlace()
     if overlaps:
@@ -55,10 +55,10 @@ def choose_place(project: Project, services: list[Service], edition: Edition, op
     return InPlace(folder, volume, node_id=node_id)
 
 
-def _recorded(project: Project, services: list[Service], edition: Edition, directory: str) -> InPlace:
+def _recorded(project: Project, services: list[Service], cluster: ClusterFacts, directory: str) -> InPlace:
     volume = folder_name(project)
-    record = edition.registered.get(volume)
-    settings = project.whole.plain().get("x-encamp", {})
+    record = cluster.registered.get(volume)
+    settings = project.settings
     if record is not None and directory and os.path.normpath(directory) != record.path:
         if "backup" in settings:
             message = f'backups would still read {record.path}, which is the volume "{volume}"'
@@ -78,7 +78,7 @@ def _recorded(project: Project, services: list[Service], edition: Edition, direc
     if mount is not None and is_elsewhere:
         message = f'the relative paths are in the volume "{volume}", so edits in this folder have no effect'
         mount.service.warn(mount.entry, message, "`encamp volume status` shows its directory")
-        _refuse_new_files(services, edition, volume)
+        _refuse_new_files(services, cluster, volume)
     elif (
         mount is not None
         and record is not None
@@ -90,11 +90,11 @@ def _recorded(project: Project, services: list[Service], edition: Edition, direc
     return InPlace(record.path if record is not None else directory, volume, is_elsewhere=is_elsewhere)
 
 
-def _refuse_new_files(services: list[Service], edition: Edition, volume: str) -> None:
+def _refuse_new_files(services: list[Service], cluster: ClusterFacts, volume: str) -> None:
     """The service would find an empty directory in their place."""
-    if edition.job is None:
+    if cluster.job is None:
         return
-    tasks = (task for group in edition.job.task_groups for task in group.tasks)
+    tasks = (task for group in cluster.job.task_groups for task in group.tasks)
     known = {mount.subpath or "." for task in tasks for mount in task.volume_mounts if mount.volume == volume}
     for mount in relative_mounts(services):
         inner = Path(os.path.relpath(mount.path, mount.service.project.folder))
@@ -107,10 +107,10 @@ def _refuse_new_files(services: list[Service], edition: Edition, volume: str) ->
             mount.service.error(mount.entry, message, advice)
 
 
-def _is_new(project: Project, edition: Edition) -> bool:
+def _is_new(project: Project, cluster: ClusterFacts) -> bool:
     own = {f"{project.name}-{label}" for label in project.section("volumes")}
-    has_volumes = any(name in own or name.startswith(f"{project.name}.") for name in edition.volumes)
-    return edition.job is None and edition.is_first and not has_volumes
+    has_volumes = any(name in own or name.startswith(f"{project.name}.") for name in cluster.volumes)
+    return cluster.job is None and cluster.is_first and not has_volumes
 
 
 def _overlap(one: str, other: str) -> bool:

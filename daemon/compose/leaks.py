@@ -10,14 +10,13 @@ from daemon.compose.project import Files
 from daemon.compose.service import Service
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import DiagnosticError
-from daemon.model.editions import RELEASES_EDITION
 
 _COPIES_ALL = re.compile(r"(?im)^[ \t]*(?:COPY|ADD)[ \t]+(?:--(?!from=)\S+[ \t]+)*\./?[ \t]")
 
 
 def check_mounted(service: Service, mount: Value, path: str) -> None:
     """`path`: of a file that the mount sends with the job."""
-    if service.edition >= RELEASES_EDITION and os.path.realpath(path) in service.project.files.env_files:
+    if os.path.realpath(path) in service.project.files.env_files:
         service.error(
             mount,
             f"this would store {os.path.basename(path)} in the job, unencrypted",

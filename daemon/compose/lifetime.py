@@ -29,10 +29,7 @@ def restart_policy(service: Service, *, once: bool) -> str:
 
 
 def may_end(service: Service) -> bool:
-    return service.edition > 1 and restart_policy(service, once=False).partition(":")[0] in (
-        "on-failure",
-        *_NO,
-    )
+    return restart_policy(service, once=False).partition(":")[0] in ("on-failure", *_NO)
 
 
 def write_restart(out: Writer, service: Service, *, once: bool) -> None:

@@ -5,26 +5,20 @@ from collections.abc import Iterable
 from typing import Any
 
 from daemon.compose import forms
-from daemon.compose.layout import Layout
 from daemon.compose.service import Service
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import DiagnosticError
 from daemon.jobspec.rules.group import ALIAS
 from daemon.jobspec.source import Range
 from daemon.jobspec.writer import Writer
-from daemon.model.editions import RELEASES_EDITION
 from daemon.model.resources import PRIVATE_MODE
 
 
 class Network:
     """The `network` block of one service."""
 
-    def __init__(self, service: Service, *, count: int, layout: Layout, has_private_ports: bool) -> None:
-        self._has_private_ports = has_private_ports
+    def __init__(self, service: Service) -> None:
         self._service = service
-        self._count = count
-        self.layout = layout
-        self.uses_node_ports = layout is Layout.NODE_PORTS
         self.mode = service.get("network_mode", "bridge")
         #: label -> attributes and place.
         self._ports: dict[str, tuple[dict[str, Any], Range]] = {}
@@ -36,43 +30,15 @@ class Network:
                 f'the network_mode "{self.mode}" is not supported',
                 "use bridge, host, none or service:NAME",
             )
-        self._segments = (
-            _segments(service)
-            if service.edition > 1 and self.mode == "bridge" and not self.uses_node_ports
-            else {}
-        )
+        self._segments = _segments(service) if self.mode == "bridge" else {}
         for entry in service.listed("ports") if self.mode == "bridge" else ():
-            if self._segments and all(each["internal"] for each in self._segments.values()):
+            if all(each["internal"] for each in self._segments.values()):
                 service.warn(
                     entry,
                     "as in Compose, the port is not published: all networks of the service are internal",
                 )
             else:
                 self._guarded(entry, entry.plain())
-        if self.uses_node_ports and self.mode == "bridge":
-            # other nodes reach the service at the node's address, so each port must keep its number there
-            for entry in (*service.listed("ports"), *service.listed("expose")):
-                given = entry.plain()
-                text = (
-                    given if isinstance(given, str) else f"{given.get('target')}/{given.get('protocol', '')}"
-                )
-                span, _, protocol = text.partition("/")
-                before = len(self._ports)
-                for port in forms.numbers(entry, span):
-                    if service.edition > 1 and self._ports.get(f"p{port}", ({},))[0].get("loopback"):
-                        service.warn(
-                            entry, "with spread, the other services cannot reach a port at 127.0.0.1"
-                        )
-                        continue
-                    self._guarded(
-                        entry, {"target": port, "published": str(port), "protocol": protocol or "tcp"}
-                    )
-                if len(self._ports) > before:
-                    service.warn(
-                        entry,
-                        f"with spread, other machines can reach the port {span} of the node, despite its firewall",
-                        f"in edition {RELEASES_EDITION}, spread uses the private network and publishes nothing",
-                    )
 
     @property
     def first_port(self) -> str | None:
@@ -94,16 +60,17 @@ class Network:
         if len(published) > 1:
             self._service.warn(entry, "the port gets a dynamic number, which may be outside of this range")
         static = published[0] if len(published) == 1 else 0
-        if static and self._count > 1 and self.layout is Layout.COLOCATED:
+        count = self._service.replicas
+        if static and count > 1 and not self._service.project.is_spread:
             forms.refuse(
                 entry,
-                f"{self._count} replicas on one node cannot all have the port {static}",
+                f"{count} replicas on one node cannot all have the port {static}",
                 f'write only "{target}", or set `x-encamp: {{spread: true}}`',
             )
         is_loopback = address.startswith("127.") or address == "::1"
         is_specific = address not in ("", "0.0.0.0", "::") and not is_loopback
-        protocol = port.get("protocol", "tcp").lower() if self._service.edition > 1 else None
-        if protocol not in ("tcp", "udp", None):
+        protocol = port.get("protocol", "tcp").lower()
+        if protocol not in ("tcp", "udp"):
             forms.refuse(entry, f"a port cannot be published for {protocol}", "use tcp or udp")
         if ":" in address and not is_specific:
             self._service.warn(
@@ -112,10 +79,10 @@ class Network:
         new = {"static": static or None, "to": target, "loopback": is_loopback or None, "protocol": protocol}
         label = f"p{target}" if static in (0, target) else f"p{static}_{target}"
         # elsewhere it would change nothing, but replace the containers
-        new["all_addresses"] = (self._has_private_ports and address in ("0.0.0.0", "::")) or None
+        has_private_ports = self._service.cluster.has_private_ports
+        new["all_addresses"] = (has_private_ports and address in ("0.0.0.0", "::")) or None
         new["address"] = address if is_specific else None
-        same = ("static", "address", "loopback") if protocol else ("static", "address")
-        while label in self._ports and _differs(self._ports[label][0], new, same):
+        while label in self._ports and _differs(self._ports[label][0], new):
             label += "_too"
         known, _ = self._ports.setdefault(label, (new, entry.range))
         if known["protocol"] != protocol:
@@ -127,24 +94,15 @@ class Network:
     def has_static_ports(self) -> bool:
         return any(port.get("static") for port, _ in self._ports.values())
 
-    def label_of(self, target: str, protocol: str, *, publish: bool) -> str | None:
-        """The port at which other nodes reach this one of the container. `publish`: add it if it is missing."""
+    def label_of(self, target: str, protocol: str) -> str | None:
+        """The port at which other nodes reach this one of the container."""
         if not target.isdecimal():
             return None
-        number, service = int(target[:6]), self._service
+        number = int(target[:6])
         for label, (port, _) in self._ports.items():
             if port["to"] == number and not port.get("loopback") and port["protocol"] in (protocol, None):
                 return label
-        if not publish:
-            return None
-        label, only = ("traefik", None) if service.edition == 1 else (f"traefik_{protocol}{number}", protocol)
-        self._ports[label] = {"to": number, "protocol": only}, service.at("labels")
-        service.warn(
-            "labels",
-            f"the port {target} is published at a dynamic port, where other machines reach it without passing Traefik",
-            "if Traefik authenticates its users, keep other machines away from the node's dynamic ports",
-        )
-        return label
+        return None
 
     @staticmethod
     def share_numbers(networks: Iterable[Network]) -> None:
@@ -160,17 +118,16 @@ class Network:
                 for each in ports:
                     each["ignore_collision"] = True
 
-    def write(self, out: Writer, links: list[str], *, has_names: bool) -> None:
+    def write(self, out: Writer, links: list[str]) -> None:
         """`links`: the names that other services give to this one."""
         service = self._service
         hostname = ".".join(
             filter(None, (service.get("hostname"), service.get("hostname") and service.get("domainname")))
         )
         names = [service.name, service.get("container_name"), service.get("hostname"), *links]
-        if self._segments and self._count == 1 and not service.get("container_name"):
+        if self._segments and service.replicas == 1 and not service.get("container_name"):
             names.append(f"{service.project.name}-{service.name}-1")
         for label, attachment in service.get("networks", {}).items():
-            names += [] if self._segments else (attachment or {}).get("aliases", [])
             if (attachment or {}).keys() & {"ipv4_address", "ipv6_address", "mac_address", "link_local_ips"}:
                 service.error(
                     f"networks.{label}", "an allocation cannot have a fixed address", "use its name"
@@ -182,10 +139,10 @@ class Network:
                     "add it to `networks:` at the top level",
                 )
         with out.block("network", place=service.at("network_mode")):
-            is_private = self.mode == "bridge" and self.layout is Layout.PRIVATE
+            is_private = self.mode == "bridge" and service.project.is_spread
             out.set(mode=PRIVATE_MODE if is_private else self.mode)
             if self.mode == "bridge":
-                out.set(aliases=_aliases(names) if has_names else None)
+                out.set(aliases=_aliases(names))
                 out.set(service.at("hostname"), hostname=hostname.replace("_", "-") or None)
             for name, values in self._segments.items():
                 with out.block("segment", name, service.at("networks")):
@@ -199,18 +156,16 @@ class Network:
                 "options": service.get("dns_opt"),
             }
             out.mapping("dns", {key: each for key, each in dns.items() if each}, service.at("dns"))
-        if self.mode == "bridge" and dns["servers"] and not (service.is_current and service.edition > 1):
-            service.warn("dns", "these name servers do not know the names of the other services")
         if self.mode != "bridge" and len(service.project.section("services")) > 1:
             service.warn("network_mode", "this service and the others cannot reach each other by name")
 
 
-def _differs(known: dict[str, Any], new: dict[str, Any], keys: Iterable[str]) -> bool:
+def _differs(known: dict[str, Any], new: dict[str, Any]) -> bool:
     """Whether they must be two ports. One protocol must not make the other public."""
     is_other_protocol = known["protocol"] not in (None, new["protocol"])
     if is_other_protocol and known.get("all_addresses") != new["all_addresses"]:
         return True
-    return any(known.get(key) != new[key] for key in keys)
+    return any(known.get(key) != new[key] for key in ("static", "address", "loopback"))
 
 
 def _aliases(names: Iterable[str | None]) -> list[str]:

@@ -4,7 +4,7 @@ import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import reduce
+from functools import cached_property, reduce
 from pathlib import Path
 from typing import Any
 
@@ -46,10 +46,6 @@ class Files:
         if self._root is not None and not real.is_relative_to(self._root):
             raise DiagnosticError(error(f"{path} points outside the repository", place))
         return real
-
-    def forget_reads(self) -> None:
-        """Before the project is converted once more."""
-        self._reads = 0
 
     def exists(self, path: str, place: Range | None) -> bool:
         """Whether there is a file or a folder. Raises: DiagnosticError."""
@@ -130,14 +126,12 @@ class Options:
     environment: Mapping[str, str] = field(default_factory=dict)
     #: no file outside of this folder is read; "": any.
     root: str = ""
-    #: in edition 2, also read the override files that Compose would read.
+    #: also read the override files that Compose would read.
     finds_overrides: bool = False
     #: the command copies the project's data into volumes.
     adopts: bool = False
     #: a change may leave data behind.
     discards: bool = False
-    #: for a new project whose file names none, if the cluster supports it.
-    default_edition: int = 2
 
 
 @dataclass(frozen=True)
@@ -159,6 +153,16 @@ class Project:
     with_env_file: tuple[str, ...]
     #: with which it was loaded.
     options: Options
+
+    @cached_property
+    def settings(self) -> dict[str, Any]:
+        """The `x-encamp` at the top level."""
+        return dict(self.whole.plain().get("x-encamp", {}))
+
+    @property
+    def is_spread(self) -> bool:
+        """Whether its services may run on different nodes, and so use the private network."""
+        return bool(self.settings.get("spread"))
 
     def section(self, name: str) -> dict[str, Value]:
         """The services, the volumes, and so on."""

@@ -8,40 +8,43 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from msgspec import field
 from msgspec.structs import replace
 
+from daemon.compose import forms
 from daemon.compose.abandoned import abandoned, covered, must_stop_first
 from daemon.compose.convert import convert
-from daemon.compose.edition import Edition, LookUp, choose
+from daemon.compose.facts import ClusterFacts, LookUp, offline
 from daemon.compose.kept_files import STDIN, files_of, option_words
+from daemon.compose.plan import ProjectPlan
 from daemon.compose.project import Options, Project, load
-from daemon.compose.storage import Needs
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, ordered, warning
 from daemon.jobspec.hcl.layout import laid_out
 from daemon.jobspec.parse import ParseResult, parse_job
 from daemon.jobspec.read import decode_text
 from daemon.jobspec.source import Source
-from daemon.jobspec.updates import is_destructive
-from daemon.model.defaults import canonicalize
-from daemon.model.editions import RELEASES_EDITION
 from daemon.model.enclosure import Enclosure
 from daemon.model.job import Job, JobSource
 from daemon.model.project_files import TOO_LARGE, ProjectFiles
 from daemon.model.wording import many
 
 _ABOUT_DATA = re.compile(r'the volume "|are lost|not backed up|relative paths')
+_SINCE_FIRST_RULES = (
+    "From then on, as in Compose: anonymous volumes are kept; host paths keep a service on its node; networks isolate "
+    "services; a port is open for one protocol; Traefik labels publish no port; the exit code 0 may end a service; "
+    "`latest` is not pulled again; `cpus` is a limit."
+)
 
 
 class ComposeResult(ParseResult, frozen=True):
     """`source` is the text of the converted job file."""
 
-    needs: Needs = field(default_factory=Needs)
+    #: None if the file has errors.
+    plan: ProjectPlan | None = None
     #: the real paths of the files that it includes.
     included: frozenset[str] = frozenset()
 
 
-def read_compose(data: bytes, name: str, options: Options, look_up: LookUp | None = None) -> ComposeResult:
+def read_compose(data: bytes, name: str, options: Options, look_up: LookUp = offline) -> ComposeResult:
     """Read a Compose file, and the files that it names. `look_up` asks the cluster, and raises its errors."""
     source, found = decode_text(data, name)
     try:
@@ -55,12 +58,13 @@ def read_compose(data: bytes, name: str, options: Options, look_up: LookUp | Non
                         suggestion=advice,
                     )
                 )
-            project, edition = _load(source, options, look_up, found)
+            project, cluster = _load(source, options, look_up, found)
+            found += _obsolete_settings(project)
             files = files_of(project, name, data)
             if files.is_too_large:
                 found.append(warning(TOO_LARGE, None))
                 files = ProjectFiles()
-            return _counted(_with_files(_update(project, edition, options, name, found), files))
+            return _counted(_with_files(_update(project, cluster, name, found), files))
     except DiagnosticError as failure:
         found += failure.diagnostics
     return _counted(ComposeResult(None, ordered(found), JobSource()))
@@ -79,7 +83,7 @@ def mounted_paths(data: bytes, name: str, options: Options) -> dict[Path, bool]:
     for profiles in (options.profiles, ["*"]):
         with suppress(DiagnosticError):
             source = decode_text(data, name)[0]
-            project, _ = _load(source, dataclasses.replace(options, profiles=profiles), None, [])
+            project, _ = _load(source, dataclasses.replace(options, profiles=profiles), offline, [])
             for path, is_writable in _binds(project):
                 if path and "\0" not in path:
                     real = Path(os.path.realpath(path))
@@ -99,46 +103,61 @@ def _binds(project: Project) -> Iterator[tuple[str, bool]]:
             yield options["device"], True
 
 
-def _update(
-    project: Project, edition: Edition, options: Options, name: str, found: list[Diagnostic]
-) -> ComposeResult:
+def _obsolete_settings(project: Project) -> Iterator[Diagnostic]:
+    """Raises: DiagnosticError, for a file that asks for other rules than there are."""
+    setting = project.section("x-encamp").get("edition")
+    if setting is None or setting.data == 3:
+        return
+    if setting.data != 2:
+        advice = (
+            "remove the key; `encamp help changelog` has the upgrade step for a project that 0.3 has deployed"
+        )
+        forms.refuse(setting, f"`edition: {setting.data}` is not supported", advice)
+    yield warning("`edition: 2` has no effect", setting.range, suggestion="remove it")
+
+
+def _update(project: Project, cluster: ClusterFacts, name: str, found: list[Diagnostic]) -> ComposeResult:
     """The job that follows the deployed one."""
-    found = [*found, *_stopped_by_profiles(project, edition.job)]
-    result = _converted(project, edition, options, name, list(found))
-    before = edition.job
-    if (
-        before
-        and not before.stop
-        and edition.is_current
-        and edition.number < RELEASES_EDITION
-        and (result.job is None or _replaces(before, result.job))
-    ):
-        # an earlier version may have deployed this very file
-        project.files.forget_reads()
-        former = _converted(project, edition._replace(is_current=False), options, name, list(found))
-        if former.job is not None and former.needs.backup is None and not _replaces(before, former.job):
-            if result.job is not None:
-                former.needs.successor = result.job, result.source, result.needs
-            return former
-    if result.job is not None and (late := next(must_stop_first(result.job, edition), "")):
+    result = _converted(project, cluster, name, [*found, *_stopped_by_profiles(project, cluster.running_job)])
+    job, plan = result.job, result.plan
+    if job is None or plan is None:
+        return result
+    if late := next(must_stop_first(job, cluster.running_job), ""):
         message = (
             f'this update moves the files that "{late}" has written into a volume, which others use first'
         )
         advice = f"this once, run `encamp job stop {shlex.quote(project.name)}` first; the files are kept"
-        return ComposeResult(None, (error(message, None, suggestion=advice),), JobSource())
-    if result.job is not None and (collisions := list(_collisions(project.name, result.needs, edition))):
-        return ComposeResult(None, ordered(collisions), JobSource())
-    if result.job is None or options.discards:
+        return _refused([error(message, None, suggestion=advice)])
+    if collisions := list(_collisions(project.name, plan)):
+        return _refused(collisions)
+    if project.options.discards:
         return result
-    result.needs.covered = covered(result.job, edition)
     advice = "undo that change; or copy the data yourself, and add -discard"
-    refusals = [error(text, None, suggestion=advice) for text in abandoned(result.job, result.needs, edition)]
-    return ComposeResult(None, ordered(refusals), JobSource()) if refusals else result
+    refusals = [error(text, None, suggestion=advice) for text in abandoned(job, plan)]
+    if refusals := [*_of_other_rules(cluster.running_job), *refusals]:
+        return _refused(refusals)
+    return replace(result, plan=dataclasses.replace(plan, covered=covered(job, cluster)))
+
+
+def _refused(found: list[Diagnostic]) -> ComposeResult:
+    return ComposeResult(None, ordered(found), JobSource())
+
+
+def _of_other_rules(running: Job | None) -> Iterator[Diagnostic]:
+    """A job without the mark of a project has no volumes for the anonymous data of its containers."""
+    if running is not None and not running.is_project:
+        yield error(
+            f'"{running.id}" was deployed from a job file, or by the rules of encamp 0.3, so all its containers are '
+            "replaced once. That empties their anonymous volumes, and each VOLUME of their images",
+            None,
+            detail=_SINCE_FIRST_RULES,
+            suggestion="copy such data out if you need it, and add -discard; named volumes keep theirs",
+        )
 
 
 def _kept_services(project: Project, options: Options, before: Job | None) -> frozenset[str]:
     """As in Compose, a forgotten profile stops nothing."""
-    if before is None or before.stop or options.profiles or "COMPOSE_PROFILES" in project.environment:
+    if before is None or options.profiles or "COMPOSE_PROFILES" in project.environment:
         return frozenset()
     needed = {dependency.group for group in before.task_groups for dependency in group.depends_on}
     groups = [group for group in before.task_groups if not group.once or group.name in needed]
@@ -146,7 +165,7 @@ def _kept_services(project: Project, options: Options, before: Job | None) -> fr
 
 
 def _stopped_by_profiles(project: Project, before: Job | None) -> Iterator[Diagnostic]:
-    groups = before.task_groups if before is not None and not before.stop else ()
+    groups = before.task_groups if before is not None else ()
     for name, profile in project.disabled.items():
         if any(group.is_wanted and not group.once and group.task(name) for group in groups):
             message = f'this stops the service "{name}", because its profile is not enabled'
@@ -154,22 +173,11 @@ def _stopped_by_profiles(project: Project, before: Job | None) -> Iterator[Diagn
             yield warning(message, None, suggestion=advice)
 
 
-def _collisions(project: str, needs: Needs, edition: Edition) -> Iterator[Diagnostic]:
-    for volume in needs.generated_names:
-        if owner := edition.other_owner(project, volume):
+def _collisions(project: str, plan: ProjectPlan) -> Iterator[Diagnostic]:
+    for volume in plan.generated_names:
+        if owner := plan.cluster.other_owner(project, volume):
             advice = f"give this project's volume another `name`; to share the data, set `name: {volume}`"
             yield error(f'the volume "{volume}" belongs to the project "{owner}"', None, suggestion=advice)
-
-
-def _replaces(before: Job, after: Job) -> bool:
-    """Whether a container of `before` would end."""
-    whole = canonicalize(after)
-    counts = {group.name: group.count for group in whole.task_groups}
-    if counts.keys() != {group.name for group in before.task_groups}:
-        return True
-    return any(
-        counts[old.name] < old.count or is_destructive(before, whole, old.name) for old in before.task_groups
-    )
 
 
 def _counted(result: ComposeResult) -> ComposeResult:
@@ -185,16 +193,14 @@ def _counted(result: ComposeResult) -> ComposeResult:
     return replace(result, diagnostics=tuple(found))
 
 
-def _converted(
-    project: Project, edition: Edition, options: Options, name: str, found: list[Diagnostic]
-) -> ComposeResult:
+def _converted(project: Project, cluster: ClusterFacts, name: str, found: list[Diagnostic]) -> ComposeResult:
+    arguments = (*option_words(project.options), "-" if name == STDIN else name)
     try:
-        out, needs = convert(project, edition, options, found)
-        needs.arguments = (*option_words(project.options), "-" if name == STDIN else name)
+        out, plan = convert(project, cluster, arguments, found)
     except DiagnosticError as failure:
         found += failure.diagnostics
     if any(each.is_error for each in found):
-        return ComposeResult(None, ordered(found), JobSource())
+        return _refused(found)
     result = parse_job(laid_out("\n".join(out.lines) + "\n"), filename=name, allow_files=False)
 
     def moved(each: Diagnostic) -> Diagnostic:
@@ -203,40 +209,32 @@ def _converted(
 
     # warnings would be about keys that a Compose file cannot set
     diagnostics = ordered([*found, *map(moved, result.errors)])
-    job = result.job and _with_enclosure(result.job, project, edition, needs)
-    return ComposeResult(
-        job, diagnostics, result.source, result.fields, needs, frozenset(project.files.included)
-    )
-
-
-def _with_enclosure(job: Job, project: Project, edition: Edition, needs: Needs) -> Job:
-    enclosure = Enclosure(
-        lowers_edition=edition.is_lowered, tasks=tuple(needs.encrypted), env_file_tasks=project.with_env_file
-    )
-    return replace(job, enclosure=enclosure, mounts=tuple(needs.mounts))
+    enclosure = Enclosure(tasks=tuple(plan.encrypted), env_file_tasks=project.with_env_file)
+    job = result.job and replace(result.job, enclosure=enclosure, mounts=tuple(plan.mounts))
+    included = frozenset(project.files.included)
+    return ComposeResult(job, diagnostics, result.source, result.fields, plan, included)
 
 
 def _load(
-    source: Source, options: Options, look_up: LookUp | None, found: list[Diagnostic]
-) -> tuple[Project, Edition]:
+    source: Source, options: Options, look_up: LookUp, found: list[Diagnostic]
+) -> tuple[Project, ClusterFacts]:
     before = len(found)
     project = load(source, options, found)
-    edition = choose(project, look_up, found, options.default_edition)
-    if project.unread and options.finds_overrides and edition.number > 1:
+    if project.unread and options.finds_overrides:
         del found[before:]
         whole = dataclasses.replace(
             options, overrides=[*options.overrides, *project.unread], finds_overrides=False
         )
         return _load(source, whole, look_up, found)
-    if kept := _kept_services(project, options, edition.job):
+    cluster = look_up(project.settings.get("namespace", ""), project.name)
+    if kept := _kept_services(project, options, cluster.running_job):
         del found[before:]
         message = f"no profile is named, so the services of the deployed ones stay: {', '.join(sorted(kept))}"
         advice = "to stop them, name other profiles, or set COMPOSE_PROFILES to an empty value"
         found.append(warning(message, None, suggestion=advice))
         return _load(source, dataclasses.replace(options, kept_services=kept), look_up, found)
-    advice = "opt in to edition 2" if options.finds_overrides else "add it with -f"
     found += [
-        warning(f"{each} is not read, although Compose would read it", None, suggestion=advice)
+        warning(f"{each} is not read, although Compose would read it", None, suggestion="add it with -f")
         for each in project.unread
     ]
-    return project, edition
+    return project, cluster

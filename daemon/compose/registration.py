@@ -18,10 +18,9 @@ def _service_name(text: str) -> str:
 
 
 def write_services(out: Writer, service: Service, route: traefik.Routing) -> None:
-    name = bare = _service_name(service.name)
-    if service.edition > 1:
-        whole = f"{service.project.name}-{service.name}"
-        name = _service_name(whole if len(whole) <= 63 else f"{whole[:54]}-{zlib.crc32(whole.encode()):08x}")
+    bare = _service_name(service.name)
+    whole = f"{service.project.name}-{service.name}"
+    name = _service_name(whole if len(whole) <= 63 else f"{whole[:54]}-{zlib.crc32(whole.encode()):08x}")
     with out.block("service"):
         out.set(name=name, port=route.port, address_mode=route.address_mode)
         out.set(service.at("labels"), tags=route.tags or None)
@@ -98,7 +97,7 @@ def _healthcheck(out: Writer, service: Service) -> None:
             for key in ("interval", "timeout")
         }
         out.set(command=command, args=args or None, **times, failures_before_critical=check.get("retries", 3))
-        if check.get("start_period") and service.edition > 1:
+        if check.get("start_period"):
             interval_ns = check.get("start_interval") or min(check.get("interval") or math.inf, 5 * NS_PER_S)
             out.set(start_period=format_duration(max(check["start_period"], NS_PER_S)))
             out.set(start_interval=format_duration(max(int(interval_ns), NS_PER_S)))

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from daemon.compose.edition import Edition
+from daemon.compose.facts import ClusterFacts
 from daemon.compose.project import Project
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import Diagnostic, error, warning
@@ -12,12 +12,8 @@ from daemon.jobspec.source import Range
 class Service:
     """A service of a project, in its long form."""
 
-    def __init__(self, project: Project, name: str, found: list[Diagnostic], edition: Edition) -> None:
-        self.edition = edition.number
-        self.is_current = edition.is_current
-        self.has_probation = edition.has_probation
-        #: what the cluster has of the project.
-        self.cluster = edition
+    def __init__(self, project: Project, name: str, found: list[Diagnostic], cluster: ClusterFacts) -> None:
+        self.cluster = cluster
         self.project = project
         self.name = name
         self.value = project.section("services")[name]
@@ -38,7 +34,7 @@ class Service:
             return {key: self.verbatim(each) for key, each in data.items()}
         if isinstance(data, list):
             return [self.verbatim(each) for each in data]
-        return data.replace("${", "${char.dollar}{") if isinstance(data, str) and self.edition > 1 else data
+        return data.replace("${", "${char.dollar}{") if isinstance(data, str) else data
 
     def get(self, path: str, default: Any = None) -> Any:
         """The plain value at a path such as `deploy.replicas`."""

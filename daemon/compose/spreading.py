@@ -1,34 +1,16 @@
 """Finds what would not work in a project whose services run on several nodes. Pure."""
 
 from daemon.compose import deploy, traefik
-from daemon.compose.lifetime import is_once
 from daemon.compose.service import Service
 from daemon.compose.storage import Storage
-from daemon.model.editions import RELEASES_EDITION
-
-
-def warn_of_unlisted_ports(services: list[Service]) -> None:
-    """At the addresses of nodes, a service is reached only through the ports that it lists."""
-    needed = {name for service in services for name in service.get("depends_on", {})}
-    needed |= {link.partition(":")[0] for service in services for link in service.get("links", [])}
-    for service in services:
-        is_bridged = service.get("network_mode", "bridge") in ("bridge", "default")
-        lists_ports = service.get("ports") or service.get("expose")
-        if service.name in needed and is_bridged and not (lists_ports or is_once(service, services)):
-            service.warn(
-                "expose",
-                f'with spread, the services that depend on "{service.name}" cannot reach it: it lists no port',
-                f"list its port in `expose`; or set `x-encamp: {{edition: {RELEASES_EDITION}}}` at the top level, "
-                "which connects the services by the private network and publishes nothing",
-            )
 
 
 def check_host_paths(members: list[Service], storages: list[Storage]) -> None:
     """On another node, a service would find an empty folder at a host path. `members`: those of one group."""
     project = members[0].project
-    if project.whole.plain()["x-encamp"].get("node") or any(map(deploy.names_node, members)):
+    if project.settings.get("node") or any(map(deploy.names_node, members)):
         return
-    if any(storage.needs.place.volume in storage.volumes for storage in storages):
+    if any(storage.plan.place.volume in storage.volumes for storage in storages):
         return
     for storage in storages:
         service = storage.service

@@ -14,79 +14,17 @@ from typing import Any
 from msgspec.structs import replace
 
 from daemon.compose import forms
-from daemon.compose.build import Build
-from daemon.compose.edition import OwnNode
 from daemon.compose.folders import SENT_BYTES_MAX, SENT_FILES_MAX, Filling, Home
-from daemon.compose.in_place import InPlace
 from daemon.compose.leaks import check_mounted
+from daemon.compose.plan import ProjectPlan
 from daemon.compose.service import Service
 from daemon.compose.unsaved import backup_advice
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import DiagnosticError, nearest
 from daemon.jobspec.writer import Writer
-from daemon.model.disruption import BUDGET_SINCE
-from daemon.model.enclosure import TaskValues
-from daemon.model.job import Job, JobSource, Task
 from daemon.model.local_data import OF_THE_SYSTEM
 from daemon.model.mounts import Mount, MountKind
 from daemon.model.seeds import mount_blocks, sent_digests, verbatim
-from daemon.model.volume import BackupPolicy
-
-
-@dataclass
-class Needs:
-    """What must exist besides the job."""
-
-    #: name of a host volume -> whether it may be created.
-    volumes: dict[str, bool] = field(default_factory=dict)
-    #: the volumes that are named `PROJECT-NAME`, because the file gives them no `name`.
-    generated_names: set[str] = field(default_factory=set)
-    #: path of a variable -> its items.
-    variables: dict[str, dict[str, str]] = field(default_factory=dict, repr=False)
-    #: by service: the names in its environment whose values the Compose file does not spell out.
-    private_names: dict[str, frozenset[str]] = field(default_factory=dict)
-    #: those values, if the edition encrypts them. They travel in the job's enclosure.
-    encrypted: list[TaskValues] = field(default_factory=list)
-    sent_bytes: int = 0
-    sent_files: int = 0
-    builds: list[Build] = field(default_factory=list)
-    #: group -> its built images, if only they keep it on its node.
-    bound_by_image: dict[str, set[str]] = field(default_factory=dict)
-    host_paths: set[str] = field(default_factory=set)
-    #: those of them whose files other mounts have in a volume.
-    bypassing_paths: set[str] = field(default_factory=set)
-    #: where mounted links lead out of a folder that is mounted in place.
-    link_targets: set[str] = field(default_factory=set)
-    #: the volumes that the cluster has.
-    existing: frozenset[str] = frozenset()
-    #: the tasks of the deployed job by name; {} if there is none, or it is stopped.
-    deployed: dict[str, Task] = field(default_factory=dict, repr=False)
-    #: of the cluster that runs them.
-    feature_level: int = field(default=0, repr=False)
-    #: there is a cluster, and all its agents have feature level 5.
-    is_current: bool = False
-    deployed_job: Job | None = field(default=None, repr=False)
-    place: InPlace = field(default_factory=InPlace)
-    #: the node for its new volumes; "": that of its others, or else the servers choose.
-    node_id: str = ""
-    #: the words that name its files on a command line.
-    arguments: tuple[str, ...] = ()
-    #: for a new project: the node on which the command runs.
-    own_node: OwnNode | None = None
-    #: by the absolute form of a relative path.
-    homes: dict[Path, Home] = field(default_factory=dict)
-    #: the volumes of relative paths that the project does not use, because of `directory`.
-    bypassed: list[str] = field(default_factory=list)
-    #: see `abandoned.covered`.
-    covered: dict[str, dict[str, str]] = field(default_factory=dict)
-    #: for all its own volumes.
-    backup: BackupPolicy | None = None
-    #: for an unchanged job of an earlier version: what takes its place if its containers are replaced after all.
-    successor: tuple[Job, JobSource, Needs] | None = field(default=None, repr=False)
-    #: where Compose has the data, as a Docker volume or an absolute path: by volume, and by service and target.
-    sources: dict[str, str] = field(default_factory=dict)
-    originals: dict[tuple[str, str], str] = field(default_factory=dict)
-    mounts: list[Mount] = field(default_factory=list)
 
 
 def allowing(paths: list[str]) -> str:
@@ -99,7 +37,7 @@ class Storage:
     """The blocks for one service."""
 
     service: Service
-    needs: Needs
+    plan: ProjectPlan
     #: label -> the name of the host volume.
     volumes: dict[str, str] = field(default_factory=dict)
     #: kind of block, the entry that it comes from, and its attributes.
@@ -109,8 +47,6 @@ class Storage:
     #: the host paths that not every node has.
     data_paths: list[str] = field(default_factory=list)
     writes_host_paths: bool = False
-    #: the same, including paths of the system, which hold no data.
-    has_writable_mounts: bool = False
 
     def read(self) -> None:
         """Convert all entries."""
@@ -139,7 +75,7 @@ class Storage:
                         out.text("data", values["data"])
 
     def _record(self, kind: MountKind, target: str, **facts: Any) -> None:
-        self.needs.mounts.append(Mount(service=self.service.name, target=target, kind=kind, **facts))
+        self.plan.mounts.append(Mount(service=self.service.name, target=target, kind=kind, **facts))
 
     def _declared(self, section: str, entry: Value, name: str) -> dict[str, Any]:
         declared = self.service.project.section(section)
@@ -151,7 +87,7 @@ class Storage:
 
     def _mount(self, entry: Value, mount: dict[str, Any]) -> None:
         kind, source, target = mount["type"], mount.get("source", ""), mount["target"]
-        service, needs = self.service, self.needs
+        service, plan = self.service, self.plan
         if source.partition("/")[0] == "~" and (home := service.project.environment.get("HOME")):
             source = home + source[1:]
         if kind == "tmpfs":
@@ -161,8 +97,7 @@ class Storage:
             )
         elif kind == "volume" and not source:
             self._record(MountKind.ANONYMOUS, target, is_writable=True)
-            stays_empty = service.edition > 1 and mount.get("volume", {}).get("nocopy")
-            options = {"no_copy": True} if stays_empty else None
+            options = {"no_copy": True} if mount.get("volume", {}).get("nocopy") else None
             self.blocks.append(("mount", entry, {"type": kind, "target": target, "volume_options": options}))
         elif kind == "volume":
             self._volume(entry, mount)
@@ -174,14 +109,14 @@ class Storage:
             )
             forms.refuse(entry, what, "use a named volume, or an absolute path on the node")
         elif "local" not in mount and self._is_in_folder(source, mount):
-            inner = os.path.relpath(source, needs.place.directory)
+            inner = os.path.relpath(source, plan.place.directory)
             self._in_place(entry, mount | {"local": os.path.join(service.project.folder, inner)})
         elif "local" not in mount:
             self._warn_if_copied(entry, source)
             self._host_path(entry, source, mount)
-        elif needs.place.directory or needs.place.volume:
+        elif plan.place.directory or plan.place.volume:
             self._in_place(entry, mount)
-        elif volume := needs.homes.get(Path(os.path.abspath(mount["local"]))):
+        elif volume := plan.homes.get(Path(os.path.abspath(mount["local"]))):
             self._in_volume(entry, mount, volume)
         else:
             self._sent(entry, mount)
@@ -189,27 +124,27 @@ class Storage:
     def _warn_if_copied(self, entry: Value, source: str) -> None:
         path = Path(os.path.normpath(source))
         is_in_project = path.is_relative_to(os.path.abspath(self.service.project.folder))
-        for copied, home in self.needs.homes.items():
+        for copied, home in self.plan.homes.items():
             if path.is_relative_to(copied) or (is_in_project and copied.is_relative_to(path)):
-                self.needs.bypassing_paths.add(source)
+                self.plan.bypassing_paths.add(source)
                 message = f'{source} does not show what services write to the volume "{home.volume}"'
                 self.service.warn(entry, message, "mount it by its relative path")
 
     def _is_in_folder(self, source: str, mount: dict[str, Any]) -> bool:
         """Whether an absolute path, such as `${PWD}/data`, must be backed up and restored with the project's folder."""
-        place = self.needs.place
+        place = self.plan.place
         if not (place.volume and place.directory) or mount.get("bind", {}).get("propagation"):
             return False
         return Path(os.path.normpath(source)).is_relative_to(place.directory)
 
     def _in_place(self, entry: Value, mount: dict[str, Any]) -> None:
-        place = self.needs.place
+        place = self.plan.place
         inner = os.path.relpath(mount["local"], self.service.project.folder)
         path = os.path.normpath(os.path.join(place.directory, inner))
         if place.volume:
             # this also keeps the group on the folder's node
             self.volumes[place.volume] = place.volume
-            self.needs.volumes[place.volume] = True
+            self.plan.volumes[place.volume] = True
         if place.volume and inner.split("/")[0] != "..":
             is_missing = os.path.isdir(place.directory) and not os.path.exists(path)
             if is_missing and not mount.get("bind", {}).get("create_host_path", True):
@@ -218,13 +153,13 @@ class Storage:
             self._volume_mount(
                 entry, mount, place.volume, subpath, selinux_label=mount.get("bind", {}).get("selinux")
             )
-            self.needs.originals[self.service.name, mount["target"]] = path
+            self.plan.originals[self.service.name, mount["target"]] = path
             real = os.path.realpath(mount["local"])
             folder = os.path.realpath(self.service.project.folder)
             if not Path(real).is_relative_to(folder):
                 self._warn_of_link(entry, mount, real)
                 if folder == place.directory:
-                    self.needs.link_targets.add(real)
+                    self.plan.link_targets.add(real)
         elif place.directory:
             self._host_path(entry, path, mount)
         else:
@@ -232,7 +167,7 @@ class Storage:
 
     def _warn_of_link(self, entry: Value, mount: dict[str, Any], target: str) -> None:
         """A service uses a registered directory only if it names that."""
-        if self.needs.backup is not None and not mount.get("read_only"):
+        if self.plan.backup is not None and not mount.get("read_only"):
             advice = f"write {target} in place of this link; that path can be registered as a volume"
             self.service.warn(
                 entry, f"the data in {mount['source']} is not backed up with the project", advice
@@ -240,7 +175,7 @@ class Storage:
 
     def _warn_of_no_backup(self, entry: Value, mount: dict[str, Any], path: str) -> None:
         """`path`: where the data is on the node; "": in a network share."""
-        service, policy = self.service, self.needs.backup
+        service, policy = self.service, self.plan.backup
         if policy is None or mount.get("read_only"):
             return
         if path:
@@ -259,11 +194,11 @@ class Storage:
                 self._file(entry, seed + inner, data, _exact_access(facts))
         self._use(home.volume, home.volume, str(home.path), is_own=True)
         self._volume_mount(entry, mount, home.volume, home.subpath(path), seed=seed)
-        self.needs.originals[self.service.name, mount["target"]] = str(path)
+        self.plan.originals[self.service.name, mount["target"]] = str(path)
 
     def _host_path(self, entry: Value, source: str, mount: dict[str, Any]) -> None:
         target, read_only, bind = mount["target"], mount.get("read_only") or None, mount.get("bind", {})
-        if bind.get("create_host_path", True) or self.service.edition == 1:
+        if bind.get("create_host_path", True):
             options = filter(None, ("ro" if read_only else "", bind.get("propagation")))
             self.host_paths.append(f"{source}:{target}:{','.join(options)}".removesuffix(":"))
         else:
@@ -272,26 +207,21 @@ class Storage:
                 {"propagation": each} if (each := bind.get("propagation")) else None
             )
         self._record(MountKind.HOST_PATH, target, source=os.path.normpath(source), is_writable=not read_only)
-        self.has_writable_mounts |= not read_only
         self.writes_host_paths |= not (read_only or OF_THE_SYSTEM.fullmatch(source))
-        self.needs.host_paths.add(source)
-        self.needs.originals[self.service.name, target] = source
+        self.plan.host_paths.add(source)
+        self.plan.originals[self.service.name, target] = source
         if not OF_THE_SYSTEM.fullmatch(source):
             self.data_paths.append(source)
             self._warn_of_no_backup(entry, mount, source)
-        before = self.needs.deployed.get(self.service.name)
-        is_deployed = before is not None and any(
-            each.startswith(f"{source}:") for each in before.config.get("volumes", ())
-        )
-        if not (is_deployed or self.needs.is_current):
+        if self.plan.cluster.is_offline:
             advice = f"its agent must allow that: {' '.join(allowing([source]).split())}"
             self.service.warn(entry, f"{source} is a path on the node", advice)
 
     def _use(self, label: str, name: str, source: str, *, is_own: bool) -> None:
         """`name`: that of the volume in the cluster. `source`: where Compose has its data."""
         self.volumes[label] = name
-        self.needs.volumes[name] = is_own
-        self.needs.sources[name] = source
+        self.plan.volumes[name] = is_own
+        self.plan.sources[name] = source
 
     def _volume_mount(
         self, entry: Value, mount: dict[str, Any], label: str, subpath: str, **more: Any
@@ -311,7 +241,7 @@ class Storage:
 
     def _own_name(self, declared: dict[str, Any]) -> str:
         """The name that a declaration gives, also in the older form `external: {name: NAME}`."""
-        external = declared.get("external") if self.service.edition > 1 else None
+        external = declared.get("external")
         return str(declared.get("name") or (isinstance(external, dict) and external.get("name")) or "")
 
     def _volume(self, entry: Value, mount: dict[str, Any]) -> None:
@@ -326,9 +256,9 @@ class Storage:
             for dash in "-_"
         )
         if name != source:
-            self.needs.generated_names.add(name)
+            self.plan.generated_names.add(name)
         self._use(label, name, source, is_own=is_own)
-        self.needs.originals[self.service.name, mount["target"]] = source
+        self.plan.originals[self.service.name, mount["target"]] = source
         subpath = os.path.normpath(options["subpath"]) if options.get("subpath") else ""
         self._volume_mount(
             entry, mount, label, subpath, populate=not (subpath or options.get("nocopy")) or None
@@ -358,7 +288,6 @@ class Storage:
             self._record(
                 MountKind.ENGINE_VOLUME, mount["target"], source=name, is_writable=not mount.get("read_only")
             )
-            self.has_writable_mounts |= not mount.get("read_only")
             self._warn_of_no_backup(entry, mount, "")
         else:
             advice = (
@@ -374,15 +303,11 @@ class Storage:
         options: dict[str, Any] = {
             key: read(Value(given[key], entry.range)) for key, read in readers.items() if key in given
         }
-        newer = {"exec", "uid", "gid"}
-        passed = newer if self.service.is_current else ()
+        passed = {"exec", "uid", "gid"}
         if further := [word for word in rest.split(",") if word.partition("=")[0] in passed]:
             options["options"] = ",".join(further)
         if others := sorted(given.keys() - {*readers, *passed, "rw", "noexec", "nosuid", "nodev"}):
-            advice = (
-                "once all agents have version 0.5, stop the job and run it again" if newer & {*others} else ""
-            )
-            self.service.warn(entry, f"these options of a tmpfs have no effect: {', '.join(others)}", advice)
+            self.service.warn(entry, f"these options of a tmpfs have no effect: {', '.join(others)}")
         self._mount(entry, {"type": "tmpfs", "target": target, "tmpfs": options})
 
     def _sent(self, entry: Value, mount: dict[str, Any]) -> None:
@@ -396,15 +321,14 @@ class Storage:
             for inner, data, facts in service.project.files.below(path, entry.range):
                 check_mounted(service, entry, path + inner)
                 # otherwise the job would differ with the user and the umask of each checkout
-                is_exact = service.edition > 1 and not (read_only and facts.st_mode & stat.S_IROTH)
+                is_exact = not (read_only and facts.st_mode & stat.S_IROTH)
                 access = _exact_access(facts) if is_exact else _usual_access(facts)
-                if data is not None or service.edition > 1:
-                    self._file(entry, folder + inner, data, access, advice)
+                self._file(entry, folder + inner, data, access, advice)
         except DiagnosticError as failure:
             raise DiagnosticError(
                 *(replace(each, suggestion=each.suggestion or advice) for each in failure.diagnostics)
             ) from None
-        may_create = service.edition > 1 and mount.get("bind", {}).get("create_host_path", True)
+        may_create = mount.get("bind", {}).get("create_host_path", True)
         if len(self.blocks) == before and read_only and may_create and not self._has_sent(mount["target"]):
             service.warn(entry, f"{mount['source']} is missing, so the service gets an empty folder")
             self._file(entry, folder, None, {"perms": "0755"})
@@ -413,19 +337,17 @@ class Storage:
                 entry, f"{path} is missing or has no files, so it cannot be sent to the node", advice
             )
         self._bind(entry, folder, mount["target"], read_only)
-        self.needs.originals[service.name, mount["target"]] = os.path.abspath(path)
+        self.plan.originals[service.name, mount["target"]] = os.path.abspath(path)
         if not read_only:
             service.warn(
                 entry,
                 f"{mount['source']} is copied into each allocation, and changes to the copy are lost",
-                f"add :ro, or {advice}"
-                if service.is_current
-                else "the next update moves the copy into a volume, if all agents run 0.5 or newer",
+                f"add :ro, or {advice}",
             )
 
     def _has_sent(self, target: str) -> bool:
         """Whether the deployed service has files there, which an incomplete checkout must not take away."""
-        task = self.needs.deployed.get(self.service.name)
+        task = self.plan.cluster.running_tasks.get(self.service.name)
         if task is None:
             return False
         sources = (str(block.get("source")) for block in mount_blocks(task) if block.get("target") == target)
@@ -434,9 +356,10 @@ class Storage:
     def _file(
         self, entry: Value, destination: str, data: bytes | None, more: dict[str, Any], advice: str = ""
     ) -> None:
-        self.needs.sent_bytes += len(data or b"")
-        self.needs.sent_files += data is not None
-        if self.needs.sent_bytes > SENT_BYTES_MAX or self.needs.sent_files > SENT_FILES_MAX:
+        sizes = self.plan.sent_sizes
+        if data is not None:
+            sizes.append(len(data))
+        if sum(sizes) > SENT_BYTES_MAX or len(sizes) > SENT_FILES_MAX:
             limit = f"{SENT_FILES_MAX} files with {SENT_BYTES_MAX // 1024} KB"
             forms.refuse(entry, f"this is too much to send with a job, which takes {limit} in total", advice)
         self.blocks.append(
@@ -494,26 +417,16 @@ class Storage:
                 text = data.decode()
             except UnicodeDecodeError:
                 text, decoding = base64.b64encode(data).decode(), " | base64Decode"
-            self.needs.variables.setdefault(path, {})[name] = text
-        is_renamed = data is None and self.service.edition > 1
-        key = (is_renamed and self._own_name(self._declared("secrets", entry, name))) or name
+            self.plan.variables.setdefault(path, {})[name] = text
+        key = (data is None and self._own_name(self._declared("secrets", entry, name))) or name
         item = f"index . {json.dumps(key)} | print{decoding}"
         template = f"{{{{ with nomadVar {json.dumps(path)} }}}}{{{{ {item} }}}}{{{{ end }}}}"
         destination = f"secrets/{len(self.blocks)}-secret"
         access = _access(grant, self.service.get("user", ""))
         attributes = {"destination": destination, **access, "data": template}
-        self.blocks.append(("template", entry, attributes | {"rolling": self._restarts_in_turn() or None}))
+        # a changed secret restarts the replicas within the disruption budget
+        self.blocks.append(("template", entry, attributes | {"rolling": self.service.replicas > 1 or None}))
         self._bind(entry, destination, str(Path("/run/secrets", grant.get("target", name))), True)
-
-    def _restarts_in_turn(self) -> bool:
-        """Whether a changed secret restarts the replicas within the disruption budget."""
-        before = self.needs.deployed.get(self.service.name)
-        templates = before.templates if before else ()
-        deployed = [template for template in templates if template.destination.startswith("secrets/")]
-        if deployed and self.needs.feature_level < BUDGET_SINCE:
-            # older servers would replace the containers for this change
-            return deployed[0].rolling
-        return self.service.replicas > 1
 
 
 def _usual_access(facts: os.stat_result) -> dict[str, Any]:

@@ -41,10 +41,7 @@ def is_routed(service: Service) -> bool:
 
 
 def routing(service: Service, network: Network) -> Routing:
-    """It may add ports to `network`."""
     labels = {key: each for key, each in labels_of(service).items() if key != _NETWORK}
-    if service.edition == 1:
-        return _published(service, network, labels)
     if not is_routed(service):
         return Routing(network.first_port, tags=_tags(labels), labels=labels)
     ports = _server_ports(service, labels)
@@ -53,14 +50,8 @@ def routing(service: Service, network: Network) -> Routing:
     first = next(filter(str.isdecimal, ports.values()), None)
     if network.mode != "bridge":
         return Routing(first, tags=_tags(labels | inner), labels=labels | inner)
-    if network.uses_node_ports and _IMAGE_PORT in ports.values():
-        service.warn(
-            "labels", "only a Traefik on the same node reaches this service", "list its port in `expose`"
-        )
     outer = {
-        key: network.label_of(
-            port, "udp" if key.startswith("traefik.udp.") else "tcp", publish=network.uses_node_ports
-        )
+        key: network.label_of(port, "udp" if key.startswith("traefik.udp.") else "tcp")
         for key, port in inner.items()
     }
     own = _with_urls(labels, ports)
@@ -104,16 +95,3 @@ def _with_urls(labels: dict[str, str], ports: dict[str, str]) -> dict[str, str]:
         key = next((key for key in own if key.lower() == f"{server}.scheme".lower()), "")
         own[f"{server}.url"] = f"{own.pop(key, 'http')}://${{alloc.ip}}:{ports[server]}"
     return own if servers or not ports else {}
-
-
-def _published(service: Service, network: Network, labels: dict[str, str]) -> Routing:
-    """Edition 1: Traefik takes the one published port of the service, so the label with the container's port goes."""
-    wanted = [each for key, each in labels.items() if _PORT.fullmatch(key)]
-    tags = [f"{key}={each}" for key, each in labels.items() if not _PORT.fullmatch(key)]
-    if len(set(wanted)) > 1:
-        service.error("labels", "in edition 1, Traefik gets only one port of a service")
-    exposed = [each.partition("/")[0] for each in service.get("expose", []) if tags]
-    target = next(filter(str.isdecimal, (*wanted, *exposed)), "")
-    if target and network.mode == "bridge":
-        return Routing(network.label_of(target, "tcp", publish=True), tags=tags)
-    return Routing(target or network.first_port, tags=tags)

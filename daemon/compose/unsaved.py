@@ -6,19 +6,19 @@ import re
 import shlex
 from pathlib import PurePath
 
-from daemon.compose.edition import Edition
+from daemon.compose.facts import ClusterFacts
 from daemon.model.volume import BackupPolicy
 
 
-def backup_advice(path: str, project: str, policy: BackupPolicy, edition: Edition) -> str:
+def backup_advice(path: str, project: str, policy: BackupPolicy, cluster: ClusterFacts) -> str:
     """ "": a registered volume backs it up."""
     path = os.path.normpath(path)
-    namespace = edition.job.namespace if edition.job is not None else "default"
+    namespace = cluster.job.namespace if cluster.job is not None else "default"
     options = [] if namespace == "default" else ["-namespace", namespace]
-    node_ids = edition.running_nodes()
+    node_ids = cluster.running_nodes()
     covering = {
         name: volume
-        for name, volume in edition.registered.items()
+        for name, volume in cluster.registered.items()
         if PurePath(path).is_relative_to(volume.path) and (not node_ids or volume.node_id in node_ids)
     }
     for name, volume in covering.items():

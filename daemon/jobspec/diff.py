@@ -18,6 +18,7 @@ from daemon.jobspec.updates import changes_pin, replaces_task
 from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import encode, wire_name
 from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.projects import as_if_encrypted, is_encrypted_in
 from daemon.model.resources import Network
 
 #: the fields that only servers set are not compared, but for these, which change what runs.
@@ -49,6 +50,8 @@ def diff_jobs(old: Job | None, new: Job | None, *, contextual: bool = False) -> 
 
     `contextual`: include unchanged fields of changed objects, with type None.
     """
+    if old is not None and new is not None and is_encrypted_in(old, new):
+        old = _as_if_encrypted(old, new)
     walker = _Walker(contextual)
     fields, objects = walker.struct(old, new, _JOB_SKIPPED)
     groups = walker.groups(old.task_groups if old else (), new.task_groups if new else ())
@@ -307,6 +310,11 @@ def _pin_fields(old: Task | None, new: Task | None) -> list[FieldDiff]:
         for task in (old, new)
     )
     return [FieldDiff(type="Edited", name="Image", old=before, new=after)]
+
+
+def _as_if_encrypted(old: Job, new: Job) -> Job:
+    """A value that is merely encrypted has not changed."""
+    return old.with_tasks(lambda group, task: as_if_encrypted(old, group.name, task, new))
 
 
 def _encrypted_fields(old: Task | None, new: Task | None) -> list[FieldDiff]:

@@ -14,7 +14,8 @@ from msgspec.structs import replace
 from daemon.jobspec.schema import tables
 from daemon.jobspec.schema.blocks import BlockDef, Child, Key, Update
 from daemon.model.enums import JobType
-from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.job import COMPOSE_META, Job, Task, TaskGroup
+from daemon.model.projects import as_if_encrypted, is_encrypted_in
 from daemon.model.start_order import starts_first
 
 
@@ -75,7 +76,9 @@ def relies_on_surge(job: Job, group: TaskGroup) -> bool:
 
 def replaces_task(old_job: Job, new_job: Job, group_name: str, task_name: str) -> bool:
     """True when the changes to one task alone are destructive."""
-    if _task_facts(old_job, group_name, task_name) != _task_facts(new_job, group_name, task_name):
+    if _task_facts(old_job, new_job, group_name, task_name) != _task_facts(
+        new_job, old_job, group_name, task_name
+    ):
         return True
     return changes_pin(old_job.task(group_name, task_name), new_job.task(group_name, task_name))
 
@@ -105,13 +108,18 @@ def deferred_changes(old_job: Job, new_job: Job) -> Iterator[str]:
                 )
 
 
-def _task_facts(job: Job, group_name: str, task_name: str) -> tuple[Any, ...] | None:
+def _task_facts(job: Job, other: Job, group_name: str, task_name: str) -> tuple[Any, ...] | None:
+    """`other`: the version with which `job` is compared."""
     group = job.group(group_name)
     task = group.task(task_name) if group is not None else None
     if group is None or task is None:
         return None
     # it does not matter at which level a value of `meta` is written
-    return _facts(tables.TASK, task), _service_facts(task), job.meta | group.meta | task.meta
+    meta = job.meta | group.meta | task.meta
+    if is_encrypted_in(job, other):
+        task = as_if_encrypted(job, group_name, task, other)
+        meta[COMPOSE_META] = other.meta.get(COMPOSE_META, "")
+    return _facts(tables.TASK, task), _service_facts(task), meta
 
 
 def _service_facts(owner: TaskGroup | Task) -> dict[str, Any]:

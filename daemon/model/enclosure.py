@@ -21,12 +21,10 @@ class TaskValues(Wire, frozen=True, kw_only=True):
 class Enclosure(Wire, frozen=True, kw_only=True):
     """Admission takes it out of the job."""
 
-    #: the Compose file names a lower edition than the stored job has.
-    lowers_edition: bool = False
     tasks: tuple[TaskValues, ...] = ()
-    #: for `Job.env_file_tasks`. Older servers drop it.
+    #: for `Job.env_file_tasks`.
     env_file_tasks: tuple[str, ...] | None = None
-    #: for `Job.files_id`; without files, if they are too large. Older servers drop it.
+    #: for `Job.files_id`; without files, if they are too large.
     files: ProjectFiles | None = None
 
     def by_task(self) -> dict[tuple[str, str], dict[str, str]]:

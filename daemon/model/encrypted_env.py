@@ -13,9 +13,9 @@ from msgspec.structs import replace
 
 from daemon.model.acl import Sealed
 from daemon.model.base import Wire
-from daemon.model.editions import RELEASES_EDITION, edition_of
 from daemon.model.enclosure import Enclosure
-from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.job import COMPOSE_META, Job, Task, TaskGroup
+from daemon.model.projects import PLAIN, encrypts_values
 
 #: of one value, which is the limit of a variable too; and of all values of one version.
 VALUE_BYTES_MAX = 64 * 1024
@@ -88,12 +88,13 @@ def with_values_of(earlier: Job, present: Job) -> Job:
     """The version that a person reverts to, with the encrypted values of the one that is in force.
 
     A name that was added since stays. One that was removed gets its earlier value, because the earlier code may need
-    it. Before edition 3 the same values were in `env`, so they count too. From then on, `env` is part of the code.
+    it. A version that does not encrypt has the same values in `env`, so they count too. In others, `env` is part of
+    the code.
     """
     if not (has_encrypted_env(earlier) or has_encrypted_env(present)):
         return earlier
-    has_earlier_clear_values = edition_of(earlier) < RELEASES_EDITION
-    has_present_clear_values = edition_of(present) < RELEASES_EDITION
+    has_earlier_clear_values = not encrypts_values(earlier)
+    has_present_clear_values = not encrypts_values(present)
 
     def updated(group: TaskGroup, task: Task) -> Task:
         now = present.task(group.name, task.name)
@@ -111,6 +112,9 @@ def with_values_of(earlier: Job, present: Job) -> Job:
                 env[name] = now.env[name]
         return replace(task, env=env, encrypted_env=tuple(sorted(ids)), encrypted_ids=ids)
 
+    if has_present_clear_values and encrypts_values(earlier):
+        # so that its `env` is hidden from readers
+        earlier = replace(earlier, meta=earlier.meta | {COMPOSE_META: PLAIN})
     return earlier.with_tasks(updated)
 
 

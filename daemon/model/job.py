@@ -47,7 +47,7 @@ lazy from plugins.images import ImageOwner
 _KILL_MIN_NS = 5_000_000_000
 #: and at most this long, on a node that sets no `max_kill_timeout`.
 KILL_TIMEOUT_MAX_S = 30
-#: the key in a job's `meta` with the edition of its Compose project.
+#: the key in a job's `meta` that marks a Compose project; see daemon/model/projects.py.
 COMPOSE_META = "compose_edition"
 #: the key in a task's `meta` that changes when its image does, but not the image's name, if the task has no pin.
 IMAGE_REVISION = "compose_image_revision"
@@ -531,6 +531,9 @@ class Job(Wire, frozen=True, kw_only=True):
     #: set by the servers: see daemon/model/project_files.py. "": its files were too large; None: it came without any.
     #: Like `mounts`, it is no part of the spec.
     files_id: str | None = None
+    #: set by the servers: by the id of an encrypted value, the versions that have it in `env`; None: no version has
+    #: plain values. See daemon/model/projects.py. It is no part of the spec, and nodes need not understand it.
+    plain_versions: dict[str, tuple[int, ...]] | None = None
     #: not in Nomad, and only in a request.
     enclosure: Enclosure | None = None
     create_index: int = 0
@@ -540,6 +543,22 @@ class Job(Wire, frozen=True, kw_only=True):
     def may_use_host_volume(self, name: str) -> bool:
         """Whether a host volume may serve a request of the type `csi`. `name` may end with an allocation's number."""
         return not {name, name.rpartition("[")[0]} & {*self.denied_host_volumes}
+
+    @property
+    def is_project(self) -> bool:
+        """Whether it was converted from a Compose file."""
+        return COMPOSE_META in self.meta
+
+    @property
+    def static_ports(self) -> set[tuple[str, int]]:
+        """Those that other machines can reach, each with its group."""
+        return {
+            (group.name, port.value)
+            for group in self.task_groups
+            for network in group.networks
+            for port in network.reserved_ports
+            if not port.loopback
+        }
 
     @property
     def is_one_off(self) -> bool:

@@ -15,6 +15,12 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.route import Claim, Route
 
 
+def lost_hosts_warning(old: Job, new: Job) -> str:
+    """ "": the new version serves all host names of the old one."""
+    lost = {claim.route.host for claim in old.claims} - {claim.route.host for claim in new.claims}
+    return f'"{new.id}" will no longer serve {", ".join(sorted(lost))}' if lost else ""
+
+
 class RouteChanges:
     """Compares the routes of two versions, or of two jobs."""
 

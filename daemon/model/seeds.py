@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from enum import Enum
 lazy import hashlib
 
-from daemon.model.job import COMPOSE_META, Job, Task, TaskGroup
+from daemon.model.job import Job, Task, TaskGroup
 
 #: the feature level of seeds and subpaths.
 SEEDS_SINCE = 5
@@ -77,8 +77,8 @@ def writable_copies(task: Task) -> Iterator[tuple[str, str]]:
 
 
 def lasting_copies(job: Job, group: TaskGroup, task: Task) -> list[str]:
-    """The targets of the writable copies, unless the service is stateless. Edition 1 cannot say that it is."""
-    has_state = group.keep_anonymous_volumes if COMPOSE_META in job.meta else job.colocate
+    """The targets of the writable copies, unless the service is stateless. A project of 0.3 cannot say that it is."""
+    has_state = group.keep_anonymous_volumes if job.is_project else job.colocate
     return [target for target, _ in writable_copies(task)] if has_state and task.driver == "docker" else []
 
 
@@ -93,14 +93,14 @@ def hidden_data(current: Job, wanted: Job) -> str:
             if targets := seeded.intersection(lasting_copies(wanted, group, task)):
                 return (
                     f'that version would start "{task.name}" without its data at {min(targets)}, which has moved '
-                    "into a volume; run its Compose file with encamp 0.5 or newer"
+                    "into a volume; run its Compose file instead"
                 )
     return ""
 
 
 def switched_volume(current: Job, wanted: Job) -> str:
     """Why a Compose project must not be reverted to `wanted`: a service would get other data than its volume. Or ""."""
-    if COMPOSE_META not in current.meta:
+    if not current.is_project:
         return ""
     earlier = _sources(wanted)
     for (task, target), source in _sources(current).items():

@@ -5,12 +5,12 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from daemon.model.enclosure import ENCRYPTED_ENV_SINCE
 from daemon.model.encrypted_env import has_encrypted_env, value_keys, value_problems, with_values_of
 from daemon.model.enums import DeploymentStatus
 from daemon.model.env_overrides import hidden_names, with_overrides, without_overrides
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.job_kinds import is_parent
+from daemon.model.projects import ENCRYPTS_IN_PLACE_SINCE, HIDDEN, encrypts_values, has_plain_values
 from daemon.model.wording import some_names
 from daemon.server.context import ServerContext
 from daemon.server.submission import Submission
@@ -60,14 +60,39 @@ def assign_ids(submission: Submission) -> Job:
     return job.with_tasks(with_ids)
 
 
+def record_plain_versions(submission: Submission) -> Job:
+    """daemon/model/projects.py explains `Job.plain_versions`."""
+    job, state = submission.job, submission.state
+    may_record = encrypts_values(job) and state.feature_level >= ENCRYPTS_IN_PLACE_SINCE
+    plain = list(filter(has_plain_values, state.job_versions(*job.key))) if may_record else []
+    if not plain:
+        return job if job.plain_versions is None else replace(job, plain_versions=None)
+    may_compare = _may_compare(submission)
+
+    def has_value(earlier: Task | None, name: str, value: str) -> bool:
+        if earlier is None or name not in earlier.env:
+            return False
+        return not may_compare or earlier.env[name].replace("${char.dollar}", "$") == value
+
+    versions = {}
+    for given in submission.enclosure.tasks:
+        task = job.task(given.group, given.task)
+        for name, value_id in task.encrypted_ids.items() if task is not None else ():
+            if name in given.values:
+                versions[value_id] = tuple(
+                    version.version
+                    for version in plain
+                    if has_value(version.task(given.group, given.task), name, given.values[name])
+                )
+    return replace(job, plain_versions=versions)
+
+
 def inherit_overrides(submission: Submission) -> Job:
     """Only `env set` and `env unset` change them, whatever a submitted job says."""
     state, current = submission.state, submission.current
     env_file_tasks = submission.enclosure.env_file_tasks
     if env_file_tasks is None and current is not None:
         env_file_tasks = current.env_file_tasks
-    if state.feature_level < ENCRYPTED_ENV_SINCE:
-        env_file_tasks = None
     job = replace(
         submission.job, env_file_tasks=env_file_tasks, is_undone_on_failure=False, excused_groups=()
     )
@@ -121,6 +146,15 @@ def check_values(submission: Submission) -> Iterator[str]:
     for place, values in enclosure.by_task().items():
         if place not in tasks or not values.keys() <= set(tasks[place].encrypted_env):
             yield f'encrypted_env: the task "{place[1]}" does not list all names for which values were sent'
+
+
+def check_hidden_values(submission: Submission) -> Iterator[str]:
+    for task in submission.job.tasks:
+        if names := sorted(name for name, value in task.env.items() if value == HIDDEN):
+            yield (
+                f'env: the task "{task.name}" has no value for {some_names(names)}, because a token that may not '
+                "submit the job has read it; run its Compose file instead"
+            )
 
 
 def warn_of_uncompared_values(submission: Submission) -> Iterator[str]:

@@ -6,17 +6,16 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from daemon.api.jobs import JobRegisterRequest
-from daemon.jobspec.round_trip import keep_stored_defaults, with_own_fields, without_nomad_only
+from daemon.jobspec.round_trip import keep_stored_defaults, with_own_fields
 from daemon.jobspec.updates import deferred_changes
 from daemon.jobspec.validate import JOB_COUNT_MAX, PRIORITY_MAX, validate_job
 from daemon.model.completion import counted_version
 from daemon.model.defaults import canonicalize
-from daemon.model.editions import RELEASES_SINCE
 from daemon.model.enums import JobType
 from daemon.model.errors import InvalidInput
-from daemon.model.job import SUBMITTER_SINCE, Job, TaskGroup
+from daemon.model.job import Job, TaskGroup
 from daemon.model.job_kinds import is_parent
-from daemon.model.mounts import MOUNTS_SINCE
+from daemon.model.route_changes import lost_hosts_warning
 from daemon.model.wording import many
 from daemon.server.places import marked, refusal
 from daemon.server.submission import Submission
@@ -25,8 +24,6 @@ from daemon.state.job_versions import repeated, same_spec, with_current_counts
 from daemon.state.kept_work import completed, kept
 
 _COMMIT_CHARS_MAX = 80
-#: the feature level from which jobs keep the fields that have a meaning only in Nomad.
-_NOMAD_ONLY_SINCE = 3
 
 # ---- changes ----
 
@@ -51,12 +48,11 @@ def fill_defaults(submission: Submission) -> Job:
 
 def record_submitter(submission: Submission) -> Job:
     job, context = submission.job, submission.context
-    knows_commits = submission.state.feature_level >= SUBMITTER_SINCE
     return replace(
         job,
         submit_time_ns=context.clock.now_ns(),
         submitted_by=context.who(submission.call),
-        commit=job.commit[:_COMMIT_CHARS_MAX] if knows_commits else "",
+        commit=job.commit[:_COMMIT_CHARS_MAX],
     )
 
 
@@ -80,23 +76,6 @@ def keep_stored_fields(submission: Submission) -> Job:
     if request.keep_own_fields:
         job = with_own_fields(job, current)
     return keep_stored_defaults(job, current)
-
-
-def drop_fields_of_newer_levels(submission: Submission) -> Job:
-    job = submission.job
-    if submission.state.feature_level < MOUNTS_SINCE:
-        job = replace(job, mounts=None)
-    if submission.state.feature_level < RELEASES_SINCE:
-        job = replace(job, task_groups=tuple(map(_without_written_deadline, job.task_groups)))
-    if submission.state.feature_level >= _NOMAD_ONLY_SINCE:
-        return job
-    return without_nomad_only(job)
-
-
-def _without_written_deadline(group: TaskGroup) -> TaskGroup:
-    if group.update is None or not group.update.has_written_deadline:
-        return group
-    return replace(group, update=replace(group.update, has_written_deadline=False))
 
 
 def preserve_resources(submission: Submission) -> Job:
@@ -226,6 +205,12 @@ def warn_of_deferred_changes(submission: Submission) -> Iterator[str]:
     current = submission.current
     if current is not None and not current.stop and not is_parent(submission.job):
         yield from deferred_changes(current, submission.job)
+
+
+def warn_of_lost_hosts(submission: Submission) -> Iterator[str]:
+    current = submission.current
+    if current is not None and not current.stop and (warning := lost_hosts_warning(current, submission.job)):
+        yield warning
 
 
 def warn_of_repeated_work(submission: Submission) -> Iterator[str]:

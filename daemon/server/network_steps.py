@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from daemon.model.errors import InvalidInput
-from daemon.model.job import COMPOSE_META, Job
+from daemon.model.job import Job
 from daemon.model.node import BEHIND_NAT, BROKEN_PEERS, PRIVATE_NETWORK_BLOCKED
 from daemon.model.shared_volumes import circle_of, common_volumes
 from daemon.model.volume import data_nodes
@@ -13,7 +13,7 @@ from daemon.server.submission import Submission
 def check_network(submission: Submission) -> Iterator[str]:
     job = submission.job
     if submission.state.private_network.settings is None and job.uses_private_network and not job.stop:
-        what = "`spread: true`" if COMPOSE_META in job.meta else 'mode = "private"'
+        what = "`spread: true`" if job.is_project else 'mode = "private"'
         yield f"{what} needs the private network, which is off; `encamp cluster network enable` turns it on"
 
 
@@ -45,19 +45,8 @@ def warn_of_reopened_ports(submission: Submission) -> Iterator[str]:
     """A version from before the private network may publish what that network hides."""
     current = submission.current
     if current is not None and current.uses_private_network:
-        for group_name, number in sorted(_static_ports(submission.job) - _static_ports(current)):
+        for group_name, number in sorted(submission.job.static_ports - current.static_ports):
             yield f'this version publishes the port {number} of "{group_name}" to other machines again'
-
-
-def _static_ports(job: Job) -> set[tuple[str, int]]:
-    """Each with its group."""
-    return {
-        (group.name, port.value)
-        for group in job.task_groups
-        for network in group.networks
-        for port in network.reserved_ports
-        if not port.loopback
-    }
 
 
 def warn_of_broken_pairs(submission: Submission) -> Iterator[str]:
@@ -113,7 +102,7 @@ def _segments(job: Job) -> set[tuple[str, bool]]:
 def warn_of_separate_backups(submission: Submission) -> Iterator[str]:
     """A colocated project is backed up in one pause, and its user expects no less after adding `spread`."""
     job = submission.job
-    if COMPOSE_META not in job.meta or not job.uses_private_network:
+    if not job.is_project or not job.uses_private_network:
         return
     names = sorted(volume.name for volume in submission.state.volumes.of_job(job) if volume.backup)
     together = circle_of(job, names[0]).volumes if names else frozenset()

@@ -169,6 +169,7 @@ def _bare(job: Job) -> Job:
         env_file_tasks=None,
         mounts=None,
         files_id=None,
+        plain_versions=None,
         is_undone_on_failure=False,
         excused_groups=(),
         restricted=None,

@@ -3,6 +3,7 @@
 
 import dataclasses
 
+from daemon.compose.facts import offline
 from daemon.compose.project import Options
 from daemon.compose.read import read_compose
 
@@ -120,7 +121,7 @@ def write(folder, project):
     return Options([str(each) for each in folder.glob("override.yaml")], environment=ENVIRONMENT)
 
 
-def read(folder, project, look_up=None, **wishes):
+def read(folder, project, look_up=offline, **wishes):
     options = dataclasses.replace(write(folder, project), **wishes)
     return read_compose(
         (folder / "compose.yaml").read_bytes(), str(folder / "compose.yaml"), options, look_up

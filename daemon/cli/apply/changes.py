@@ -8,19 +8,23 @@ steps, `apply` and `finish`. While the jobs become healthy between them, the loc
 import uuid
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from enum import Enum, auto
+from functools import partial
 from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
 from daemon.cli.apply import resources
 from daemon.cli.apply.folder import Folder
+from daemon.cli.apply.jobs import DeclaredJob
 from daemon.cli.apply.others import Others
 from daemon.cli.apply.prune import LeftOver
 from daemon.cli.apply.record import ADOPTED, SUBMITTED, Entry, Record
-from daemon.cli.apply.resources import CREATE, REMOVE, UPDATE, DeclaredJob, Difference, Key, Named, Resource
+from daemon.cli.apply.resources import CREATE, REMOVE, UPDATE, Difference, Key, Named, Resource
+from daemon.cli.job_file import Loaded
+from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.session import Session
 from daemon.cli.text import clean, many
 from daemon.jobspec.rules.limits import check_limits
@@ -30,7 +34,9 @@ from daemon.model.job import Job
 from daemon.model.rollout import for_region
 from daemon.model.route_changes import shared_resource
 from daemon.model.scopes import Namespace
+lazy from daemon.cli.release.project import ProjectRelease
 
+WATCHING = ReleaseOptions(is_declared=True, is_unattended=True)
 _MARKS = {CREATE: "+", UPDATE: "~", REMOVE: "-"}
 
 
@@ -58,6 +64,7 @@ class Run:
     folder: Folder
     declared: Sequence[Resource]
     prune: Prune = Prune.NEVER
+    options: ReleaseOptions = WATCHING
     #: after `plan`: the stored record has all that the folder declares, and no run waits to remove anything.
     is_recorded: bool = False
     _remarks: list[str] = field(default_factory=list)
@@ -68,6 +75,23 @@ class Run:
         self.jobs = [each for each in self.declared if isinstance(each, DeclaredJob)]
         # volumes are never removed, so they need no entry
         self._keys = {key for each in self.declared for key in each.keys if key.kind != "volume"}
+        self._releases = {
+            each.key: ProjectRelease(
+                self.session, Loaded(each.job, each.source, each.project), self.options, self.record.keep_lock
+            )
+            for each in self.jobs
+            if each.project is not None
+        }
+
+    def check(self) -> None:
+        """Run the checks of each Compose project that has changed. Raises: EncampError."""
+        for release in self._releases.values():
+            release.check()
+
+    def build(self, cleanup: ExitStack) -> None:
+        """Build their missing images. Raises: EncampError."""
+        for release in self._releases.values():
+            cleanup.enter_context(release).build()
 
     def plan(self) -> list[Change]:
         """Compare everything. Raises: InvalidInput, with all that the servers would refuse."""
@@ -212,9 +236,11 @@ class Run:
         `mark`: that of a run of the same folder, whose removals remain due.
         """
         record, actions = self.record, {key: difference.action for key, difference in changes}
-        for job in self.jobs:
-            if actions.get(job.key) == UPDATE:
-                job.pull(self.session, record.keep_lock)
+        for key, release in self._releases.items():
+            if actions.get(key) == UPDATE:
+                release.pin()
+            elif key in actions:
+                release.check()
         # a failed upload should apply nothing, so only the jobs of a new namespace upload later
         new_namespaces = {key.name for key in actions if key.kind == "namespace" and actions[key] == CREATE}
         for job in self.jobs:
@@ -243,9 +269,7 @@ class Run:
                     record.keep_lock()
                     if isinstance(each, DeclaredJob) and each.key.namespace in new_namespaces:
                         self._upload_folders(each)
-                    if isinstance(each, DeclaredJob) and actions[each.key] == CREATE:
-                        each.pin_new(self.session, record.keep_lock)
-                    index = each.write(self.session)
+                    index = self._write(each)
                     update = {"create_index": index} if each.key in created else {}
                     self.session.console.progress(
                         [clean(f"{actions[each.key].capitalize()}d the {each.key}.")]
@@ -261,6 +285,11 @@ class Run:
         finally:
             record.save()
         return mark
+
+    def _write(self, resource: Resource) -> int:
+        if isinstance(resource, DeclaredJob) and resource.key in self._releases:
+            return self._releases[resource.key].submit(partial(resource.write, self.session))
+        return resource.write(self.session)
 
     def outcomes(self, health: Mapping[Key, str]) -> dict[Key, Entry]:
         """The entries of the batch jobs that have ended otherwise than the record says."""

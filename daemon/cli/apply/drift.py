@@ -7,7 +7,8 @@ because a later `job scale` or `job stop` would hide the revert.
 from daemon.api.deployments import DEPLOYMENT_LIST
 from daemon.api.rollouts import ROLLOUT_GET
 from daemon.cli.apply.changes import Change, Run
-from daemon.cli.apply.resources import DeclaredJob, Key, stored
+from daemon.cli.apply.jobs import DeclaredJob
+from daemon.cli.apply.resources import Key, stored
 from daemon.cli.session import Session
 from daemon.model.job import Job
 from daemon.model.rollout import Phase

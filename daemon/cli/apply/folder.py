@@ -16,18 +16,10 @@ from msgspec.structs import replace
 from daemon.api.resource import PlainResource
 from daemon.api.volumes import VOLUME_LIST
 from daemon.cli import job_file, spec_file
-from daemon.cli.apply.resources import (
-    KINDS,
-    NAMED,
-    DeclaredJob,
-    HostVolume,
-    Key,
-    Named,
-    Resource,
-    StorageVolume,
-    needed,
-)
+from daemon.cli.apply.jobs import DeclaredJob
+from daemon.cli.apply.resources import KINDS, NAMED, Key, Named, Resource
 from daemon.cli.apply.unread import FILES_MAX, Unread, is_inside, search, top_level
+from daemon.cli.apply.volumes import HostVolume, StorageVolume
 from daemon.cli.console import Console
 from daemon.cli.session import Session
 from daemon.cli.settings import Settings
@@ -38,10 +30,10 @@ from daemon.jobspec.parse import ParseResult, parse_job
 from daemon.jobspec.read import decode_text
 from daemon.model.acl import Policy
 from daemon.model.errors import InvalidInput, PermissionDenied
-from daemon.model.volume import FOLDER_SUFFIX, DynamicVolume
-lazy from daemon.cli.compose.local_engine import warn_of_docker_volumes
-lazy from daemon.cli.compose.updates import deployed
-lazy from daemon.compose.edition import Deployed
+from daemon.model.volume import DynamicVolume, VolumeKind
+lazy from daemon.cli.compose.facts import cluster_facts
+lazy from daemon.cli.compose.provisions import needed
+lazy from daemon.compose.facts import ClusterFacts, offline
 lazy from daemon.compose.project import Options
 lazy from daemon.compose.read import ComposeResult, mounted_paths, read_compose
 lazy from daemon.jobspec import policy_file, quota_file, scope_file, volume_file
@@ -71,7 +63,7 @@ class Folder:
     region: str = ""
     #: the kinds that are left out, with a warning.
     skipped: tuple[str, ...] = ()
-    #: the cluster that decides the editions of Compose projects; None where only the keys matter.
+    #: the cluster on which the conversion of Compose projects depends; None where only the keys matter.
     session: Session | None = None
     _errors: list[str] = field(default_factory=list, init=False)
     _warnings: list[Diagnostic] = field(default_factory=list, init=False)
@@ -196,7 +188,7 @@ class Folder:
             return
         with suppress(PermissionDenied, InvalidInput):
             for page in self.session.pages(VOLUME_LIST, namespace="*"):
-                own = (each for each in page.volumes if (each.copy_of or each.name).endswith(FOLDER_SUFFIX))
+                own = (each for each in page.volumes if each.kind is VolumeKind.FOLDER)
                 self._in_place.update(Path(each.host_path) for each in own)
 
     def _is_data(self, path: Path) -> bool:
@@ -301,7 +293,7 @@ class Folder:
 
     def _read_compose(self, file: Path, name: str) -> ComposeResult:
         options = self._compose_options(file, name)
-        return read_compose(self._data(file), str(file), options, self._deployed if self.session else None)
+        return read_compose(self._data(file), str(file), options, self._facts)
 
     def _compose_options(self, file: Path, name: str) -> Options:
         override = file.with_suffix(f".override{file.suffix}")
@@ -312,9 +304,10 @@ class Folder:
             overrides, default_name=name, environment=environment, root=self.root, finds_overrides=True
         )
 
-    def _deployed(self, namespace: str, name: str) -> Deployed:
-        assert self.session is not None
-        return deployed(self.session, namespace or self._namespace, name)
+    def _facts(self, namespace: str, name: str) -> ClusterFacts:
+        if self.session is None:
+            return offline(namespace, name)
+        return cluster_facts(self.session, namespace or self._namespace, name)
 
     def _compose(self, file: Path, name: str) -> Iterator[Resource]:
         result = self._read_compose(file, name)
@@ -326,38 +319,32 @@ class Folder:
         declared = self._job(result)
         # to Compose, a service without `replicas` has one
         declared.uncounted = ()
-        declared.project = result.needs
-        if result.needs.builds:
-            # `apply` keeps the images that exist, so the code that runs may be of any commit
-            declared.job = replace(declared.job, commit="")
+        declared.project = plan = result.plan
+        assert plan is not None
         is_exposed = any(self._mounted.get(folder) == file for folder in file.resolve().parents)
-        if is_exposed and result.needs.place.directory == str(file.resolve().parent):
+        if is_exposed and plan.place.directory == str(file.resolve().parent):
             raise InvalidInput(
                 f"{file}: a service writes to the folder of this file, so it could declare jobs; add :ro, mount "
                 "only a subfolder, or use `encamp job run`"
             )
         if self.root:
-            # a commit must not run its Dockerfile on the watcher's machine
             self._check(
                 [
                     warning(
                         f"{file}: -watch never builds, so the nodes must have or pull the image {each.image}",
                         None,
                     )
-                    for each in result.needs.builds
+                    for each in plan.builds
                 ]
             )
-        elif self.session is not None:
-            declared.may_build = True
-            warn_of_docker_volumes(self.session, result.needs)
-        for volume in result.needs.generated_names:
+        for volume in plan.generated_names:
             key = self._key("volume", declared.job.namespace, volume)._replace(region=declared.key.region)
             owner = self._volume_owners.setdefault(key, declared.job.id)
-            if owner != declared.job.id and volume not in result.needs.existing:
+            if owner != declared.job.id and volume not in plan.cluster.volumes:
                 raise InvalidInput(
                     f'{file}: the project "{owner}" has a volume "{volume}" too; give one of the two another `name`'
                 )
-        yield from needed(declared.job, result.needs, declared.key.region, is_pinned_later=True)
+        yield from needed(declared.job, plan, declared.key.region, is_pinned_later=True)
         yield declared
 
     def _spec(self, file: Path, stem: str, kind: str) -> Resource:
@@ -404,4 +391,12 @@ def _ordered(resources: list[Resource]) -> list[Resource]:
     others = sorted(
         (each for each in resources if each.key not in jobs), key=lambda each: KINDS.index(each.key.kind)
     )
-    return [*others, *(jobs[key] for key in order)]
+    # whether a new project fits on this machine is known only once those before it are submitted
+    late: dict[Key, list[Resource]] = {key: [] for key in order}
+    early = []
+    for each in others:
+        if isinstance(each, HostVolume) and each.find_own_node is not None:
+            late[each.key._replace(kind="job", name=each.job_id)].append(each)
+        else:
+            early.append(each)
+    return [*early, *(each for key in order for each in (*late[key], jobs[key]))]

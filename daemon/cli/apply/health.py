@@ -8,11 +8,13 @@ from daemon.api.allocs import ALLOC_LIST, EVAL_GET
 from daemon.api.deployments import JOB_LATEST_DEPLOYMENT
 from daemon.api.job_list import JOB_LIST
 from daemon.api.jobs import JOB_GET
+from daemon.cli.apply.jobs import DeclaredJob
 from daemon.cli.apply.record import SUBMITTED, Entry
-from daemon.cli.apply.resources import DeclaredJob, Key
+from daemon.cli.apply.resources import Key
 from daemon.cli.following import rollout
 from daemon.cli.following.follow import POLL_S
 from daemon.cli.following.judge import why_bad
+from daemon.cli.release.submission import follow_failure
 from daemon.cli.session import Session
 from daemon.cli.text import clean, many, span
 from daemon.model.enums import DeploymentStatus, JobHealth
@@ -35,7 +37,7 @@ def wait(
 ) -> tuple[int, dict[Key, str]]:
     """The exit code, and the last health: 0 when all are healthy, 1 as soon as one has failed, 2 at the time limit."""
     until_s, console = time.monotonic() + limit_s, session.console
-    said: dict[Key, str] = {each.key: JobHealth.HEALTHY for each in jobs if not each.is_written}
+    said: dict[Key, str] = {each.key: JobHealth.HEALTHY for each in jobs if each.written_version is None}
     while True:
         health = current(session, jobs, entries)
         console.progress(
@@ -53,6 +55,9 @@ def wait(
                 else f"{many(len(open_), 'job')} not healthy after {span(limit_s)}"
             )
             console.error(what, *_explanation(session, (failed or open_)[0]))
+            for each in jobs:
+                if each.key in failed and each.project is not None and each.written_version is not None:
+                    follow_failure(session, each.job, each.written_version, verbose=False, timeout_s=limit_s)
             return 1 if failed else 2, health
         time.sleep(POLL_S / 2)
 
@@ -114,9 +119,10 @@ def current(session: Session, jobs: Sequence[DeclaredJob], entries: Mapping[Key,
     for each in jobs:
         outcome = entries.get(each.key, Entry()).outcome if each.digest else _GONE
         found[each.key] = listed.get(each.key, _FORGOTTEN if outcome == SUBMITTED else outcome)
+        is_written = each.written_version is not None
         if each.eval_id:
             found[each.key] = JobHealth.PENDING
-        elif each.job.multiregion is not None and (each.key in listed or each.is_written or not each.digest):
+        elif each.job.multiregion is not None and (each.key in listed or is_written or not each.digest):
             phases = {
                 part.phase for part in rollout.parts(session, *each.job.key, each.job.multiregion.names)
             }

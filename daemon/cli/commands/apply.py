@@ -20,6 +20,7 @@ from daemon.cli.apply.watch import Watch
 from daemon.cli.console import Console
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, option, settings_of
+from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.text import many
 from daemon.model.errors import Conflict, InvalidInput
 
@@ -153,11 +154,13 @@ def apply(
         folder = Folder(
             Path(source), settings, console, os.environ, record.home, commit=commit, session=session
         )
-        run = Run(session, record, folder, folder.read(), when)
+        options = ReleaseOptions(is_declared=True, is_dry=check, yes=yes, follows=not detach)
+        run = Run(session, record, folder, folder.read(), when, options)
         if not run.declared and when is Prune.NEVER:
             raise InvalidInput(
                 f"{source} declares nothing; `encamp help apply` lists the names of the files that count"
             )
+        run.check()
         if check:
             changes = run.plan()
             console.lines(run.lines(changes))
@@ -205,8 +208,7 @@ def _apply(run: Run, of: ApplySet, commit: str, *, is_confirmed: bool) -> str:
             click.confirm("Apply this plan?", default=False, abort=True)
     with ExitStack() as stack:
         # before the lock, because a build may take long
-        for job in run.jobs:
-            job.build(run.session, stack)
+        run.build(stack)
         stack.enter_context(run.record.locked())
         of.claim(run.record, prune=prunes)
         changes = run.plan()

@@ -24,7 +24,7 @@ from daemon.model.wording import some_names
 lazy from daemon.api.consequences import fate_of_values
 lazy from daemon.api.deployments import JOB_DEPLOYMENTS
 lazy from daemon.cli.following.follow import Follower
-lazy from daemon.cli.submission import (
+lazy from daemon.cli.release.submission import (
     FOLLOW_S,
     REGISTER_S,
     follow_revert,

@@ -16,19 +16,26 @@ from daemon.cli.text import clean
 def convert(ctx: click.Context, /, file: str, **given: Any) -> None:
     """Print a Compose file as the job file that `job run` would submit. It needs no agent.
 
-    `job run` creates the volumes and variables of a Compose file, but not those of a job file. A comment lists them.
+    `job run` creates the volumes, variables and private values of a Compose file, but not those of a job file. A
+    comment lists them.
     """
     console = Console(settings_of(ctx).color)
     result = job_file.checked(console, file, job_file.parse_compose(*job_file.read_file(file), **given))
+    plan = result.plan
+    assert result.job is not None and plan is not None
     head, _, rest = result.source.source.partition("\n")
     needs = [
         f"echo 'name = \"{name}\"' | encamp volume create -"
-        for name, is_own in result.needs.volumes.items()
+        for name, is_own in plan.volumes.items()
         if is_own
     ]
     needs += [
         f"encamp var put {path} {' '.join(f'{key}=...' for key in items)}"
-        for path, items in result.needs.variables.items()
+        for path, items in plan.variables.items()
+    ]
+    needs += [
+        f"encamp env set -new {result.job.id}/{task.group} {' '.join(f'{name}=...' for name in task.values)}"
+        for task in plan.encrypted
     ]
     lines = [
         head,

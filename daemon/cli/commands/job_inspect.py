@@ -16,7 +16,7 @@ from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import NotFound
 from daemon.model.job import Job
 lazy from daemon.cli.views.plan import diff_lines
-lazy from daemon.compose.hidden import hidden_in_history
+lazy from daemon.jobspec.hidden import hidden_in_diff
 
 
 @command("inspect", example="encamp job inspect -hcl web")
@@ -110,5 +110,5 @@ def history(
         session.console.lines(pairs(items))
         if with_diff and at < len(answer.diffs):
             label = Pairs([("Diff", Styled("", ""))], width=len("Submit Date"))
-            diff = hidden_in_history(answer.diffs[at], answer.versions[at + 1], each)
+            diff = hidden_in_diff(answer.diffs[at], answer.versions[at + 1], each)
             session.console.lines([label, *diff_lines(diff)])

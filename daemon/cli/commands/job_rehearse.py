@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from daemon.api.jobs import JOB_GET
 from daemon.api.rehearsals import REHEARSAL_CANCEL, REHEARSAL_LIST, REHEARSE
 from daemon.cli import complete, connect, job_file, resolve
 from daemon.cli.console import Console
@@ -20,7 +21,8 @@ from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, DeadlineExceeded, InvalidInput, NotFound, NotLeader, Unavailable
 from daemon.model.job import Job
 from daemon.model.rehearsal import DEFAULT_TIMEOUT_NS, Rehearsal, Result, Stage
-lazy from daemon.cli.rehearsed_upgrade import prepare_upgrade
+lazy from daemon.cli.release.choice import release_of
+lazy from daemon.cli.release.options import ReleaseOptions
 
 _BEGIN_S = 30.0
 _WAIT_NS = 5 * NS_PER_S
@@ -81,13 +83,18 @@ def rehearse(
         session, job_id = resolve.in_namespace(connected, job_id)
         upgrade = None
         if loaded is not None:
-            job, _, needs = loaded
+            job = loaded.job
             if job.id != job_id:
                 raise InvalidInput(
                     f'{file} has the job "{job.id}", and not "{job_id}"; -name names a Compose project'
                 )
             session = session.within(job.namespace)
-            upgrade = prepare_upgrade(session, job, needs, file, pulls=wishes["pull"])
+            session.call(JOB_GET, id=job.id)
+            options = ReleaseOptions(
+                is_rehearsal=True, builds=True, pulls=wishes["pull"], pins=wishes["pull"]
+            )
+            with release_of(session, loaded, options) as release:
+                upgrade = release.pin()
         if cancel:
             session.call(REHEARSAL_CANCEL, job_id=job_id)
         if status or cancel:

@@ -1,6 +1,7 @@
 """`encamp job run`: submits a job file, then follows the job until it is healthy, placed or complete."""
 
 import os
+from functools import partial
 from typing import Any
 
 import click
@@ -9,13 +10,10 @@ from daemon.cli import connect, job_file
 from daemon.cli.console import Console
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, eval_priority_option, option, settings_of, verbose_option
-from daemon.cli.submission import FOLLOW_S, prepare_project, submit, with_commit
-from daemon.cli.uploads.folders import upload_folders
+from daemon.cli.release.choice import release_of
+from daemon.cli.release.options import ReleaseOptions
+from daemon.cli.release.submission import FOLLOW_S, submit
 from daemon.model.errors import InvalidInput
-lazy from daemon.cli.compose.adoption import Adoption
-lazy from daemon.cli.compose.rights import require_rights
-lazy from daemon.cli.compose.updates import require_admission
-lazy from daemon.cli.images.shipment import ImageOptions, Shipment
 
 
 @command(
@@ -48,13 +46,14 @@ lazy from daemon.cli.images.shipment import ImageOptions, Shipment
 )
 @eval_priority_option
 @option("-preserve-counts", is_flag=True, help="Keep the current counts of the groups.")
-@option("-adopt", is_flag=True, help="Compose: take over the project with its data from Docker Compose.")
+@job_file.adopt_option
 @option("-build", is_flag=True, help="Compose: build images even if your engine has them.")
 @option("-pin", is_flag=True, help="Record what the names of the images stand for. Compose: always done.")
 @job_file.pull_option
 @job_file.discard_option
+@job_file.share_data_option
 @job_file.prefer_option
-@option("-yes", is_flag=True, help="With -adopt: do not ask for confirmation.")
+@option("-yes", is_flag=True, help="Compose: ask no question.")
 @option("-output", is_flag=True, help="Print the job as JSON, and do not submit it.")
 @option("-json-output", is_flag=True, help="Print the result as JSON. Progress goes to stderr.")
 @verbose_option
@@ -64,7 +63,8 @@ def run(
     /,
     file: str,
     output: bool,
-    adopt: bool,
+    adopts: bool,
+    shares_data: bool,
     build: bool,
     pin: bool,
     pull: bool,
@@ -88,33 +88,34 @@ def run(
     console = Console(settings.color)
     console.progress_to_stderr = bool(wishes["json_output"])
     given = {name: wishes.pop(name) for name in job_file.OPTIONS}
-    if adopt and (wishes["detach"] or output):
+    if adopts and (wishes["detach"] or output):
         raise InvalidInput("-adopt must see the job become healthy; leave out -detach and -output")
-    given |= {"adopts": adopt, "discards": wishes.pop("discards")}
-    job, source, needs = job_file.load(console, settings, file=file, is_offline=output, **given)
-    if build and not (needs and needs.builds):
+    given |= {"adopts": adopts, "discards": wishes.pop("discards")}
+    loaded = job_file.load(console, settings, file=file, is_offline=output, **given)
+    is_project = loaded.plan is not None
+    if build and not (loaded.plan and loaded.plan.builds):
         console.warn("-build has no effect: the file has no image to build")
-    if prefer and (needs is None or adopt):
+    if prefer and (adopts or not is_project):
         console.warn("-prefer has no effect: it is for updates of a Compose project")
     if output:
-        console.json({"Job": job})
+        console.json({"Job": loaded.job})
         return 0
-    with connect.session(settings, console) as session:
-        job = upload_folders(session, job, file)
-        if needs is None and not (pin or pull):
-            return submit(session, job, source, **wishes)
-        options = ImageOptions(builds=build, pulls=pull)
-        if build or pin:
-            job = with_commit(job, file)
-        if needs is None:
-            return submit(session, Shipment(session, job, None, options).pin(), source, **wishes)
-        if adopt:
-            adoption = Adoption(session, job, needs)
-            adoption.confirm(yes=yes)
-            return adoption.run(source, lambda each: submit(session, each, source, **wishes), options)
-        require_rights(session, job, needs, follows=not wishes["detach"])
-        require_admission(session, job, wishes["check_index"])
-        job, source = prepare_project(session, job, source, needs, options, prefer or "")
-        # scripts may read the lines about evaluations and allocations
-        is_brief = console.is_terminal and not wishes["wait"]
-        return submit(session, job, source, is_brief=is_brief, **wishes)
+    options = ReleaseOptions(
+        builds=build,
+        pulls=pull,
+        pins=pin or pull,
+        adopts=adopts,
+        prefer=prefer or "",
+        check_index=wishes["check_index"],
+        follows=not wishes["detach"],
+        shares_data=shares_data,
+        yes=yes,
+    )
+    # scripts may read the lines about evaluations and allocations
+    is_brief = is_project and console.is_terminal and not wishes["wait"]
+    with connect.session(settings, console) as session, release_of(session, loaded, options) as release:
+        return release.submit(
+            partial(
+                submit, session, source=loaded.source, is_brief=is_brief, follows_revert=is_project, **wishes
+            )
+        )

@@ -22,7 +22,7 @@ from daemon.cli.framework import command, option, settings_of
 from daemon.cli.session import Session
 from daemon.cli.settings import Settings
 from daemon.cli.text import clean
-from daemon.compose.edition import Deployed
+from daemon.compose.facts import ClusterFacts
 from daemon.config.allowed import ALLOWED_FILE, HEAD, dotted, united
 from daemon.config.generated import as_hcl
 from daemon.config.load import read_layer
@@ -30,7 +30,6 @@ from daemon.config.settings import AgentConfig
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import Job
-from daemon.model.levels import LEVEL
 from daemon.model.volume import DynamicVolume
 from daemon.rpc.local_agents import answers
 from plugins.docker_driver.grants import GRANTS_ATTRIBUTE, grants_of
@@ -141,7 +140,7 @@ def _of_file(
         lacking_folder = "" if allowances.is_below(folder, roots) else folder
         return config.name if in_place or not lacking_folder else ""
 
-    cluster = Deployed(None, LEVEL, common_level=LEVEL, has_private_network=True, find_node=find_node)
+    cluster = ClusterFacts(find_node=find_node)
     result = job_file.parse(file, look_up=lambda *_: cluster, **given)
     if result.job is None or result.errors:
         job_file.checked(console, file, result)
@@ -152,8 +151,8 @@ def _of_file(
                 f"A new project's relative paths are copied. With -in-place, they stay in {lacking_folder}."
             )
         )
-    needs = getattr(result, "needs", None)
-    link_targets = frozenset(needs.link_targets if needs else ())
+    plan = getattr(result, "plan", None)
+    link_targets = frozenset(plan.link_targets if plan else ())
     return _Wish(result.job, link_targets=link_targets, folder=lacking_folder if in_place else "")
 
 

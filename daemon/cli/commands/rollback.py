@@ -20,12 +20,12 @@ from daemon.cli import complete, resolve
 from daemon.cli.confirm import confirm
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.images.shipment import fetch_for_revert
+from daemon.cli.release.submission import FOLLOW_S, follower_for
 from daemon.cli.session import Session
-from daemon.cli.submission import FOLLOW_S, follower_for
 from daemon.cli.text import age, clean, iso
 from daemon.cli.views.plan import diff_lines
 from daemon.cli.with_session import with_session
-from daemon.compose.hidden import hidden_in_history
+from daemon.jobspec.hidden import hidden_in_diff
 from daemon.model.enums import JobType, Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job
@@ -165,7 +165,7 @@ def _show_plan(session: Session, plan: RollbackPlan, verb: str, *, with_data: bo
     current = session.call(JOB_GET, id=target.id, namespace=target.namespace).job
     origin, goal = _version(current, current.submit_time_ns), _version(target, plan.submit_time_ns)
     console.progress([clean(f'==> Job "{target.id}" {verb} from {origin} back to {goal}')])
-    console.progress(diff_lines(hidden_in_history(plan.diff, current, target), brief=True))
+    console.progress(diff_lines(hidden_in_diff(plan.diff, current, target), brief=True))
     for warning in rollback_warnings(plan, with_data=with_data):
         console.warn(clean(warning))
 

@@ -142,7 +142,7 @@ def _jobs(
     bad: list[str] = []
     for file in files:
         try:
-            job, _, _ = job_file.load(
+            job, *_ = job_file.load(
                 console,
                 settings,
                 file=file,

@@ -1,4 +1,4 @@
-"""`job run -adopt`: takes over a project that runs under Docker Compose, with copies of its data.
+"""`-adopt`: takes over a project that runs under Docker Compose, with copies of its data.
 
 Theory: everything that can be checked is checked before a container stops. After that, each step registers how it is
 undone, so that a failure or an interruption starts the Compose project again. The originals are only read.
@@ -9,7 +9,6 @@ import re
 import shlex
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
@@ -22,21 +21,18 @@ import click
 from msgspec.structs import replace
 
 from daemon.api.allocs import ALLOC_LIST
-from daemon.api.jobs import JOB_DEREGISTER, JOB_PLAN, JOB_REGISTER
+from daemon.api.jobs import JOB_DEREGISTER, JOB_REGISTER
 from daemon.api.volumes import VOLUME_DELETE, VOLUME_GET
 from daemon.cli import volume_archives
-from daemon.cli.apply.resources import needed, project_volume
 from daemon.cli.commands.volumes import put_host_volume
 from daemon.cli.compose import user_engine
 from daemon.cli.compose.local_engine import Nodes, how_to_allow, require_settings
-from daemon.cli.compose.updates import deployed
+from daemon.cli.compose.provisions import project_volume
 from daemon.cli.compose.user_engine import docker, inspect
-from daemon.cli.images.shipment import ImageOptions, Shipment
-from daemon.cli.ports import features
 from daemon.cli.session import Session
 from daemon.cli.text import clean, size
-from daemon.compose.edition import META
-from daemon.compose.storage import Needs, allowing
+from daemon.compose.plan import ProjectPlan
+from daemon.compose.storage import allowing
 from daemon.model.base import NS_PER_S
 from daemon.model.enclosure import Enclosure
 from daemon.model.enums import ClientStatus
@@ -44,7 +40,7 @@ from daemon.model.errors import Conflict, EncampError, NotFound
 from daemon.model.job import Job, JobSource
 from daemon.model.policies import Constraint
 from daemon.model.seeds import DATA
-from daemon.model.volume import SEEDED_SUFFIX, anonymous_name
+from daemon.model.volume import VolumeKind, anonymous_name
 from plugins.docker_driver.mounts import anonymous_folder
 
 _LABEL = "com.docker.compose."
@@ -88,7 +84,7 @@ def _containers(project: str) -> Iterator[_Container]:
 
 
 def _inside(volume: str) -> str:
-    return DATA if volume.endswith(SEEDED_SUFFIX) else "."
+    return DATA if VolumeKind.of_name(volume) is VolumeKind.SEEDED else "."
 
 
 def _on_node(node_id: str) -> Constraint:
@@ -98,30 +94,28 @@ def _on_node(node_id: str) -> Constraint:
 class Adoption:
     """Making one reads the engine and the cluster, and changes nothing. Raises: Conflict."""
 
-    def __init__(self, session: Session, job: Job, needs: Needs) -> None:
-        self._session, self._job, self._needs = session, job, needs
+    def __init__(self, session: Session, job: Job, plan: ProjectPlan) -> None:
+        self._session, self._job, self._plan = session, job, plan
         self._at: dict[str, Any] = {"namespace": job.namespace}
-        if (before := deployed(session, job.namespace, job.id).job) is not None and not before.stop:
+        if plan.cluster.running_job is not None:
             raise Conflict(f'encamp runs the job "{job.id}" already; leave out -adopt, or stop the job first')
-        if META not in job.meta:
-            raise Conflict("-adopt needs edition 2; see `encamp help compose`")
-        if needs.place.is_elsewhere:
+        if plan.place.is_elsewhere:
             raise Conflict(
-                f'the job would use the volume "{needs.place.volume}", and not the folder that Compose has written to; '
+                f'the job would use the volume "{plan.place.volume}", and not the folder that Compose has written to; '
                 "to adopt that folder, purge the job and delete the volume first"
             )
-        if needs.bypassing_paths:
+        if plan.bypassing_paths:
             raise Conflict(
-                f"a service mounts {min(needs.bypassing_paths)}, and would not see the copy that the others get; "
+                f"a service mounts {min(plan.bypassing_paths)}, and would not see the copy that the others get; "
                 "write that path as a relative one, or set `x-encamp: {directory: FOLDER}`"
             )
         self._containers = self._in_start_order(list(_containers(job.id)))
         #: volume -> directory in it -> a Docker volume or an absolute path.
         self._copies: dict[str, dict[str, str]] = {}
         present = docker("volume", "ls", "--quiet").split()
-        for name, source in needs.sources.items():
+        for name, source in plan.sources.items():
             # another adopted project may have brought an external volume
-            if (needs.volumes[name] or name not in needs.existing) and (
+            if (plan.volumes[name] or name not in plan.cluster.volumes) and (
                 os.path.exists(source) if "/" in source else source in present
             ):
                 self._copies[name] = {_inside(name): source}
@@ -143,20 +137,20 @@ class Adoption:
         self._originals = {
             source: self._original(source) for each in self._copies.values() for source in each.values()
         }
-        if taken := sorted(self._copies.keys() & needs.existing):
+        if taken := sorted(self._copies.keys() & plan.cluster.volumes):
             raise Conflict(
                 f"these volumes exist already: {', '.join(taken)}. To copy the data again, delete them with "
                 f"`encamp volume delete`"
             )
         self._nodes = Nodes(session, job)
-        local = sorted(self._nodes.local, key=lambda node: node.id != needs.place.node_id)
+        local = sorted(self._nodes.local, key=lambda node: node.id != plan.place.node_id)
         self._node = next(iter(local), None)
-        if needs.place.node_id and (self._node is None or self._node.id != needs.place.node_id):
+        if plan.place.node_id and (self._node is None or self._node.id != plan.place.node_id):
             raise Conflict(
-                f"{needs.place.directory} is on a node that does not use your engine; "
+                f"{plan.place.directory} is on a node that does not use your engine; "
                 "set `x-encamp: {in_place: false}` to copy it"
             )
-        require_settings(session, job, needs, self._node)
+        require_settings(session, job, plan, self._node)
         self._check_host_paths()
         self._check_network()
 
@@ -188,7 +182,7 @@ class Adoption:
         index = [each for each in self._containers if each.service == container.service].index(container)
         for mount in (each for each in container.mounts if each["RW"] and each["Type"] in ("bind", "volume")):
             source, target = mount.get("Name") or mount["Source"], mount["Destination"]
-            expected = self._needs.originals.get((container.service, target), "")
+            expected = self._plan.originals.get((container.service, target), "")
             if not expected and re.fullmatch("[0-9a-f]{64}", source):
                 if group.keep_anonymous_volumes:
                     inside = anonymous_folder(str(index), container.service, target)
@@ -203,7 +197,7 @@ class Adoption:
                 # it may be on another machine than this command
                 self._copies |= {
                     name: {_inside(name): source}
-                    for name, each in self._needs.sources.items()
+                    for name, each in self._plan.sources.items()
                     if each == expected
                 }
 
@@ -250,7 +244,7 @@ class Adoption:
         return str(volume["Mountpoint"])
 
     def _check_host_paths(self) -> None:
-        if not (paths := sorted(self._needs.host_paths)):
+        if not (paths := sorted(self._plan.host_paths)):
             return
         if self._node is None:
             raise Conflict(
@@ -266,16 +260,16 @@ class Adoption:
         if refused and "driver.docker.volumes.enabled" not in attributes:
             raise Conflict(
                 f"node {self._node.name} does not allow the host path {refused[0]}. "
-                f"{how_to_allow(self._needs)}\n\n{allowing([*allowed, *refused])}"
+                f"{how_to_allow(self._plan)}\n\n{allowing([*allowed, *refused])}"
             )
 
     @property
     def _in_place(self) -> list[str]:
         """The paths that the job shares with the containers of Compose."""
-        place = self._needs.place
-        of_folder = (mount for mount in self._needs.mounts if place.volume and mount.source == place.volume)
+        place = self._plan.place
+        of_folder = (mount for mount in self._plan.mounts if place.volume and mount.source == place.volume)
         paths = {os.path.normpath(os.path.join(place.directory, mount.subpath)) for mount in of_folder}
-        return sorted(paths | self._needs.host_paths)
+        return sorted(paths | self._plan.host_paths)
 
     def _size_of(self, source: str) -> str:
         """The services are down while it is copied."""
@@ -294,7 +288,7 @@ class Adoption:
         numbers = sorted(
             {port.value for port in ports if not port.all_addresses and port.host_network in ("", "default")}
         )
-        if not numbers or not features(self._session).has_private_ports:
+        if not numbers or not self._plan.cluster.has_private_ports:
             return []
         address = self._node.attributes.get("unique.network.ip-address") if self._node else None
         return [
@@ -310,8 +304,8 @@ class Adoption:
             "in place if the project is below the node's `allowed_paths`; see `encamp help compose`."
         ]
 
-    def confirm(self, *, yes: bool) -> None:
-        """Show what will happen, and ask on a terminal."""
+    def confirm(self, *, may_ask: bool) -> None:
+        """Show what will happen."""
         names = ", ".join(each.name for each in self._containers)
         steps = [f"stop these containers, and turn off their restart policies: {names}"] * bool(names)
         steps += [
@@ -331,22 +325,27 @@ class Adoption:
                 *map(clean, self._about_copied_folders()),
             ]
         )
-        if not yes and sys.stdin.isatty() and not click.confirm("Continue?", default=False, err=True):
+        if may_ask and not click.confirm("Continue?", default=False, err=True):
             raise click.Abort
 
-    def run(self, source: JobSource, submit: Callable[[Job], int], options: ImageOptions) -> int:
-        """`submit` runs a job until it is healthy, and returns the exit code."""
-        session, job = self._session, self._job
-        session.call(JOB_PLAN, job=job, only_diff=True, **self._at)
-        near = replace(job, constraints=(*job.constraints, _on_node(self._node.id))) if self._node else None
-        with Shipment(session, job, self._needs, options) as shipment:
-            shipment.build(near=near)
-            job = shipment.pin(near=near)
+    def near(self, job: Job) -> Job:
+        """The job with a constraint for the node of the user's engine, if there is one."""
+        return replace(job, constraints=(*job.constraints, _on_node(self._node.id))) if self._node else job
+
+    def run(
+        self, job: Job, source: JobSource, provide: Callable[[str], None], submit: Callable[[Job], int]
+    ) -> int:
+        """`provide` writes what else the job needs, beside the volumes on a node.
+
+        `submit` runs a job until it is healthy, and returns the exit code.
+        """
+        session = self._session
         with ExitStack() as handlers, ExitStack() as undo:
             for number in (signal.SIGTERM, signal.SIGHUP):
                 handlers.callback(signal.signal, number, signal.signal(number, signal.default_int_handler))
             with ExitStack() as unused:
-                node_id = self._create_volumes(job, unused)
+                node_id = self._create_volumes(unused)
+                provide(node_id)
                 self._stop_containers(undo)
                 for name, sources in self._copies.items():
                     count = volume_archives.upload(session, name, user_engine.archive(sources), **self._at)
@@ -354,7 +353,7 @@ class Adoption:
                 unused.pop_all()
             undo.callback(self._stop_job)
             # nothing else would lead the first allocations to their host paths and anonymous volumes
-            is_led = len(self._nodes.all) == 1 or not node_id or (job.colocate and self._needs.volumes)
+            is_led = len(self._nodes.all) == 1 or not node_id or (job.colocate and self._plan.volumes)
             here = () if is_led else (_on_node(node_id),)
             if code := submit(replace(job, constraints=(*job.constraints, *here))):
                 return code
@@ -364,15 +363,15 @@ class Adoption:
             session.call(JOB_REGISTER, job=job, submission=source, **self._at)
         return 0
 
-    def _create_volumes(self, pinned: Job, unused: ExitStack) -> str:
+    def _create_volumes(self, unused: ExitStack) -> str:
         """Returns the id of their node."""
-        session, needs, node_id = self._session, self._needs, self._node.id if self._node else ""
-        own = {name for name, is_own in needs.volumes.items() if is_own} - {needs.place.volume}
-        for name in sorted((self._copies.keys() | own) - needs.existing):
+        session, plan, node_id = self._session, self._plan, self._node.id if self._node else ""
+        own = {name for name, is_own in plan.volumes.items() if is_own} - {plan.place.volume}
+        for name in sorted((self._copies.keys() | own) - plan.cluster.volumes):
             volume = project_volume(self._job, name)
             # only the agent and the engine need to enter the directory of anonymous volumes
             volume = replace(
-                volume, node_id=node_id, parameters=volume.parameters if name in needs.volumes else {}
+                volume, node_id=node_id, parameters=volume.parameters if name in plan.volumes else {}
             )
             put_host_volume(session, volume, self._job.namespace, is_new=True)
             unused.callback(
@@ -381,10 +380,6 @@ class Adoption:
                 partial(session.call, VOLUME_DELETE, id=volume.id, **self._at),
             )
             node_id = session.call(VOLUME_GET, id=volume.id, **self._at).volume.node_id
-        needs.node_id = node_id
-        for each in needed(pinned, needs):
-            if each.compare(session).action:
-                each.write(session)
         return node_id
 
     def _restarts(self) -> list[list[str]]:

@@ -1,4 +1,4 @@
-"""What a Compose project needs from the user's own engine: it builds images, and may hold the project's data."""
+"""Checks a Compose project against the settings of its nodes, and against the user's own engine."""
 
 import json
 import shlex
@@ -11,11 +11,10 @@ from daemon.api.allocs import ALLOC_LIST
 from daemon.api.node_list import NODE_LIST
 from daemon.api.nodes import NODE_GET
 from daemon.cli.cluster.allowances import docker_configs
-from daemon.cli.compose.user_engine import TRANSFER_S, docker, inspect, run_visibly
+from daemon.cli.compose.own_node import own_node_id
+from daemon.cli.compose.user_engine import docker
 from daemon.cli.session import Session
-from daemon.cli.text import clean
-from daemon.compose.build import Build, registry_of
-from daemon.compose.storage import Needs
+from daemon.compose.plan import ProjectPlan
 from daemon.config.generated import as_hcl
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import Conflict, PermissionDenied
@@ -59,147 +58,57 @@ class Nodes:
         ours = engine_id(json.loads(docker("info", "--format", "{{json .}}")))
         return [each for each in self.all if each.attributes.get(ENGINE_ATTRIBUTE) == ours]
 
-    def without_image(self) -> list[str]:
-        """The names of those with another engine. A colocated job needs an image only where it has run last."""
-        pages = self._session.pages(ALLOC_LIST, job=self._job.id, namespace=self._job.namespace)
-        allocs = sorted(
-            (each for page in pages for each in page.allocations), key=lambda each: each.create_index
-        )
-        home = {each.node_id for each in allocs[-1:] if self._job.colocate}
-        return [each.name for each in self.all if each not in self.local and each.id in (home or {each.id})]
 
-
-def require_settings(session: Session, job: Job, needs: Needs, node: Node | None = None) -> None:
+def require_settings(session: Session, job: Job, plan: ProjectPlan, node: Node | None = None) -> None:
     """Raises Conflict, with all that an agent lacks, unless a node of the project allows its containers."""
     tasks = (task for group in job.task_groups if group.is_wanted for task in group.tasks)
     # what runs already is allowed
     changed = (
-        task for task in tasks if getattr(needs.deployed.get(task.name), "config", None) != task.config
+        task
+        for task in tasks
+        if getattr(plan.cluster.running_tasks.get(task.name), "config", None) != task.config
     )
     configs = docker_configs(changed)
-    if not missing_settings(configs, DockerSettings(), needs.link_targets):
+    if not missing_settings(configs, DockerSettings(), plan.link_targets):
         return
     lacking = {}
     with suppress(PermissionDenied):
-        candidates = [node] if node is not None else _candidates(session, job, needs)
+        candidates = [node] if node is not None else _candidates(session, job, plan)
         for each in candidates:
             if GRANTS_ATTRIBUTE not in each.attributes:
                 return
             settings = msgspec.json.decode(each.attributes[GRANTS_ATTRIBUTE], type=DockerSettings)
-            lacking[each.name] = missing_settings(configs, settings, needs.link_targets)
+            lacking[each.name] = missing_settings(configs, settings, plan.link_targets)
     names = sorted((name for name in lacking if lacking[name]), key=lambda name: len(lacking[name]))
     if not names:
         return
     block = as_hcl({f'plugin "docker".config.{key}': value for key, value in lacking[names[0]].items()})
-    text = f'node {names[0]} does not allow all that the project "{job.id}" asks for. {how_to_allow(needs)}\n\n{block}'
+    text = f'node {names[0]} does not allow all that the project "{job.id}" asks for. {how_to_allow(plan)}\n\n{block}'
     if len(names) == len(lacking) and (job.colocate or len(names) == 1):
         raise Conflict(text)
     session.console.note(f"Unless `x-encamp: {{node: NAME}}` names another one, note that {text}")
 
 
-def how_to_allow(needs: Needs) -> str:
+def how_to_allow(plan: ProjectPlan) -> str:
     """The sentence before a block of settings."""
-    command = shlex.join(["sudo", "encamp", "node", "allow", *needs.arguments])
+    command = shlex.join(["sudo", "encamp", "node", "allow", *plan.arguments])
     return f"Run `{command}` there. Or add this to its agent's configuration, and restart the agent:"
 
 
-def _candidates(session: Session, job: Job, needs: Needs) -> list[Node]:
-    home = {needs.place.node_id or needs.node_id} - {""}
-    if job.colocate and needs.deployed:
+def _candidates(session: Session, job: Job, plan: ProjectPlan) -> list[Node]:
+    home = {plan.place.node_id or own_node_id(job, plan, session)} - {""}
+    if job.colocate and plan.cluster.running_tasks:
         pages = session.pages(ALLOC_LIST, job=job.id, namespace=job.namespace)
         home |= {alloc.node_id for page in pages for alloc in page.allocations if not alloc.terminal}
     return [session.call(NODE_GET, id=id_).node for id_ in home] or Nodes(session, job).all
 
 
-def provide_images(
-    session: Session, job: Job, needs: Needs, *, always: bool = False, is_local: bool = False
-) -> dict[str, bool]:
-    """For a cluster that cannot pin yet: build what is due, and push it if a node has another engine. Raises: Conflict.
-
-    Returns the images that have changed, and whether each was pushed.
-    `is_local`: the job will start on the node with the user's engine.
-    """
-    nodes, changed = Nodes(session, job), {}
-    for build in needs.builds:
-        is_due = always or build.is_always
-        try:
-            docker("version")
-        except Conflict as error:
-            if is_due or not build.tries_pull:
-                raise Conflict(f"the image {build.image} cannot be built: {error.message}") from None
-            session.console.warn(
-                f"the image {build.image} is not built, so the nodes pull it: {error.message}"
-            )
-            continue
-        if not is_due and build.tries_pull and _digests(build.image) is None:
-            with suppress(Conflict), session.console.patience(clean(f"the image {build.image}")):
-                docker("pull", "--", build.image, timeout_s=TRANSFER_S)
-        digests = None if is_due else _digests(build.image)
-        # Docker's newer image store gives a digest to built images, too
-        is_published = bool(digests) and build.tries_pull
-        is_there = digests is not None and any(
-            each.config.get("image") == build.image for each in needs.deployed.values()
-        )
-        must_push = not is_published and _must_push(
-            session, nodes, build.image, is_local=is_local or is_there
-        )
-        before = docker("images", "--quiet", "--", build.image)
-        if digests is None:
-            _run(session, build, build.command([build.tag], ",".join(build.platforms)))
-        if must_push:
-            _run(session, build, ["push", "--", build.image])
-        if (must_push and not (build.is_always or always)) or docker(
-            "images", "--quiet", "--", build.image
-        ) != before:
-            changed[build.image] = must_push
-    return changed
-
-
-def _digests(image: str) -> list[str] | None:
-    """Where the image is in registries; None if the engine lacks it."""
-    with suppress(Conflict):
-        return list(inspect("image", image)[0].get("RepoDigests") or ())
-    return None
-
-
-def _must_push(session: Session, nodes: Nodes, image: str, *, is_local: bool) -> bool:
-    try:
-        if registry_of(image):
-            return nodes.all != nodes.local
-        others = [] if is_local else nodes.without_image()
-    except PermissionDenied:
-        if not registry_of(image):
-            session.console.warn(
-                f"only nodes with your engine have the image {image}; this token may not list nodes"
-            )
-        return bool(registry_of(image))
-    if others:
-        here = (
-            f", or keep the project here with `x-encamp: {{node: {nodes.local[0].name}}}`"
-            if nodes.local
-            else ""
-        )
-        raise Conflict(
-            f"node {others[0]} uses a different Docker engine from yours, so it cannot get the image {image}. Name a "
-            f"registry to push it to, as in `image: registry.example/{image}`, or upgrade all agents so that it can "
-            f"be uploaded{here}"
-        )
-    return False
-
-
-def _run(session: Session, build: Build, words: list[str]) -> None:
-    verb = words[0]
-    session.console.progress([clean(f"==> {verb.title()}ing the image {build.image}")])
-    if not run_visibly(words, stdin=build.inline, environment=build.environment):
-        raise Conflict(f"`docker {verb}` failed for the image {build.image}; the job was not submitted")
-
-
-def warn_of_docker_volumes(session: Session, needs: Needs) -> None:
+def warn_of_docker_volumes(session: Session, plan: ProjectPlan) -> None:
     """Say so if a volume that the cluster lacks has data in the user's engine."""
     missing = {
         name: source
-        for name, source in needs.sources.items()
-        if name not in needs.existing and "/" not in source
+        for name, source in plan.sources.items()
+        if name not in plan.cluster.volumes and "/" not in source
     }
     with suppress(Conflict):
         present = docker("volume", "ls", "--quiet", timeout_s=5).split() if missing else []
@@ -211,14 +120,14 @@ def warn_of_docker_volumes(session: Session, needs: Needs) -> None:
                 )
 
 
-def require_not_in_compose(session: Session, job: Job, needs: Needs) -> None:
+def require_not_in_compose(session: Session, job: Job, plan: ProjectPlan) -> None:
     """Two copies of a project on one machine would share its host paths and ports. Raises: Conflict."""
     running = []
     with suppress(Conflict, PermissionDenied):
         wanted = f"--filter=label=com.docker.compose.project={job.id}"
         found = (
             []
-            if needs.deployed
+            if plan.cluster.running_tasks
             else docker(
                 "ps", wanted, "--filter=label=com.docker.compose.oneoff", "--format={{.Names}}", timeout_s=5
             ).split()

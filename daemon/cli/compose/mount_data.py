@@ -17,7 +17,7 @@ from daemon.api.volume_data import VOLUME_CHECK_SEED
 from daemon.api.volumes import VOLUME_GET
 from daemon.cli.session import Session
 from daemon.cli.text import clean
-from daemon.compose.storage import Needs
+from daemon.compose.plan import ProjectPlan
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import Conflict, EncampError, NotFound, PermissionDenied, Unavailable
 from daemon.model.job import Job
@@ -56,7 +56,7 @@ def node_with(session: Session, namespace: str, folder: str, settings: Mapping[s
 
 
 def is_vacant(session: Session, volumes: Iterable[DynamicVolume], name: str) -> bool:
-    """Whether each node with a volume of this name confirms that it has no data. Older agents confirm nothing."""
+    """Whether each node with a volume of this name confirms that it has no data."""
     named = [volume for volume in volumes if volume.name == name]
     try:
         return bool(named) and all(
@@ -91,8 +91,8 @@ def _seeds(job: Job) -> dict[str, dict[str, str]]:
     }
 
 
-def _check_covered(session: Session, job: Job, needs: Needs) -> None:
-    for volume, folders in needs.covered.items():
+def _check_covered(session: Session, job: Job, plan: ProjectPlan) -> None:
+    for volume, folders in plan.covered.items():
         found = session.call(VOLUME_CHECK_SEED, id=volume, hidden=tuple(folders), namespace=job.namespace)
         if folder := next(iter(found.conflicts), ""):
             export = shlex.join(["encamp", "volume", "export", "-path", folder, volume])
@@ -104,40 +104,44 @@ def _check_covered(session: Session, job: Job, needs: Needs) -> None:
             )
 
 
-def _check_folder(session: Session, job: Job, needs: Needs) -> None:
+def _check_folder(session: Session, job: Job, plan: ProjectPlan) -> None:
     """Running containers keep a folder that was moved or replaced, but their successors could not start."""
-    if needs.deployed and needs.place.volume in needs.existing and needs.place.volume in needs.volumes:
+    if (
+        plan.cluster.running_tasks
+        and plan.place.volume in plan.cluster.volumes
+        and plan.place.volume in plan.volumes
+    ):
         try:
             # an update must stay possible while the node is away
             with suppress(PermissionDenied, Unavailable):
-                volume = session.call(VOLUME_GET, id=needs.place.volume, namespace=job.namespace).volume
+                volume = session.call(VOLUME_GET, id=plan.place.volume, namespace=job.namespace).volume
                 if session.call(NODE_GET, id=volume.node_id).node.status == NodeStatus.READY:
                     session.call(VOLUME_CHECK_SEED, id=volume.id, namespace=job.namespace)
         except Conflict as error:
             raise Conflict(f'the job "{job.id}" was not updated: {error.message}') from None
 
 
-def _edited_seeds(job: Job, needs: Needs) -> dict[str, dict[str, str]]:
+def _edited_seeds(job: Job, plan: ProjectPlan) -> dict[str, dict[str, str]]:
     """Those of `_seeds` that exist, and whose files differ from those of the deployed job."""
-    deployed = _seeds(needs.deployed_job) if needs.deployed_job is not None else {}
+    deployed = _seeds(plan.cluster.job) if plan.cluster.job is not None else {}
     return {
         name: digests
         for name, digests in _seeds(job).items()
-        if name in needs.existing and digests and digests != deployed.get(name)
+        if name in plan.cluster.volumes and digests and digests != deployed.get(name)
     }
 
 
-def asks_about_data(job: Job, needs: Needs) -> bool:
+def asks_about_data(job: Job, plan: ProjectPlan) -> bool:
     """Whether `check_edits` cannot do without asking a node what a volume has."""
-    return bool(needs.covered or _edited_seeds(job, needs))
+    return bool(plan.covered or _edited_seeds(job, plan))
 
 
-def check_edits(session: Session, job: Job, needs: Needs, winner: str = "") -> None:
+def check_edits(session: Session, job: Job, plan: ProjectPlan, winner: str = "") -> None:
     """Raises Conflict if a service has changed a file that was edited here too. `winner`: `folder` or `service`."""
-    _check_folder(session, job, needs)
-    _check_covered(session, job, needs)
+    _check_folder(session, job, plan)
+    _check_covered(session, job, plan)
     files = []
-    for name, digests in _edited_seeds(job, needs).items():
+    for name, digests in _edited_seeds(job, plan).items():
         found = session.call(
             VOLUME_CHECK_SEED,
             id=name,
@@ -145,7 +149,7 @@ def check_edits(session: Session, job: Job, needs: Needs, winner: str = "") -> N
             wins=winner == "folder" if winner else None,
             namespace=job.namespace,
         )
-        files += [os.path.relpath(needs.sources[name] + path.removeprefix(DATA)) for path in found.conflicts]
+        files += [os.path.relpath(plan.sources[name] + path.removeprefix(DATA)) for path in found.conflicts]
     if winner and not files:
         session.console.warn(
             "-prefer has no effect: it applies only to files that were edited since the last run"

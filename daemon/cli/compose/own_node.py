@@ -7,10 +7,10 @@ from daemon.api.jobs import JOB_PLAN
 from daemon.api.node_list import NODE_LIST
 from daemon.api.nodes import NODE_GET
 from daemon.cli.session import Session
-from daemon.compose.edition import OwnNode
-from daemon.compose.storage import Needs
+from daemon.compose.facts import OwnNode
+from daemon.compose.plan import ProjectPlan
 from daemon.model.enums import NodeStatus
-from daemon.model.errors import PermissionDenied
+from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import Job
 from daemon.model.shared_volumes import without_volumes
 from daemon.model.volume import anonymous_name
@@ -52,13 +52,15 @@ def _is_own_address(address: str) -> bool:
     return False
 
 
-def choose_node(session: Session, job: Job, needs: Needs) -> None:
-    """Set `needs.node_id` to this machine's node, if the project has no data yet and can run here."""
-    names = {*needs.volumes, *(anonymous_name(job.id, group.name) for group in job.task_groups)}
-    if needs.own_node is None or names & needs.existing:
-        return
-    with suppress(PermissionDenied):
+def own_node_id(job: Job, plan: ProjectPlan, session: Session) -> str:
+    """The id of this machine's node, if the project has no data yet and can run here; else ""."""
+    names = {*plan.volumes, *(anonymous_name(job.id, group.name) for group in job.task_groups)}
+    if plan.own_node is None or names & plan.cluster.volumes:
+        return ""
+    # `apply` may be about to create the namespace
+    with suppress(PermissionDenied, InvalidInput, NotFound):
         bare = without_volumes(job, names)
         answer = session.call(JOB_PLAN, job=bare, diff=False, namespace=job.namespace, timeout_s=_PLAN_S)
-        if answer.node_name == needs.own_node.name:
-            needs.node_id = needs.own_node.id
+        if answer.node_name == plan.own_node.name:
+            return plan.own_node.id
+    return ""

@@ -6,11 +6,13 @@ from functools import cache, partial
 from typing import NamedTuple
 
 from daemon.api.acl import ACL_CHECK
-from daemon.cli.apply.resources import HostVolume, Secrets, needed
+from daemon.cli.apply.resources import Secrets
+from daemon.cli.apply.volumes import HostVolume
 from daemon.cli.compose.mount_data import asks_about_data
+from daemon.cli.compose.provisions import needed
 from daemon.cli.session import Session
 from daemon.cli.text import clean
-from daemon.compose.storage import Needs
+from daemon.compose.plan import ProjectPlan
 from daemon.model.capabilities import KIND_OF, words_for
 from daemon.model.errors import PermissionDenied, Unavailable
 from daemon.model.job import Job
@@ -23,7 +25,7 @@ class Right(NamedTuple):
     name: str = ""
 
 
-def require_rights(session: Session, job: Job, needs: Needs, *, follows: bool = True) -> None:
+def require_rights(session: Session, job: Job, plan: ProjectPlan, *, follows: bool = True) -> None:
     """`follows`: the command will follow the deployment.
 
     Raises: PermissionDenied, with the missing ones as the detail `capabilities`.
@@ -36,7 +38,7 @@ def require_rights(session: Session, job: Job, needs: Needs, *, follows: bool = 
         # the servers will not say, so each step reports its own refusal
         return
     purposes: dict[Right, str] = {}
-    for right, purpose in _needed_rights(session, job, needs, has, follows=follows):
+    for right, purpose in _needed_rights(session, job, plan, has, follows=follows):
         purposes.setdefault(right, purpose)
     missing = [right for right in purposes if not has(right)]
     if not missing:
@@ -56,7 +58,7 @@ def _has(session: Session, namespace: str, right: Right) -> bool:
 
 
 def _needed_rights(
-    session: Session, job: Job, needs: Needs, has: Callable[[Right], bool], *, follows: bool
+    session: Session, job: Job, plan: ProjectPlan, has: Callable[[Right], bool], *, follows: bool
 ) -> Iterator[tuple[Right, str]]:
     """Each with its purpose. What exists unchanged needs no right to write it."""
     yield Right("register-job"), "submit the job"
@@ -65,9 +67,9 @@ def _needed_rights(
     for group in job.task_groups:
         for request in group.volumes.values():
             yield Right(request.mount_capability, request.source), "mount it"
-    if asks_about_data(job, needs):
+    if asks_about_data(job, plan):
         yield Right("host-volume-create"), "check that the update hides no data"
-    for resource in needed(job, needs, is_pinned_later=True):
+    for resource in needed(job, plan, is_pinned_later=True):
         if isinstance(resource, Secrets):
             read = Right("read-variables", resource.key.name)
             write = Right("write-variables", resource.key.name)
@@ -75,16 +77,16 @@ def _needed_rights(
             if has(write) or not has(read) or resource.compare(session).action:
                 yield write, "store its secrets"
         elif isinstance(resource, HostVolume) and resource.spec is not None:
-            yield from _volume_rights(session, resource, needs, has)
+            yield from _volume_rights(session, resource, plan, has)
 
 
 def _volume_rights(
-    session: Session, volume: HostVolume, needs: Needs, has: Callable[[Right], bool]
+    session: Session, volume: HostVolume, plan: ProjectPlan, has: Callable[[Right], bool]
 ) -> Iterator[tuple[Right, str]]:
     read = Right("host-volume-read")
     yield read, "find its volumes"
     name = volume.key.name
-    if name == needs.place.volume:
+    if name == plan.place.volume:
         writes = {Right("host-volume-register"): "register its folder as a volume"}
     else:
         writes = {Right("host-volume-create"): "create its volumes"}
@@ -94,7 +96,7 @@ def _volume_rights(
         # granted rights appear in the suggested policy, too
         yield from writes.items()
         return
-    is_written = bool(volume.compare(session).action) if has(read) else name not in needs.existing
+    is_written = bool(volume.compare(session).action) if has(read) else name not in plan.cluster.volumes
     if is_written:
         yield from writes.items()
 

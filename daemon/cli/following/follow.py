@@ -40,7 +40,7 @@ from daemon.model.deployment import Deployment
 from daemon.model.enums import ClientStatus, DeploymentStatus
 from daemon.model.errors import DeadlineExceeded, EncampError, NotFound, NotLeader, Unavailable
 from daemon.model.evaluation import Evaluation
-from daemon.model.job import COMPOSE_META, Job
+from daemon.model.job import Job
 from daemon.model.route import UPSTREAMS_REFRESH_MS
 
 POLL_S = 1.0
@@ -254,7 +254,7 @@ class Follower:
             until_healthy=until_healthy,
             verbose=self._verbose,
             migrations=migrations,
-            is_compose=COMPOSE_META in job.meta,
+            is_compose=job.is_project,
         )
         checks = CheckWatch(job, version)
         confirmation = Confirmation(job, excused)

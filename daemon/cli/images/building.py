@@ -1,8 +1,7 @@
 """Builds the images of a job with the user's engine, each once, and makes them available to the job's nodes.
 
 Theory: each build gets a random tag besides its names. So another build on the same engine cannot change what is
-shipped. An image whose name spells out a registry is pushed there. Any other is uploaded, unless the job runs on this
-very engine.
+shipped. An image whose name spells out a registry is pushed there. Any other is uploaded.
 """
 
 import json
@@ -96,6 +95,8 @@ class Builder:
         self._engine = engine
         self._users = users
         self._cleanup = cleanup
+        #: the names that `build` has built, and not only found.
+        self.fresh: set[str] = set()
 
     def build(self, builds: Sequence[Build], *, always: bool) -> list[Built]:
         """The images to ship. Those that are left out keep their pins, or are pulled. Raises: Conflict."""
@@ -116,6 +117,7 @@ class Builder:
         platforms = [self._platforms(same, tasks) for same, tasks in plans]
         for (same, tasks), wanted in zip(plans, platforms, strict=True):
             variants = [self._build(same, platform) for platform in wanted]
+            self.fresh |= {build.image for build in same}
             built.append(Built([*dict.fromkeys(build.image for build in same)], variants, tasks))
         return _merged(built)
 

@@ -6,7 +6,6 @@ a pin gets that of its container. Only where none of this applies, a node looks 
 
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 
 from msgspec.structs import replace
 
@@ -24,29 +23,19 @@ from plugins.docker_driver.units import DEFAULT_TAG, split_image
 from plugins.images import UPLOAD_SCHEME
 
 
-@dataclass(frozen=True, kw_only=True)
-class PinRules:
-    #: take the newest image of each name from its registry.
-    pulls: bool = False
-    #: as Compose does, take an image that was pulled or loaded on the node since the pin was made.
-    follows_local_tags: bool = False
-    #: refuse a job whose image is not available, even if nothing runs that the submission would stop.
-    is_strict: bool = False
-
-
 class NoImage(Exception):
     """A node has said why it has no such image."""
 
 
 class Pinner:
-    """For one submission. `meanwhile` is called every second."""
+    """For one submission. `meanwhile` is called every second. `pulls`: take the newest image of each name."""
 
     def __init__(
-        self, session: Session, job: Job, rules: PinRules, meanwhile: Callable[[], None] = lambda: None
+        self, session: Session, job: Job, meanwhile: Callable[[], None] = lambda: None, *, pulls: bool = False
     ) -> None:
         self._session = session
         self._job = job
-        self._rules = rules
+        self._pulls = pulls
         self._meanwhile = meanwhile
         #: (node, name, policy) -> what that node has found.
         self._resolved: dict[tuple[str, str, str], ImagePin] = {}
@@ -64,10 +53,7 @@ class Pinner:
                 if pin is not None and pin != known.pin and self._is_wanted(known):
                     self.fetch(known, pin)
             except NoImage as error:
-                if self._rules.is_strict or known.running_hosts or self._task(known).pinnable_image in built:
-                    raise self.refusal(known, error) from None
-                self._warn(f"the image {self._task(known).pinnable_image} is not pinned: {error}")
-                pin = None
+                raise self.refusal(known, error) from None
             pins[known.group, known.task] = pin
         return self._job.with_tasks(
             lambda group, task: replace(task, image_pin=pins.get((group.name, task.name), task.image_pin))
@@ -90,7 +76,7 @@ class Pinner:
         declared = task.config.get("pull_policy", "")
         if declared == "never" or not self._is_wanted(known):
             return "never"
-        if self._rules.pulls or declared == "always" or task.config.get("force_pull"):
+        if self._pulls or declared == "always" or task.config.get("force_pull"):
             return "always"
         is_new = known.pin is None and not known.is_unpinned
         is_latest = task.driver == "docker" and split_image(task.pinnable_image)[1] == DEFAULT_TAG
@@ -107,7 +93,7 @@ class Pinner:
             current = _running_elsewhere(name, built.get(name), earlier)
         if name in built:
             return _successor(current, built[name])
-        if current is not None and current.is_built and self._rules.pulls:
+        if current is not None and current.is_built and self._pulls:
             return current
         if current is not None and (current.upload or policy != "always"):
             return self._local_successor(known, current, policy)
@@ -143,9 +129,8 @@ class Pinner:
         return pin
 
     def _local_successor(self, known: TaskImage, current: ImagePin, policy: str) -> ImagePin:
-        """The current pin, or that of an image which somebody has given its name on the node."""
-        is_asked_for = self._rules.pulls or self._rules.follows_local_tags
-        if current.upload or not known.hosts or not is_asked_for:
+        """The current pin, or with the policy `never` that of the image which has its name on the node."""
+        if current.upload or not known.hosts:
             return current
         host = known.hosts[0]
         try:
@@ -154,13 +139,12 @@ class Pinner:
             return current
         if current.is_same_image(local):
             return current
-        # another node may have had an older image under that name all along
-        if policy == "never" or host.id == current.node_id:
+        if policy == "never":
             return local
         if current.was_running or current.node_id:
             self._warn(
-                f"node {host.name} has another image named {current.image} than the job; the job keeps its own, "
-                "until `job run -pull`"
+                f"node {host.name} has another image named {current.image} than the job; the job keeps its own. "
+                "-pull takes the registry's, and `pull_policy: never` the node's"
             )
         return current
 
@@ -183,7 +167,7 @@ class Pinner:
                 return pin if pin.digest else self._confirmed(known, pin)
         if problem is not None:
             raise problem
-        if self._rules.pulls:
+        if self._pulls:
             raise NoImage(why)
         if known.hosts or known.pin is not None or known.is_unpinned:
             self._warn(f"the image {name} was not pulled ahead of the update: {why}")

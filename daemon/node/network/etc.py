@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from daemon.model.addresses import parse_ip_without_zone
-from daemon.model.job import COMPOSE_META, Job
+from daemon.model.job import Job
 from daemon.model.resources import DNSConfig, Network
 
 #: in `extra_hosts`, this stands for the address of the node.
@@ -66,7 +66,7 @@ def inherited(host: DNSConfig, node: str) -> DNSConfig:
 
 def forwarders(job: Job, wanted: Network, node: str) -> tuple[str, ...]:
     """The servers of a Compose service's `dns`. As in Docker, they get only what the node's server does not know."""
-    if COMPOSE_META not in job.meta or wanted.dns is None:
+    if not job.is_project or wanted.dns is None:
         return ()
     return tuple(
         each for each in wanted.dns.servers if each != node and parse_ip_without_zone(each) is not None

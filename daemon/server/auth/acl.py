@@ -20,6 +20,7 @@ from daemon.model.capabilities import OF_EVERY_TOKEN
 from daemon.model.errors import EncampError, PermissionDenied
 from daemon.rpc.dispatch import Call
 from daemon.server.auth.authorize import authorize
+from daemon.server.auth.plain_values import visible_answer
 from daemon.server.context import ServerContext
 from daemon.server.variables.tokens import verify
 from daemon.state.changes import Changes
@@ -221,8 +222,8 @@ class Acl:
             authorize(self._context.state, request, call)
 
     def readable(self, answer: Any, call: Call) -> Any:
-        """The answer without the output of tasks whose logs the caller may not read."""
-        return readable(answer, call.rights)
+        """The answer without the output of tasks whose logs the caller may not read, and without plain values."""
+        return visible_answer(readable(answer, call.rights), call.rights, self._context.state)
 
     @asynccontextmanager
     async def supervising(self, request: Any, call: Call) -> AsyncIterator[None]:

@@ -22,7 +22,7 @@ from daemon.model.env_overrides import (
     with_overrides,
 )
 from daemon.model.errors import Conflict, InvalidInput, NotFound
-from daemon.model.job import COMPOSE_META, EnvOverride, Job
+from daemon.model.job import EnvOverride, Job
 from daemon.model.job_kinds import is_parent
 from daemon.model.variable import JOBS
 from daemon.model.wording import some_names
@@ -219,7 +219,7 @@ def _require_changeable(state: State, job: Job, request: api.EnvChangeRequest) -
     if not request.values:
         return
     _require_group(job, request.group)
-    is_unknown = COMPOSE_META in job.meta and job.env_file_tasks is None
+    is_unknown = job.is_project and job.env_file_tasks is None
     if is_unknown and not request.group and len(job.task_groups) > 1:
         raise Conflict(
             f'job "{job.id}" has not recorded which services have an env_file; run its Compose file once more, or '

@@ -11,7 +11,9 @@ from daemon.api import catalog as api
 from daemon.api.output import readable
 from daemon.model.base import encode
 from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.job import Job
 from daemon.rpc.dispatch import Call, handles
+from daemon.server.auth.plain_values import visible_job
 from daemon.server.context import ServerContext
 from daemon.server.events.buffer import ChangeBuffer
 from daemon.server.events.catalog import TOPICS, Found
@@ -162,13 +164,16 @@ class _Reader:
                     namespace=found.namespace,
                     filter_keys=found.filter_keys,
                     is_deleted=found.is_deleted,
-                    row=encode(
-                        shown(readable(found.make(), self._call.rights), self._context.state.calendar)
-                    ),
+                    row=encode(shown(self._visible(found.make()), self._context.state.calendar)),
                 )
         if has_event_in_other_namespace and self.is_proxy:
             # a proxy may watch without a namespace, and then read the services of any
             yield api.SERVICES_CHANGED
+
+    def _visible(self, row: object) -> object:
+        if isinstance(row, Job):
+            return visible_job(row, self._call.rights, self._context.state)
+        return readable(row, self._call.rights)
 
     def _may_see(self, capability: str, found: Found) -> bool:
         rights = self._call.rights

@@ -19,6 +19,7 @@ from daemon.model.job import Job, JobSource
 from daemon.model.job_kinds import is_parent
 from daemon.model.rebalance import REPAIR_ADVICE
 from daemon.rpc.dispatch import Call, handles, require
+from daemon.server.auth.plain_values import is_hidden, visible_diff
 from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext
 from daemon.server.controllers.ingress.admission import replaced_jobs
@@ -172,7 +173,7 @@ class JobEndpoints:
             diff = None if is_same else await in_thread(diff_jobs, before, job)
             return api.JobPlanResponse(
                 index=state.index,
-                diff=diff,
+                diff=diff and visible_diff(diff, before, job, call.rights, state),
                 job_modify_index=before.job_modify_index if before else 0,
                 warnings=admitted.warnings,
             )
@@ -197,7 +198,7 @@ class JobEndpoints:
                 await asyncio.wait([comparing])
         return api.JobPlanResponse(
             index=state.index,
-            diff=diff,
+            diff=diff and visible_diff(diff, before, job, call.rights, state),
             annotations=annotations,
             failed_tg_allocs=failed,
             explanations=explanations,
@@ -319,6 +320,12 @@ class JobEndpoints:
         if source is None:
             raise NotFound(
                 f"job source not found: version {version} of {job.id!r} was submitted without its text"
+            )
+        kept = self._context.state.job_version(*job.key, version) or job
+        if is_hidden(kept, call.rights, self._context.state):
+            raise NotFound(
+                f"job source not found: that of version {version} of {job.id!r} may have private values, so only "
+                "those who may submit the job can read it"
             )
         return api.JobSourceResponse(index=job.modify_index, submission=source, version=version)
 

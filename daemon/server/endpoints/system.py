@@ -1,12 +1,14 @@
 """Status.*, System.* and Event.*."""
 
 from collections.abc import Callable
+from functools import partial
 
 from daemon.api import catalog as api
 from daemon.model.base import to_json
 from daemon.model.errors import Unavailable
 from daemon.model.server import UNOPENED_ADDRESS
 from daemon.rpc.dispatch import Call, handles
+from daemon.server.auth.plain_values import visible_job
 from daemon.server.context import ServerContext
 from daemon.server.controllers.gc.rules import Ages
 from daemon.server.events.buffer import ChangeBuffer
@@ -66,7 +68,10 @@ class SystemEndpoints:
             for changes in self._buffer.since(index):
                 index = changes.index
                 calendar = self._context.state.calendar
-                events = [each for each in events_of(changes, topics, calendar) if _may_see(each, call)]
+                visible = partial(visible_job, rights=call.rights, state=self._context.state)
+                events = [
+                    each for each in events_of(changes, topics, calendar, visible) if _may_see(each, call)
+                ]
                 if events:
                     batch = {"Index": index, "Time": calendar.day_ns(changes.time_ns), "Events": events}
                     await call.stream.send(to_json(batch) + b"\n")

@@ -4,12 +4,13 @@ Theory: a busy entry has thousands of rows, and most readers want few of them. S
 that the reader wants it.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 import msgspec
 
 from daemon.model.base import Wire, to_plain
+from daemon.model.job import Job
 from daemon.server.time_of_day import shown
 from daemon.state.allocs.task_packing import unpack_states
 from daemon.state.calendar import Calendar
@@ -47,20 +48,24 @@ class Topics:
 
 
 def events_of(
-    changes: Changes, topics: Topics | None = None, calendar: Calendar | None = None
+    changes: Changes,
+    topics: Topics | None = None,
+    calendar: Calendar | None = None,
+    visible_job: Callable[[Job], Job] = lambda job: job,
 ) -> Iterator[StreamEvent]:
     """The wanted events of one entry. `calendar`: from the state that the entry changed."""
     topics = topics or Topics()
     for topic, read in _TOPICS.items():
         if topics.has(topic):
             for kind, namespace, row in read(changes, lambda key, topic=topic: topics.want(topic, key)):
+                visible = visible_job(row) if isinstance(row, Job) else row
                 yield StreamEvent(
                     topic=topic,
                     type=kind,
                     key=row.id,
                     namespace=namespace,
                     index=changes.index,
-                    payload={topic: to_plain(shown(row, calendar or Calendar()))},
+                    payload={topic: to_plain(shown(visible, calendar or Calendar()))},
                 )
 
 

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from daemon.jobspec.updates import is_destructive
 from daemon.model.errors import InvalidInput, NotFound
-from daemon.model.job import COMPOSE_META, IMAGE_REVISION, Job, Task, TaskGroup
+from daemon.model.job import IMAGE_REVISION, Job, Task, TaskGroup
 from daemon.model.pins import ImagePin
 from daemon.model.registry_login import CONTAINER_DRIVERS
 from daemon.server.submission import Submission
@@ -64,7 +64,7 @@ def keep_pins(submission: Submission) -> Job:
     if current is None:
         return given
     kept = given.with_tasks(lambda group, task: _with_stored_pin(task, current.task(group.name, task.name)))
-    if COMPOSE_META in job.meta:
+    if job.is_project:
         return kept
     groups = (
         as_given if is_destructive(current, kept, as_given.name) else with_pins
@@ -74,7 +74,7 @@ def keep_pins(submission: Submission) -> Job:
 
 
 def keep_migration_basis(submission: Submission) -> Job:
-    """A plan, or an older command, states no basis, and must not repeat a migration by that."""
+    """A submission that states no basis must not repeat a migration by that."""
     job, current = submission.job, submission.current
     if current is None or not job.has_migrations:
         return job
@@ -95,8 +95,6 @@ def _applicable(pin: ImagePin | None, task: Task) -> ImagePin | None:
 def _with_stored_pin(task: Task, stored: Task | None) -> Task:
     if task.image_pin is not None or stored is None:
         return task
-    if task.meta.get(IMAGE_REVISION) not in (None, stored.meta.get(IMAGE_REVISION)):
-        return task  # an older command says that the name stands for a new image
     return replace(task, image_pin=_applicable(stored.image_pin, task))
 
 

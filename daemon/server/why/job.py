@@ -29,7 +29,7 @@ from daemon.model.enums import (
     JobType,
 )
 from daemon.model.evaluation import Evaluation
-from daemon.model.job import COMPOSE_META, Job, TaskGroup
+from daemon.model.job import Job, TaskGroup
 from daemon.model.job_kinds import is_parent, is_system
 from daemon.model.kept_data import choices
 from daemon.model.metrics import AllocMetric
@@ -145,7 +145,7 @@ def why(
     deployment = current_deployment(state, job)
     if deployment is not None and not deployment.active:
         headline = f"the deployment of version {job.version} failed. Cause: {deployment.status_description}."
-        notes = tuple(choices(deployment, is_compose=COMPOSE_META in job.meta))
+        notes = tuple(choices(deployment, is_compose=job.is_project))
         return replace(answer, headline=headline, notes=notes)
     headline = _of_rollout(state, job) or revert_notice(state, job)
     if headline and assessment.problem:
@@ -523,9 +523,7 @@ def _next(job: Job, group: TaskGroup, alloc: Allocation, due: dict[str, str]) ->
             return "; the next deployment runs it again"
         # a Compose file has no such policy, but `restart`
         return (
-            "; it is not started again"
-            if COMPOSE_META in job.meta
-            else "; the reschedule policy allows no replacement"
+            "; it is not started again" if job.is_project else "; the reschedule policy allows no replacement"
         )
     return "" if job.type == JobType.SERVICE else "; its reschedule attempts are used up"
 

@@ -12,7 +12,6 @@ from msgspec.structs import replace
 
 from daemon.compose.project import Options
 from daemon.compose.read import read_compose
-from daemon.model.editions import RELEASES_EDITION
 from daemon.model.pins import ImagePin
 from daemon.model.resources import Network, Port
 from tests.sim.tasks import VOLUMES_DIRECTORY
@@ -130,7 +129,7 @@ def _healthcheck(start_period_s):
 
 def job_of(project):
     text = json.dumps(compose_file(project))
-    result = read_compose(text.encode(), "/simulated/compose.yaml", Options(default_edition=RELEASES_EDITION))
+    result = read_compose(text.encode(), "/simulated/compose.yaml", Options())
     assert result.job is not None, result.diagnostics
     groups = tuple(_on_node_network(group) for group in result.job.task_groups)
     job = replace(result.job, task_groups=groups)

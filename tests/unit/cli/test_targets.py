@@ -5,7 +5,6 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.cli import connect, targets
-from daemon.cli.compose.updates import deployed
 from daemon.cli.settings import Settings
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from tests.support.cli.records import make_job, make_stub, running
@@ -110,16 +109,6 @@ def test_a_token_that_may_not_list_jobs_can_name_a_group(cluster):
 
     cluster.on(api.JOB_LIST, refuse)
     assert meaning("shop/web@staging") == ("staging", "shop", "web")
-
-
-def test_a_token_that_may_not_list_servers_learns_their_level(cluster):
-    def refuse(request):
-        raise PermissionDenied("it needs node:read")
-
-    cluster.on(api.SERVER_MEMBERS, refuse)
-    cluster.on(api.FEATURES, lambda request: api.Features(common_level=5, feature_level=6))
-    with connect.session(Settings()) as session:
-        assert deployed(session, "default", "shop").feature_level == 6
 
 
 def test_scale_and_restart_take_a_group(cluster, encamp):

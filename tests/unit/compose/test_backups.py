@@ -5,8 +5,8 @@ import shlex
 import pytest
 from msgspec.structs import replace
 
-from daemon.cli.apply.resources import needed
-from daemon.compose.edition import Deployed, Registered
+from daemon.cli.compose.provisions import needed
+from daemon.compose.facts import ClusterFacts, Registered
 from daemon.jobspec.diagnostics import render
 from daemon.jobspec.volume_file import read_volume
 from daemon.model.pins import ImagePin
@@ -30,18 +30,16 @@ NODE_ID = "3c9e0000-0000-4000-8000-000000000000"
 def test_only_a_service_that_may_have_anonymous_volumes_gets_a_volume_for_them(
     tmp_path, mounts, of_image, exists, is_backed_up
 ):
-    deployed = Deployed(None, 6, common_level=6, volumes=frozenset(["p.app.anonymous"] * exists))
+    deployed = ClusterFacts(volumes=frozenset(["p.app.anonymous"] * exists))
     result = read(tmp_path, one(f"volumes: {mounts}", BACKUP), lambda *_: deployed)
     pin = None if of_image is None else ImagePin(image="app:1", contents={"amd64": "a"}, volumes=of_image)
     job = result.job.with_tasks(lambda _, task: replace(task, image_pin=pin))
-    targets = {volume.key.name: volume.spec.backup.target for volume in needed(job, result.needs)}
+    targets = {volume.key.name: volume.spec.backup.target for volume in needed(job, result.plan)}
     assert targets == ({"p.app.anonymous": "nas"} if is_backed_up else {})
 
 
 def warnings(folder, node_ids=(NODE_ID,), **registered):
-    deployed = Deployed(
-        None, 6, common_level=6, registered=registered, running_nodes=lambda: frozenset(node_ids)
-    )
+    deployed = ClusterFacts(registered=registered, running_nodes=lambda: frozenset(node_ids))
     result = read(folder, one("volumes: ['/mnt/data/pictures:/a']", BACKUP), lambda *_: deployed)
     return [warning for warning in result.warnings if "not backed up" in warning.summary]
 

@@ -56,15 +56,6 @@ def test_ports_keep_their_numbers_and_their_addresses(job):
     ]
 
 
-def test_a_spread_project_has_each_listed_port_at_its_own_number(job):
-    made = job("spread")
-    assert not made.colocate
-    assert [[each.value for each in group.networks[0].reserved_ports] for group in made.task_groups] == [
-        [8080, 80],
-        [5432],
-    ]
-
-
 @pytest.mark.parametrize(
     ("name", "group", "aliases"),
     [
@@ -92,13 +83,6 @@ def test_traefik_gets_a_published_port_only_if_the_file_has_one(job, more, mode,
     assert labels[f"{server}.url"] == "http://${alloc.ip}:3000" and labels["team"] == "shop"
 
 
-def test_an_edition_1_project_keeps_the_port_for_a_traefik_on_another_node(job):
-    group = job(PROJECTS["traefik"] + "x-encamp: {edition: 1}").group("app")
-    [service], [port] = group.services, group.networks[0].dynamic_ports
-    assert service.tags == ("traefik.enable=true", "traefik.http.routers.a.rule=Host(`a.test`)")
-    assert (service.name, service.port_label, port.to) == ("app", port.label, 3000)
-
-
 @pytest.mark.parametrize(
     ("name", "wanted"),
     [("plain", (1, 100, 64, -1)), ("deploy", (7, 100, 100, 1536)), ("limits", (2, 100, 32, 256))],
@@ -119,7 +103,7 @@ def test_a_healthcheck_is_a_script_and_else_that_of_the_image_counts(job):
 
 def test_volumes_are_named_after_the_project_and_only_its_own_are_created(job):
     mounts = job("volumes").group("app").tasks[0].volume_mounts
-    assert job.result.needs.volumes == {"shop-data": True, "kept": False}
+    assert job.result.plan.volumes == {"shop-data": True, "kept": False}
     assert [(each.destination, each.read_only, each.populate) for each in mounts] == [
         *(("/data", False, True), ("/again", True, True), ("/old", False, False))
     ]
@@ -127,7 +111,7 @@ def test_volumes_are_named_after_the_project_and_only_its_own_are_created(job):
 
 def test_the_values_of_secrets_are_not_in_the_job(job):
     job("secrets")
-    assert job.result.needs.variables == {"nomad/jobs/shop/app": {"password": "hunter2\n", "token": "s3cret"}}
+    assert job.result.plan.variables == {"nomad/jobs/shop/app": {"password": "hunter2\n", "token": "s3cret"}}
     assert (
         "hunter2" not in job.result.source.source + repr(job.result)
         and "s3cret" not in job.result.source.source

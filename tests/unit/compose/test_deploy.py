@@ -3,10 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
-from daemon.compose.edition import Deployed
+from daemon.compose.facts import ClusterFacts
 from daemon.jobspec.diagnostics import render
 from daemon.model.defaults import canonicalize
-from daemon.model.levels import newest_level
 from daemon.model.migrations import has_healthy_deadline
 from daemon.model.pins import ImagePin
 from daemon.model.policies import MINUTE
@@ -18,9 +17,9 @@ STATELESS = "expose: [80]\nx-encamp: {route: app.example.com, stateless: true}\n
 PLAIN_IMAGE, WITH_VOLUME = ImagePin(), ImagePin(volumes=("/data",))
 
 
-def group_of(folder, keys, edition=3, common_level=6):
-    text = one(f"restart: always\n{keys}", f"volumes: {{data: }}\nx-encamp: {{edition: {edition}}}")
-    result = read(folder, text, lambda *_: Deployed(None, 6, common_level=common_level))
+def group_of(folder, keys):
+    text = one(f"restart: always\n{keys}", "volumes: {data: }")
+    result = read(folder, text, lambda *_: ClusterFacts())
     assert result.job is not None, render(result.diagnostics)
     return canonicalize(result.job).task_groups[0]
 
@@ -59,37 +58,28 @@ def update_config(setting):
         (ROUTED + update_config("order: stop-first"), PLAIN_IMAGE, PLAIN_IMAGE, False),
     ],
 )
-def test_which_services_of_edition_3_start_first(tmp_path, keys, old_pin, new_pin, expected):
+def test_which_services_start_first(tmp_path, keys, old_pin, new_pin, expected):
     group = group_of(tmp_path, keys)
     assert starts_first(pinned(group, new_pin), [pinned(group, old_pin)]) is expected
 
 
 @pytest.mark.parametrize(
-    ("edition", "keys", "reverts", "protects_data"),
+    ("keys", "reverts", "protects_data"),
     [
-        (3, "", True, True),
-        (3, update_config("failure_action: pause"), False, True),
-        (3, update_config("failure_action: rollback"), True, False),
-        (3, "x-encamp: {once: true}", True, True),
-        (2, update_config("failure_action: rollback"), True, False),
+        ("", True, True),
+        (update_config("failure_action: pause"), False, True),
+        (update_config("failure_action: rollback"), True, False),
+        ("x-encamp: {once: true}", True, True),
     ],
 )
-def test_what_follows_a_failed_release(tmp_path, edition, keys, reverts, protects_data):
-    rules = group_of(tmp_path, keys, edition).update
+def test_what_follows_a_failed_release(tmp_path, keys, reverts, protects_data):
+    rules = group_of(tmp_path, keys).update
     assert (rules.probation_ns, rules.auto_revert, rules.protect_data) == (2 * MINUTE, reverts, protects_data)
 
 
-@pytest.mark.parametrize(
-    ("keys", "common_level"), [(ROUTED, 6), (update_config("failure_action: rollback"), 5)]
-)
-def test_older_nodes_can_run_edition_2(tmp_path, keys, common_level):
-    assert newest_level(group_of(tmp_path, keys, 2, common_level)) <= 5
-
-
-@pytest.mark.parametrize("edition", [1, 2, 3])
-def test_a_migration_has_a_deadline_only_with_a_timeout(tmp_path, edition):
-    assert not has_healthy_deadline(group_of(tmp_path, "x-encamp: {once: true}", edition))
-    limited = group_of(tmp_path, "x-encamp: {once: true, timeout: 5m}", edition)
+def test_a_migration_has_a_deadline_only_with_a_timeout(tmp_path):
+    assert not has_healthy_deadline(group_of(tmp_path, "x-encamp: {once: true}"))
+    limited = group_of(tmp_path, "x-encamp: {once: true, timeout: 5m}")
     assert has_healthy_deadline(limited) and limited.update.healthy_deadline_ns == 5 * MINUTE
 
 
@@ -102,17 +92,15 @@ def test_a_wrong_timeout_is_refused(tmp_path, settings, words):
     assert result.job is None and words in render(result.diagnostics)
 
 
-@pytest.mark.parametrize(("edition", "expected"), [(2, set()), (3, {"web"})])
-def test_in_edition_3_a_service_starts_when_its_dependency_passes_its_check(tmp_path, edition, expected):
-    text = f"""
-x-encamp: {{edition: {edition}}}
+def test_a_service_starts_when_its_dependency_passes_its_check(tmp_path):
+    text = """
 services:
-  db: {{image: db, healthcheck: {{test: "true"}}}}
-  migrate: {{image: app, x-encamp: {{once: true}}, depends_on: {{db: {{condition: service_healthy}}}}}}
-  web: {{image: app, depends_on: {{db: {{condition: service_healthy}}}}}}
-  worker: {{image: app, depends_on: [db]}}
+  db: {image: db, healthcheck: {test: "true"}}
+  migrate: {image: app, x-encamp: {once: true}, depends_on: {db: {condition: service_healthy}}}
+  web: {image: app, depends_on: {db: {condition: service_healthy}}}
+  worker: {image: app, depends_on: [db]}
 """
-    result = read(tmp_path, text, lambda *_: Deployed(None, 6, common_level=6))
+    result = read(tmp_path, text, lambda *_: ClusterFacts())
     assert result.job is not None, render(result.diagnostics)
     groups = [group for group in result.job.task_groups if group.depends_on]
-    assert {group.name for group in groups if group.depends_on[0].skip_min_healthy_time} == expected
+    assert {group.name for group in groups if group.depends_on[0].skip_min_healthy_time} == {"web"}

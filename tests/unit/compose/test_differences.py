@@ -50,7 +50,8 @@ RARE_KEYS = [
     one("x-encamp: {route: {host: a.b, port: 1, response_timeout: 9s, max_latency: 1s, probe: false}}"),
     one("x-encamp: {route: {host: a.b, port: 1, max_error_percent: 5, error_statuses: [403]}}"),
     one("x-encamp: {route: {host: a.b, port: 1, basic_auth: a, allow: 10.0.0.1, redirect_from: c.d}}"),
-    one("", "x-encamp: {namespace: a, node_pool: b, datacenters: [c], node: d, edition: 1}"),
+    one("expose: [80]\nx-encamp: {route: a.b}"),
+    one("", "x-encamp: {namespace: a, node_pool: b, datacenters: [c], node: d, edition: 3}"),
     one("volumes: [./a:/a]\nx-encamp: {stateless: true, actions: {a: b}}", "x-encamp: {directory: /d}"),
     one(
         "build: {context: c, dockerfile: d, target: t, network: n, shm_size: 1m, no_cache: true, pull: true}"
@@ -73,6 +74,7 @@ EXEMPT = {
     ("services", "version"): "Compose ignores it too",
     ("services", "name"): "it is read before the other keys",
     ("spread", "in_place"): "it matters only on the machine of a node",
+    ("spread", "edition"): "it has no effect",
     ("consistency", "consistency"): "it matters only on macOS",
     ("host_ip", "name"): "it only describes the port",
     ("host_ip", "app_protocol"): "it only describes the port",
@@ -100,7 +102,7 @@ def test_each_key_changes_the_job_or_causes_a_message(tmp_path, monkeypatch):
 
         monkeypatch.setattr(forms, "_all", spy)
         result = read(tmp_path / str(number), projects[number])
-        return result.job, result.needs, [each.summary for each in result.diagnostics]
+        return result.job, result.plan, [each.summary for each in result.diagnostics]
 
     whole = [outcome(number) for number in range(len(projects))]
     silent = {
@@ -118,18 +120,11 @@ _TRAEFIK = "labels:\n- traefik.enable=true\n- traefik.http.services.s.loadbalanc
     ("project", "words"),
     [
         (one("volumes: ['/srv:/data:ro,z']"), "selinux has no effect"),
-        (one(_TRAEFIK, "x-encamp: {spread: true}"), "without passing Traefik"),
-        (
-            one("ports: ['53:53/udp', '127.0.0.1:53:53']", "x-encamp: {edition: 1}"),
-            "address of the earlier entry",
-        ),
-        (one("expose: [6379]", "x-encamp: {spread: true}"), "other machines can reach"),
-        (one("", "x-encamp: {spread: true}\nnetworks: {default: {internal: true}}"), "isolates nothing"),
         (one("ports: [80]", "networks: {default: {internal: true}}"), "is not published"),
         (one("labels: [traefik.tcp.routers.a.tls=true]"), "not its Docker provider"),
         (one("volumes: ['/run/docker.sock:/s']").replace("app:1", "traefik:v2.11"), "Traefik 3.4"),
         (one("deploy: {placement: {constraints: [node.role == manager]}}"), "node.role has no effect"),
-        (one("deploy: {update_config: {order: start-first}}"), "uses stop-first"),
+        (one("deploy: {update_config: {order: start-first}}\nnetwork_mode: host"), "uses stop-first"),
         (one("platform: linux/amd64"), "only on nodes with the architecture amd64"),
         (one("pull_policy: daily"), "treated as always"),
         (one("", "--- compose.override.yml\n"), "compose.override.yml is not read"),
@@ -159,11 +154,9 @@ def test_what_works_as_under_compose_causes_none(tmp_path, project):
 
 @pytest.mark.parametrize(
     ("more", "warning"),
-    [("", ""), ("ports: ['80:80']", "the same port"), ("volumes: ['/srv:/srv']", "writable host path")],
+    [("", ""), ("ports: ['80:80']", "the same port"), ("volumes: ['/srv:/srv']", "")],
 )
-def test_a_stateless_service_starts_first_if_two_containers_can_run(tmp_path, more, warning):
-    result = read(
-        tmp_path, one("deploy: {update_config: {order: start-first}}\nx-encamp: {stateless: true}\n" + more)
-    )
+def test_a_service_starts_first_if_two_containers_can_run(tmp_path, more, warning):
+    result = read(tmp_path, one("deploy: {update_config: {order: start-first}}\n" + more))
     assert result.job.task_groups[0].update.order == ("stop-first" if warning else "start-first")
     assert warning in render(result.warnings)

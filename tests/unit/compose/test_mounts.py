@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from daemon.compose.edition import Deployed
+from daemon.compose.facts import ClusterFacts
 from daemon.jobspec.diagnostics import render
 from daemon.jobspec.diff import diff_jobs
 from daemon.jobspec.updates import is_destructive
@@ -43,6 +43,6 @@ def test_a_job_without_a_table_is_the_same_project(tmp_path, name):
 def test_another_source_at_a_target_is_refused(tmp_path, has_table, old, new, words):
     rest = "name: p\nvolumes: {data: }"
     job = canonicalize(read(tmp_path, one(f"volumes: ['{old}']", rest)).job)
-    deployed = Deployed(job if has_table else replace(job, mounts=None), 6, common_level=6)
+    deployed = ClusterFacts(job=job if has_table else replace(job, mounts=None))
     result = read(tmp_path, one(f"volumes: ['{new}']", rest), lambda *_: deployed)
     assert words in render(result.errors) and bool(words) == bool(result.errors)

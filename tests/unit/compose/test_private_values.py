@@ -1,12 +1,13 @@
-"""Which values of a service's environment count as private, and what each edition does with them."""
+"""Which values of a service's environment count as private, and where they end up."""
 
 import pytest
+from msgspec.structs import replace
 
-from daemon.compose.hidden import hidden_in_history, hidden_in_plan
 from daemon.jobspec.diagnostics import render
 from daemon.jobspec.diff import diff_jobs
+from daemon.jobspec.hidden import hidden_in_diff
 from daemon.jobspec.render import render_diff
-from tests.support.compose_projects import PROJECTS, one, read
+from tests.support.compose_projects import one, read
 
 
 def encrypted(result):
@@ -48,7 +49,7 @@ def encrypted(result):
     ],
 )
 def test_what_the_file_does_not_spell_out_is_encrypted(tmp_path, keys, rest, private, clear):
-    result = read(tmp_path, one(keys, rest), default_edition=3)
+    result = read(tmp_path, one(keys, rest))
     [task] = result.job.task_groups[0].tasks
     assert encrypted(result).get("app", {}) == private
     assert (set(task.encrypted_env), set(task.env)) == (set(private), clear)
@@ -58,48 +59,33 @@ def test_what_the_file_does_not_spell_out_is_encrypted(tmp_path, keys, rest, pri
 def test_an_included_project_keeps_its_values_private(tmp_path):
     text = "include: [db/compose.yaml]\n" + one("init: true")
     text += "--- db/compose.yaml\nservices: {db: {image: d, env_file: e, environment: {B: $V, C: 1}}}\n"
-    result = read(tmp_path, text + "--- db/e\nA=1\n--- db/.env\nV=2\n", default_edition=3)
+    result = read(tmp_path, text + "--- db/e\nA=1\n--- db/.env\nV=2\n")
     assert encrypted(result) == {"db": {"A": "1", "B": "2"}}
 
 
-def test_a_service_has_the_same_environment_in_editions_2_and_3(tmp_path):
-    def environments(result):
-        return {
-            task.name: {name: value.replace("${char.dollar}", "$") for name, value in task.env.items()}
-            | encrypted(result).get(task.name, {})
-            for group in result.job.task_groups
-            for task in group.tasks
-        }
-
-    for name, text in PROJECTS.items():
-        second, third = (read(tmp_path / name, text, default_edition=edition) for edition in (2, 3))
-        assert not second.job.enclosure.tasks
-        assert environments(second) == environments(third), name
-
-
 def test_a_value_that_cannot_be_stored_is_refused_without_being_shown(tmp_path):
-    result = read(tmp_path, one("env_file: e", "--- e\nA=" + "hunter2" * 10_000), default_edition=3)
+    result = read(tmp_path, one("env_file: e", "--- e\nA=" + "hunter2" * 10_000))
     assert result.job is None
     assert '"A" in "app" has more than 64 KB' in render(result.errors) and "hunter2" not in render(
         result.errors
     )
 
 
-@pytest.mark.parametrize(("older", "newer"), [(1, 1), (1, 2), (2, 2), (2, 3), (3, 2), (3, 3)])
+@pytest.mark.parametrize(("older", "newer"), [("", "3"), ("2", "3"), ("2", "2"), ("3", "2"), ("3", "3")])
 def test_printed_differences_have_no_private_value(tmp_path, older, newer):
-    def version(edition, level, values):
-        text = one(
-            f"env_file: e\nenvironment: [LEVEL={level}]", f"x-encamp: {{edition: {edition}}}\n--- e\n{values}"
-        )
-        return read(tmp_path, text)
+    def version(mark, level, values):
+        result = read(tmp_path, one(f"env_file: e\nenvironment: [LEVEL={level}]", f"--- e\n{values}"))
+        if mark == "3":
+            return result.job
+        private = encrypted(result)["app"]
+        job = result.job.with_tasks(lambda _, task: replace(task, env=task.env | private, encrypted_env=()))
+        return replace(job, meta={"compose_edition": mark} if mark else {})
 
     before = version(older, "info", "CHANGED=hunter1\nREMOVED=hunter2")
     after = version(newer, "debug", "CHANGED=hunter3\nADDED=hunter4")
-    diff = diff_jobs(before.job, after.job)
-    plan = render_diff(hidden_in_plan(diff, before.job, after.needs.private_names), verbose=True)
-    assert "hunter" not in plan and '"debug"' in plan and "[REMOVED]" in plan and "[ADDED]" in plan
-    if newer > 1:
-        assert "hunter" not in render_diff(hidden_in_history(diff, before.job, after.job))
+    printed = render_diff(hidden_in_diff(diff_jobs(before, after), before, after), verbose=True)
+    assert "hunter" not in printed and "[REMOVED]" in printed and "[ADDED]" in printed
+    assert ('"debug"' in printed) == (newer == "3")
 
 
 @pytest.mark.parametrize(
@@ -112,12 +98,11 @@ def test_printed_differences_have_no_private_value(tmp_path, older, newer):
         ("env_file: .env\nenvironment: {PASSWORD: $PASSWORD}", False),
     ],
 )
-@pytest.mark.parametrize("edition", [2, 3])
-def test_a_staging_copy_does_not_get_the_values_of_dot_env_unnoticed(tmp_path, keys, is_mixed_up, edition):
+def test_a_staging_copy_does_not_get_the_values_of_dot_env_unnoticed(tmp_path, keys, is_mixed_up):
     files = "--- .env\nPASSWORD=real\nSAME=1\n--- staging.env\nPASSWORD=test\nSAME=1\nENV_FILE=staging.env\n"
-    result = read(tmp_path, one(keys, files), default_edition=edition, env_files=[f"{tmp_path}/staging.env"])
+    result = read(tmp_path, one(keys, files), env_files=[f"{tmp_path}/staging.env"])
     reports = [report for report in result.diagnostics if "would take PASSWORD from .env" in report.summary]
-    assert [report.is_error for report in reports] == [edition == 3] * is_mixed_up
+    assert [report.is_error for report in reports] == [True] * is_mixed_up
 
 
 @pytest.mark.parametrize(
@@ -140,8 +125,6 @@ def test_a_build_that_copies_dot_env_gets_a_warning(tmp_path, dockerfile, ignore
 
 
 @pytest.mark.parametrize("mount", [".:/app", ".:/app:ro", "./.env:/app/.env:ro"])
-@pytest.mark.parametrize("edition", [2, 3])
-def test_edition_3_stores_no_env_file_in_the_job(tmp_path, mount, edition):
-    result = read(tmp_path, one(f"volumes: ['{mount}']", "--- .env\nA=1\n"), default_edition=edition)
-    assert ("would store .env in the job" in render(result.diagnostics)) == (edition == 3)
-    assert (result.job is None) == (edition == 3)
+def test_no_env_file_is_stored_in_the_job(tmp_path, mount):
+    result = read(tmp_path, one(f"volumes: ['{mount}']", "--- .env\nA=1\n"))
+    assert result.job is None and "would store .env in the job" in render(result.diagnostics)

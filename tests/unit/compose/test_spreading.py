@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from daemon.compose.edition import Deployed
+from daemon.compose.facts import ClusterFacts
 from daemon.jobspec.diagnostics import render
 from tests.support.compose_projects import read
 
@@ -19,19 +19,19 @@ services:
     depends_on: {migrate: {condition: service_completed_successfully}}
     labels: {traefik.http.services.web.loadbalancer.server.port: "9000"}
 networks: {back: {internal: true}}
-x-encamp: {edition: 3, spread: %s}
+x-encamp: {spread: %s}
 --- Dockerfile
 FROM scratch
 """
 
 
 def converted(folder, text):
-    return read(folder, text, lambda *_: Deployed(None, 6, common_level=6))
+    return read(folder, text, lambda *_: ClusterFacts())
 
 
-def spread(folder, keys, top="", edition=3):
+def spread(folder, keys, top=""):
     services = f"services:\n  web: {{image: web, restart: always, {keys}}}\n"
-    return converted(folder, f"{services}x-encamp: {{edition: {edition}, spread: true{top}}}")
+    return converted(folder, f"{services}x-encamp: {{spread: true{top}}}")
 
 
 def test_a_spread_project_has_the_names_segments_and_ports_that_it_has_on_one_node(tmp_path):
@@ -71,23 +71,6 @@ def test_a_service_with_a_host_path_must_name_its_node(tmp_path, keys, top, is_r
     assert ("must name the node" in render(result.diagnostics)) == is_refused
 
 
-@pytest.mark.parametrize(
-    ("db", "edition", "is_warned"),
-    [
-        ("", 2, True),
-        ("", 1, True),
-        ("expose: [5432]", 2, False),
-        ("x-encamp: {once: true}", 2, False),
-        ("", 3, False),
-    ],
-)
-def test_earlier_editions_warn_of_a_needed_service_without_a_port(tmp_path, db, edition, is_warned):
-    text = f"services:\n  db: {{image: db, {db}}}\n  web: {{image: web, depends_on: [db]}}\n"
-    result = converted(tmp_path, text + f"x-encamp: {{edition: {edition}, spread: true}}")
-    assert result.job is not None
-    assert ('depend on "db" cannot reach it' in render(result.diagnostics)) == is_warned
-
-
 def test_a_proxy_that_asks_its_own_engine_is_warned(tmp_path):
     proxy = (
         "  proxy: {image: traefik, volumes: ['/var/run/docker.sock:/var/run/docker.sock']}\nnetworks: {back"
@@ -97,8 +80,5 @@ def test_a_proxy_that_asks_its_own_engine_is_warned(tmp_path):
 
 
 def test_replicas_may_share_a_seeded_folder_because_its_volume_keeps_them_together(tmp_path):
-    text = (
-        "services:\n  web: {image: web, scale: 2, volumes: ['./a:/a']}\nx-encamp: {edition: %d, spread: true}"
-    )
-    assert converted(tmp_path, text % 3 + "\n--- a/file\ntext").job.task_groups[0].volumes
-    assert "cannot share ./a" in render(converted(tmp_path, text % 2).diagnostics)
+    text = "services:\n  web: {image: web, scale: 2, volumes: ['./a:/a']}\nx-encamp: {spread: true}"
+    assert converted(tmp_path, text + "\n--- a/file\ntext").job.task_groups[0].volumes

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from daemon.cli.apply.folder import Folder
 from daemon.cli.console import Console
 from daemon.cli.settings import Settings
-from daemon.compose.edition import Deployed, Registered
+from daemon.compose.facts import ClusterFacts, Registered
 from daemon.compose.project import Options
 from daemon.compose.read import read_compose
 from daemon.jobspec.diagnostics import render
@@ -26,7 +26,7 @@ def project(mounts, rest=""):
     [
         ("", [], ["p.data"], "becomes the volume"),
         ("--- data/.gitkeep\n", [], ["p.data"], "becomes the volume"),
-        ("--- data/file\nx\n", [], [], "changes to the copy are lost"),
+        ("--- data/file\nx\n", [], ["p.data..seeded"], "is copied into the volume"),
         ("--- data/file\nx\n", ["p.data"], ["p.data"], "is now the volume"),
     ],
 )
@@ -34,14 +34,14 @@ def test_a_relative_folder_is_a_volume_if_it_is_empty_or_was_one_before(
     tmp_path, files, existing, volumes, words
 ):
     result = read(
-        tmp_path, project("[./data:/data]", files), lambda *_: Deployed(None, 4, volumes=frozenset(existing))
+        tmp_path, project("[./data:/data]", files), lambda *_: ClusterFacts(volumes=frozenset(existing))
     )
-    assert list(result.needs.volumes) == volumes and words in render(result.warnings)
+    assert list(result.plan.volumes) == volumes and words in render(result.warnings)
 
 
 def test_no_two_folders_share_a_volume(tmp_path):
     paths = ["./a/b", "./a.b", "./a-b", "../a/b", "./a b", "./a/anonymous"]
-    names = read(tmp_path, project([f"{each}:/{at}" for at, each in enumerate(paths)])).needs.volumes
+    names = read(tmp_path, project([f"{each}:/{at}" for at, each in enumerate(paths)])).plan.volumes
     assert len(names) == len(paths) and "p.a.anonymous" not in names
 
 
@@ -49,7 +49,7 @@ def test_a_path_inside_another_shares_its_volume_or_is_refused_if_it_has_its_own
     text = project("[./data:/a, ./data/b:/b]")
     mounts = read(tmp_path, text).job.task_groups[0].tasks[0].volume_mounts
     assert [(each.volume, each.subpath) for each in mounts] == [("p.data", ""), ("p.data", "b")]
-    deployed = Deployed(None, 5, volumes=frozenset({"p.data.b"}), common_level=5)
+    deployed = ClusterFacts(volumes=frozenset({"p.data.b"}))
     assert "is inside" in render(read(tmp_path, text, lambda *_: deployed).errors)
 
 
@@ -63,22 +63,15 @@ def test_a_path_inside_another_shares_its_volume_or_is_refused_if_it_has_its_own
     ],
 )
 def test_only_a_new_project_is_mounted_in_place(tmp_path, setting, volumes, expected):
-    deployed = Deployed(None, 5, volumes=frozenset(volumes), common_level=5, find_node=lambda *_: "node")
+    deployed = ClusterFacts(volumes=frozenset(volumes), find_node=lambda *_: "node")
     result = read(tmp_path, project("[./data:/a]", f"x-encamp: {{{setting}}}"), lambda *_: deployed)
-    assert list(result.needs.volumes) == [expected]
+    assert list(result.plan.volumes) == [expected]
 
 
 def test_a_purged_project_does_not_leave_its_data_for_a_directory(tmp_path):
     text = project("[./data:/a]", "x-encamp: {directory: /srv/p}")
     assert "-discard" in render(
-        read(tmp_path, text, lambda *_: Deployed(None, 5, volumes=frozenset({"p.data"}))).errors
-    )
-
-
-def test_edition_2_does_not_empty_the_volumes_of_images_unasked(tmp_path):
-    deployed = Deployed(read(tmp_path, project("[]", "x-encamp: {edition: 1}")).job, 5)
-    assert "-discard" in render(
-        read(tmp_path, project("[]", "x-encamp: {edition: 2}"), lambda *_: deployed).errors
+        read(tmp_path, text, lambda *_: ClusterFacts(volumes=frozenset({"p.data"}))).errors
     )
 
 
@@ -109,26 +102,23 @@ def test_apply_takes_no_upload_for_a_declaration(tmp_path, mount):
 )
 def test_a_writable_host_path_keeps_its_group_on_the_node(tmp_path, mount, rest, path, stays):
     result = read(tmp_path, project([mount], rest))
-    assert result.needs.host_paths == {path} and result.job.task_groups[0].sticky_node == stays
+    assert result.plan.host_paths == {path} and result.job.task_groups[0].sticky_node == stays
 
 
 @pytest.mark.parametrize(
     "more", ["--- docker-compose.override.yml", "--- .env\nCOMPOSE_FILE=compose.yaml:b.yaml\n--- b.yaml"]
 )
-@pytest.mark.parametrize("edition", [1, 2])
-def test_apply_reads_the_overrides_that_compose_reads(tmp_path, more, edition):
-    write(tmp_path, one("", f"x-encamp: {{edition: {edition}}}\n{more}\nservices: {{b: {{image: b}}}}\n"))
+def test_apply_reads_the_overrides_that_compose_reads(tmp_path, more):
+    write(tmp_path, one("", f"{more}\nservices: {{b: {{image: b}}}}\n"))
     file = tmp_path / "compose.yaml"
     result = read_compose(file.read_bytes(), str(file), Options(finds_overrides=True))
-    assert len(result.job.task_groups) == edition and ("is not read" in render(result.warnings)) == (
-        edition == 1
-    )
+    assert len(result.job.task_groups) == 2 and "is not read" not in render(result.warnings)
 
 
 @pytest.mark.parametrize("existing", [[], ["p.a.anonymous"]])
 def test_a_service_that_changes_its_group_is_told_where_its_data_stays(tmp_path, existing):
     text = "name: p\nservices: {vpn: {image: v}, a: {image: a%s}}\n"
-    deployed = Deployed(read(tmp_path, text % "").job, 4, volumes=frozenset(existing))
+    deployed = ClusterFacts(job=read(tmp_path, text % "").job, volumes=frozenset(existing))
     result = read(tmp_path, text % ", network_mode: 'service:vpn'", lambda *_: deployed)
     assert ("p.a.anonymous" in render(result.errors)) == bool(existing)
 
@@ -147,10 +137,10 @@ def test_only_anonymous_volumes_that_may_have_data_hold_back_a_change(
     tmp_path, services, is_purged, is_vacant
 ):
     text = "name: p\nservices: {vpn: {image: v}, %s}\n"
-    deployed = Deployed(
-        None if is_purged else read(tmp_path, text % "a: {image: a}").job,
-        4,
+    deployed = ClusterFacts(
+        job=None if is_purged else read(tmp_path, text % "a: {image: a}").job,
         volumes=frozenset({"p.a.anonymous"}),
+        owners={"p.a.anonymous": "p"},
         is_vacant={"p.a.anonymous": is_vacant}.__getitem__,
     )
     result = read(tmp_path, text % services, lambda *_: deployed)
@@ -167,29 +157,35 @@ def test_the_image_of_a_dependency_is_built_first(tmp_path):
     text = (
         "name: p\nservices: {a: {build: ., depends_on: [b]}, b: {image: b, depends_on: [c]}, c: {build: .}}\n"
     )
-    assert [each.image for each in read(tmp_path, text).needs.builds] == ["p-c", "p-a"]
+    assert [each.image for each in read(tmp_path, text).plan.builds] == ["p-c", "p-a"]
 
 
-@pytest.mark.parametrize(("first", "level", "rolling"), [(2, 4, True), (1, 4, False), (1, 5, True)])
-def test_replicas_restart_in_turn_for_a_secret_and_scaling_replaces_none(tmp_path, first, level, rolling):
+@pytest.mark.parametrize("first", [1, 2])
+def test_replicas_restart_in_turn_for_a_secret_and_scaling_replaces_none(tmp_path, first):
     text = "services: {app: {image: app, scale: %d, secrets: [key]}}\nsecrets: {key: {external: true}}"
     before = read(tmp_path, text % first).job
-    after = read(tmp_path, text % 3, lambda *_: Deployed(before, level)).job
+    after = read(tmp_path, text % 3, lambda *_: ClusterFacts(job=before)).job
     [template] = after.group("app").tasks[0].templates
-    assert template.rolling is rolling
+    assert template.rolling
     assert not is_destructive(before, after, "app")
+
+
+def with_copies(folder, text):
+    """Its job as 0.4 has deployed it: each allocation has its own copy of a writable path."""
+    stateless = text.replace(
+        "volumes: [./conf:/conf]\n", "volumes: [./conf:/conf]\n    x-encamp: {stateless: true}\n"
+    )
+    return canonicalize(
+        read(folder, stateless.replace("/conf]}", "/conf], x-encamp: {stateless: true}}")).job
+    )
 
 
 def test_a_migration_never_runs_before_the_copy_of_its_application_is_merged(tmp_path):
     rest = "  migration: {image: 'm:%d', volumes: [./conf:/conf]}\nname: p\n--- conf/db\n"
     text = one("volumes: [./conf:/conf]\ndepends_on: [migration]", rest)
-    old = canonicalize(read(tmp_path, text % 1, lambda *_: Deployed(None, 4)).job)
-    assert "job stop p" in render(
-        read(tmp_path, text % 2, lambda *_: Deployed(old, 5, common_level=5)).errors
-    )
-    assert not read(
-        tmp_path, text % 2, lambda *_: Deployed(replace(old, stop=True), 5, common_level=5)
-    ).errors
+    old = with_copies(tmp_path, text % 1)
+    assert "job stop p" in render(read(tmp_path, text % 2, lambda *_: ClusterFacts(job=old)).errors)
+    assert not read(tmp_path, text % 2, lambda *_: ClusterFacts(job=replace(old, stop=True))).errors
 
 
 @pytest.mark.parametrize("is_purged", [False, True])
@@ -197,36 +193,35 @@ def test_a_migration_never_runs_before_the_copy_of_its_application_is_merged(tmp
 def test_two_projects_share_a_volume_only_on_purpose(tmp_path, is_purged, declared, is_refused):
     other = read(tmp_path, project("[data:/a]", "volumes: {data: {}}").replace("name: p", "name: p-db")).job
 
-    def look_up(_, name):
-        job = other if name == "p-db" and not is_purged else None
-        records = {"p-db-data": ("p-db app /a",)} if is_purged else {}
-        return Deployed(job, 5, volumes=frozenset({"p-db-data"}), common_level=5, mounted_at=records)
+    owners = {"p-db-data": "p-db"} if is_purged else {}
+    find_job = ({} if is_purged else {"p-db": other}).get
+    cluster = ClusterFacts(volumes=frozenset({"p-db-data"}), owners=owners, find_job=find_job)
 
-    result = read(tmp_path, project("[db-data:/a]", f"volumes: {{db-data: {declared}}}"), look_up)
+    result = read(tmp_path, project("[db-data:/a]", f"volumes: {{db-data: {declared}}}"), lambda *_: cluster)
     assert ('belongs to the project "p-db"' in render(result.errors)) == is_refused
 
 
 def test_a_volume_inside_a_former_copy_stays_through_updates(tmp_path):
-    def run(job, level, *volumes):
+    def run(job, *volumes):
         text = project(f"[./conf:/conf, ./conf/db:/db, /v{len(volumes)}]", "--- conf/a\nx\n")
-        deployed = Deployed(job, level, volumes=frozenset(volumes), common_level=level)
+        deployed = ClusterFacts(job=job, volumes=frozenset(volumes))
         return canonicalize(read(tmp_path, text, lambda *_: deployed).job)
 
-    first = run(run(None, 4), 5, "p.conf.db")
-    for job in (first, run(first, 5, "p.conf.db", "p.conf..seeded")):
+    first = run(with_copies(tmp_path, project("[./conf:/conf]", "--- conf/a\nx\n")), "p.conf.db")
+    for job in (first, run(first, "p.conf.db", "p.conf..seeded")):
         mounts = {mount.destination: mount.volume for mount in job.task_groups[0].tasks[0].volume_mounts}
         assert mounts == {"/conf": "p.conf..seeded", "/db": "p.conf.db"}
 
 
 def test_an_absolute_path_in_the_folder_is_a_part_of_its_volume(tmp_path):
-    deployed = Deployed(None, 5, common_level=5, find_node=lambda *_: "node")
+    deployed = ClusterFacts(find_node=lambda *_: "node")
     job = read(tmp_path, project(f"[./conf:/conf, {tmp_path}/data:/data]"), lambda *_: deployed).job
     assert [mount.subpath for mount in job.task_groups[0].tasks[0].volume_mounts] == ["conf", "data"]
 
 
 def test_a_new_file_in_a_folder_that_is_a_volume_is_refused(tmp_path):
     job = canonicalize(read(tmp_path, project("[./data:/data]")).job)
-    deployed = Deployed(job, 5, volumes=frozenset({"p.data"}), common_level=5)
+    deployed = ClusterFacts(job=job, volumes=frozenset({"p.data"}))
     text = project("[./data:/data, ./data/cfg:/cfg:ro]", "--- data/cfg\nx\n")
     assert "would not reach the service" in render(read(tmp_path, text, lambda *_: deployed).errors)
 
@@ -240,7 +235,7 @@ def test_a_link_that_becomes_a_copy_causes_a_warning(tmp_path):
 
 def test_a_project_with_backups_does_not_leave_its_registered_folder(tmp_path):
     registered = {"p..folder": Registered("node", "/srv/old")}
-    deployed = Deployed(None, 5, volumes=frozenset(registered), common_level=5, registered=registered)
+    deployed = ClusterFacts(volumes=frozenset(registered), registered=registered)
     text = project("[./data:/a]", "x-encamp: {directory: /srv/new, backup: {target: nas}}")
     assert "backups would still read /srv/old" in render(read(tmp_path, text, lambda *_: deployed).errors)
 
@@ -258,20 +253,20 @@ def test_a_project_with_backups_does_not_leave_its_registered_folder(tmp_path):
 def test_an_adoption_leaves_folders_in_place_if_it_can_and_else_copies_them(
     tmp_path, setting, cluster, expected
 ):
-    deployed = Deployed(None, 5, common_level=5, find_node=lambda *_: "node")._replace(**cluster)
+    deployed = ClusterFacts(**{"find_node": lambda *_: "node"} | cluster)
     text = project("[./data:/a]", f"x-encamp: {{{setting}}}\n--- data/file\n")
-    assert list(read(tmp_path, text, lambda *_: deployed, adopts=True).needs.volumes) == [expected]
+    assert list(read(tmp_path, text, lambda *_: deployed, adopts=True).plan.volumes) == [expected]
 
 
 @pytest.mark.parametrize(("mount", "setting"), [("./data:/a:ro", ""), ("./data:/a", "directory: /srv/p")])
 def test_the_way_back_from_an_adopted_folder_works(tmp_path, mount, setting):
     text = project("[./data:/a]", "--- data/file\n")
     stopped = replace(read(tmp_path, text, adopts=True).job, stop=True)
-    deployed = Deployed(stopped, 6, common_level=6, volumes=frozenset({"p.data"}))
+    deployed = ClusterFacts(job=stopped, volumes=frozenset({"p.data"}))
     assert "`encamp volume delete p.data`" in render(read(tmp_path, text, lambda *_: deployed).warnings)
     text = project([mount], f"x-encamp: {{{setting}}}")
-    result = read(tmp_path, text, lambda *_: deployed._replace(volumes=frozenset()), discards=True)
-    assert result.job is not None and not result.needs.volumes
+    result = read(tmp_path, text, lambda *_: ClusterFacts(job=stopped), discards=True)
+    assert result.job is not None and not result.plan.volumes
 
 
 @pytest.mark.parametrize(
@@ -281,9 +276,7 @@ def test_a_folder_that_has_become_a_volume_is_mentioned_again_only_after_an_edit
     job = read(tmp_path, project("[./data:/a]", f"--- data/sub/file\n{content}"), adopts=not content).job
     edited = tmp_path / "data/sub/file"
     submitted_ns = edited.stat().st_mtime_ns + 10**9
-    deployed = Deployed(
-        replace(job, submit_time_ns=submitted_ns), 6, common_level=6, volumes=frozenset({volume})
-    )
+    deployed = ClusterFacts(job=replace(job, submit_time_ns=submitted_ns), volumes=frozenset({volume}))
     assert not read(tmp_path, project("[./data:/a]"), lambda *_: deployed).warnings
     os.utime(edited, ns=(0, submitted_ns + 10**9))
     assert volume in render(read(tmp_path, project("[./data:/a]"), lambda *_: deployed).warnings)

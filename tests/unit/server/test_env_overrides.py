@@ -12,13 +12,12 @@ from daemon.model.dependency import Dependency
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import EnvOverride, VolumeRequest
-from daemon.model.levels import ATTRIBUTE
 from daemon.model.scopes import Namespace
 from daemon.nomad_json.job_input import read_job
 from daemon.nomad_json.write import to_nomad
 from tests.support.aclkit import ask, token_for
 from tests.support.serverkit import make_job
-from tests.unit.server.test_env_steps import CURRENT, cluster, project
+from tests.unit.server.test_env_steps import cluster, project
 
 __all__ = ["cluster"]
 
@@ -140,14 +139,14 @@ async def test_an_older_project_must_first_say_which_services_have_an_env_file(c
 
 
 async def test_a_failed_change_is_undone_without_auto_revert(cluster, kit):
-    await cluster.release(project({}, edition=2))
+    await cluster.release(project({}, is_plain=True))
     await roll_out(cluster, A="good")
     await change(kit, A="bad")
     alloc = await cluster.newest()
     await kit.call(api.DEPLOYMENT_FAIL, api.DeploymentFailRequest(deployment_id=alloc.deployment_id))
     assert await cluster.values() == {"A": "good"}
 
-    await cluster.release(project({}, edition=2, env={"CODE": "broken"}), healthy=False)
+    await cluster.release(project({}, is_plain=True, env={"CODE": "broken"}), healthy=False)
     await change(kit, A="bad")
     alloc = await cluster.newest()
     await kit.call(api.DEPLOYMENT_FAIL, api.DeploymentFailRequest(deployment_id=alloc.deployment_id))
@@ -219,13 +218,6 @@ async def test_one_wrong_value_sets_none(cluster, kit, wrong):
     with pytest.raises(InvalidInput):
         await change(kit, A="1", **wrong)
     assert await revealed(kit) == {}
-
-
-async def test_a_job_on_an_older_node_is_left_alone(kit):
-    await kit.node(attributes=CURRENT | {ATTRIBUTE: "5"})
-    await kit.run_and_settle(make_job("web"))
-    with pytest.raises(Conflict, match="too old"):
-        await change(kit, A="1")
 
 
 async def test_a_change_takes_the_rights_to_submit_that_job(guarded):

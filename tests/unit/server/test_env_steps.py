@@ -22,16 +22,16 @@ from tests.support.serverkit import make_job
 CURRENT = {"kernel.name": "linux", ATTRIBUTE: str(LEVEL)}
 
 
-def project(values, *, job_id="web", env=None, edition=3, auto_revert=False, **changes):
+def project(values, *, job_id="web", env=None, is_plain=False, auto_revert=False, **changes):
     job = make_job(
         job_id,
         task={"encrypted_env": tuple(values), "env": env or {}},
         group={"update": UpdateStrategy(min_healthy_time_ns=0, auto_revert=auto_revert)},
-        meta={COMPOSE_META: str(edition)},
+        meta={COMPOSE_META: "2" if is_plain else "3"},
         **changes,
     )
     tasks = (TaskValues(group="g", task="t", values=values),) if values else ()
-    return replace(job, enclosure=Enclosure(lowers_edition=True, tasks=tasks))
+    return replace(job, enclosure=Enclosure(tasks=tasks))
 
 
 class Cluster:
@@ -153,13 +153,13 @@ async def test_a_revert_by_a_person_keeps_the_current_values(cluster):
     assert (await cluster.job()).task_groups[0].tasks[0].env == {"CODE": "1", "MOVED": "literal"}
 
 
-async def test_a_revert_across_editions_brings_back_no_replaced_password(cluster):
-    await cluster.release(project({}, env={"PASSWORD": "first"}, edition=2))
+async def test_a_revert_to_or_from_plain_values_brings_back_no_replaced_password(cluster):
+    await cluster.release(project({}, env={"PASSWORD": "first"}, is_plain=True))
     await cluster.release(project({"PASSWORD": "second"}))
     await cluster.revert(0)
     assert await cluster.values() == {"PASSWORD": "second"}
     assert (await cluster.job()).task_groups[0].tasks[0].env == {}
-    await cluster.release(project({}, env={"PASSWORD": "third"}, edition=2))
+    await cluster.release(project({}, env={"PASSWORD": "third", "CODE": "2"}, is_plain=True))
     await cluster.revert(1)
     assert await cluster.values() == {}
     assert (await cluster.job()).task_groups[0].tasks[0].env == {"PASSWORD": "third"}

@@ -7,9 +7,10 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.cli.apply.resources import HostVolume, needed
+from daemon.cli.apply.volumes import HostVolume
+from daemon.cli.compose.provisions import needed
 from daemon.cli.views.outlook import outlook
-from daemon.compose.edition import Deployed, OwnNode
+from daemon.compose.facts import ClusterFacts, OwnNode
 from daemon.config.settings import ServerSettings
 from daemon.jobspec.diagnostics import render
 from daemon.model.backup import RESTIC_ATTRIBUTE, BackupTarget
@@ -63,8 +64,8 @@ class Cluster:
 
     def converted(self, *services, top="spread: true"):
         text = "name: shop\nservices:\n" + "".join(f"  {service}\n" for service in services)
-        text += f"volumes: {{data: , media: , cache: }}\nx-encamp: {{edition: 3, {top}}}"
-        result = read(self.folder, text, lambda *_: Deployed(None, LEVEL, common_level=LEVEL))
+        text += f"volumes: {{data: , media: , cache: }}\nx-encamp: {{{top}}}"
+        result = read(self.folder, text, lambda *_: ClusterFacts())
         assert result.job is not None, render(result.diagnostics)
 
         def pinned(_, task):
@@ -73,13 +74,13 @@ class Cluster:
             contents = {"amd64": image.encode().hex().ljust(64, "0")}
             return replace(task, image_pin=ImagePin(image=image, contents=contents, volumes=volumes))
 
-        return replace(result.job, namespace="default").with_tasks(pinned), result.needs
+        return replace(result.job, namespace="default").with_tasks(pinned), result.plan
 
     async def deploy(self, *services, top="spread: true", has_empty_volumes=False):
         """`has_empty_volumes`: as in version 0.5, `backup` gives every service a volume."""
-        job, needs = self.converted(*services, top=top)
+        job, plan = self.converted(*services, top=top)
         unpinned = job.with_tasks(lambda _, task: replace(task, image_pin=None))
-        for volume in needed(unpinned if has_empty_volumes else job, needs):
+        for volume in needed(unpinned if has_empty_volumes else job, plan):
             assert isinstance(volume, HostVolume)
             nodes = {known.name: known.node_id for known in self.state.volumes.all()}
             if volume.key.name not in nodes:
@@ -124,8 +125,8 @@ class Cluster:
         await self.settle()
 
     async def plan(self, *services):
-        job, needs = self.converted(*services)
-        return await self.call(api.JOB_PLAN, job=job, new_volumes=tuple(needs.volumes))
+        job, plan = self.converted(*services)
+        return await self.call(api.JOB_PLAN, job=job, new_volumes=tuple(plan.volumes))
 
 
 @pytest.fixture
@@ -447,22 +448,22 @@ async def test_a_release_stays_while_the_node_of_one_service_is_down_and_reaches
 async def test_a_new_project_goes_to_the_node_on_which_it_is_run_and_its_plan_says_so(cluster, index):
     node = list(cluster.kit.nodes.values())[index]
     name = node.name
-    deployed = Deployed(None, LEVEL, common_level=LEVEL, find_own_node=lambda: OwnNode(node.id, name))
+    deployed = ClusterFacts(find_own_node=lambda: OwnNode(node.id, name))
     text = "name: shop\nservices: {web: {image: web}}"
     job = read(cluster.folder, text, lambda *_: deployed).job
     assert (await cluster.call(api.JOB_PLAN, job=job)).node_name == name
     await cluster.kit.run(job)
     await cluster.settle()
     assert cluster.nodes("web") == [name]
-    from_elsewhere = Deployed(cluster.state.job("default", "shop"), LEVEL, common_level=LEVEL)
+    from_elsewhere = ClusterFacts(job=cluster.state.job("default", "shop"))
     again = read(cluster.folder, text, lambda *_: from_elsewhere).job
     assert (await cluster.call(api.JOB_PLAN, job=again, only_diff=True)).diff is None
 
 
 async def test_the_plan_of_a_new_project_names_the_node_that_gets_its_volumes(cluster):
     services = DB, web(keys='volumes: ["media:/media"]')
-    job, needs = cluster.converted(*services, top="spread: false")
-    wish = {"job": job, "new_volumes": tuple(needs.volumes)}
+    job, plan = cluster.converted(*services, top="spread: false")
+    wish = {"job": job, "new_volumes": tuple(plan.volumes)}
     for node in cluster.kit.nodes.values():
         assert (await cluster.call(api.JOB_PLAN, new_volumes_node_id=node.id, **wish)).node_name == node.name
     planned = (await cluster.call(api.JOB_PLAN, **wish)).node_name
@@ -474,8 +475,8 @@ async def test_a_new_project_goes_to_the_anonymous_volume_that_its_backups_read(
     await empty.add("full")
     await empty.kit.run_and_settle(make_job("ballast", count=20))
     spare = await empty.add("spare")
-    job, needs = empty.converted(web("keeping", replicas=1), top="spread: false" + BACKUP)
-    [volume] = needed(job, needs)
+    job, plan = empty.converted(web("keeping", replicas=1), top="spread: false" + BACKUP)
+    [volume] = needed(job, plan)
     await empty.call(api.VOLUME_PUT, volume=replace(volume.spec, node_id=spare.id), is_new=True)
     await empty.settle()
     await empty.kit.run(job)

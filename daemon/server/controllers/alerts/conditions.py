@@ -14,7 +14,7 @@ from daemon.model.alert import Alert
 from daemon.model.deployment import Deployment
 from daemon.model.enums import DeploymentStatus, JobHealth, JobPhase
 from daemon.model.fault import Isolate, Subject, unisolated
-from daemon.model.job import COMPOSE_META, Job
+from daemon.model.job import Job
 from daemon.model.job_kinds import is_parent
 from daemon.model.kept_data import choices
 from daemon.model.launch import Launches
@@ -135,7 +135,7 @@ def _of_job(state: State, job: Job, assessment: Assessment) -> Iterator[Alert]:
             text += ", and was not rolled back, because it may have converted data"
             details = (
                 deployment.status_description,
-                *choices(deployment, is_compose=COMPOSE_META in job.meta),
+                *choices(deployment, is_compose=job.is_project),
             )
         yield _about(job.key, "deployment/{}", text, since_ns=since_ns, critical=is_revert, details=details)
     elif job.reverts_to >= 0 and (failed := reverted_deployment(state, job)) is not None:

@@ -23,7 +23,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.condition import CRASH_SETTLE_NS, Cause
 from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import ClientStatus, DeploymentStatus, JobType
-from daemon.model.job import COMPOSE_META, Job
+from daemon.model.job import Job
 from daemon.model.route_changes import successor_groups
 from daemon.scheduler.reconcile.reschedule import due_at_ns
 from daemon.server.controllers.deployments.fail_fast import condition_in, hopeless_allocs, why_unhealthy
@@ -140,7 +140,7 @@ def _stopped_migration(row: Deployment, job: Job | None, allocs: list[Allocation
 
 def _no_replacement(job: Job | None) -> str:
     """The end of a sentence about an allocation. A Compose file has no reschedule policy, but `restart`."""
-    if job is not None and COMPOSE_META in job.meta:
+    if job is not None and job.is_project:
         return "is not started again"
     return "its reschedule policy allows no further replacement"
 

@@ -17,7 +17,6 @@ from daemon.model.base import NS_PER_S
 from daemon.model.batch import RESULTS_KEPT_NS
 from daemon.model.completion import counted_version
 from daemon.model.deployment import Deployment
-from daemon.model.editions import RELEASES_EDITION, edition_of
 from daemon.model.enums import (
     ClientStatus,
     DeploymentStatus,
@@ -307,12 +306,12 @@ def _may_delete_job(state: State, job: Job, now_ns: int, ages: Ages) -> bool:
 
 
 def _stays_until_purged(job: Job) -> bool:
-    """Without its record, the next run would give the job other rules, images or values, but the same data."""
+    """Without its record, the next run would give the job other images or values, but the same data."""
     if job.env_overrides and not job.parent_id:
         return True
     if job.type not in (JobType.SERVICE, JobType.SYSTEM):
         return False
-    return job.has_pins or edition_of(job) >= RELEASES_EDITION
+    return job.has_pins or job.is_project
 
 
 def _may_delete_deployment(state: State, row: Deployment, now_ns: int, ages: Ages) -> bool:

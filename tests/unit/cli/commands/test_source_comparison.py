@@ -22,7 +22,6 @@ job "pay" {
 """
 COMPOSE = """
 name: pay
-x-encamp: {edition: 2}
 services:
   web: {image: "pay:1", ports: ["8080:80"], environment: {DB_HOST: db}, depends_on: [db]}
   db: {image: "db:1"}

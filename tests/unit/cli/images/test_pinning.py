@@ -7,17 +7,13 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api.pins import ImageHost, ImageProgress, TaskImage
-from daemon.cli.images.pinning import Pinner, PinRules
+from daemon.cli.images.pinning import Pinner
 from daemon.model.base import encode
 from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.pins import ImagePin
 
-RUN, DEPLOY, PULL = (
-    PinRules(follows_local_tags=True),
-    PinRules(is_strict=True),
-    PinRules(pulls=True, is_strict=True),
-)
+RUN, PULL = {}, {"pulls": True}
 
 
 def pin(content, **more):
@@ -61,18 +57,16 @@ class Cluster:
         job = Job(id="shop", task_groups=(TaskGroup(name="db", tasks=(task,)),))
         listed = tuple(ImageHost(id=name, name=name, arch="amd64") for name in hosts)
         image = TaskImage(group="db", task="db", hosts=listed, **known)
-        return Pinner(self, job, rules).pin([image], {}).tasks[0].image_pin
+        return Pinner(self, job, **rules).pin([image], {}).tasks[0].image_pin
 
 
 @pytest.mark.parametrize(
     ("rules", "policy", "pinned_on", "expected"),
     [
-        (RUN, "missing", "a", "pulled by somebody"),
+        (RUN, "missing", "a", "pinned"),
         (RUN, "missing", "b", "pinned"),
         (RUN, "never", "b", "pulled by somebody"),
         (RUN, "always", "a", "newest"),
-        (DEPLOY, "missing", "a", "pinned"),
-        (DEPLOY, "always", "a", "newest"),
         (PULL, "missing", "a", "newest"),
         (PULL, "never", "b", "pulled by somebody"),
     ],
@@ -81,7 +75,7 @@ def test_a_pin_changes_only_where_the_command_or_the_file_asks_for_it(rules, pol
     cluster = Cluster({"a": "pulled by somebody"}, registry="newest")
     chosen = cluster.submit(rules, policy, "a", pin=pin("pinned", node_id=pinned_on), running_hosts=1)
     assert chosen.contents == {"amd64": expected}
-    assert bool(cluster.warnings) == (rules is RUN and expected == "pinned")
+    assert bool(cluster.warnings) == (expected == "pinned")
 
 
 def test_a_node_that_has_lost_the_name_pulls_nothing_newer():
@@ -111,11 +105,10 @@ def test_an_image_that_was_loaded_by_hand_is_pinned_only_if_the_nodes_agree():
     assert cluster.submit(RUN) is None and "encamp image push db:1" in cluster.warnings[0]
 
 
-def test_a_missing_image_stops_a_submission_that_would_stop_something_or_promises_a_pin():
+def test_a_missing_image_stops_a_submission():
     cluster = Cluster({"a": None, "b": None})
-    assert cluster.submit(RUN) is None and "the registry refuses" in cluster.warnings[0]
-    for rules, running_hosts in ((RUN, 1), (DEPLOY, 0)):
+    for running_hosts in (0, 1):
         with pytest.raises(InvalidInput, match="not available: on node a: the registry refuses"):
-            cluster.submit(rules, running_hosts=running_hosts)
+            cluster.submit(RUN, running_hosts=running_hosts)
     with pytest.raises(InvalidInput, match="not connected"):
         Cluster({}).submit(PULL, pin=replace(pin("old"), node_id="a"), running_hosts=1)

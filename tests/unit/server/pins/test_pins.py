@@ -89,7 +89,6 @@ async def test_only_other_content_replaces_a_task(kit, first, second, is_replace
         (PROJECT, {"env": {"A": "1"}}, True),
         (PROJECT, {"image": "app:2"}, False),
         (PROJECT, {"image": "app:2", "image_pin": pin("a")}, False),
-        (PROJECT, {"revision": "17"}, False),
         ({}, {}, True),
         ({}, {"count": 2}, True),
         ({}, {"env": {"A": "1"}}, False),

@@ -155,13 +155,14 @@ def test_others_have_their_turn_while_much_is_looked_at() -> None:
 
 
 @pytest.mark.parametrize(
-    ("edition", "pin", "is_kept"), [("2", None, False), ("3", None, True), ("2", ImagePin(image="a"), True)]
+    ("meta", "pin", "is_kept"),
+    [({}, None, False), ({COMPOSE_META: "2"}, None, True), ({}, ImagePin(image="a"), True)],
 )
-def test_a_stopped_job_keeps_its_edition_3_and_its_pins(
-    edition: str, pin: ImagePin | None, is_kept: bool
+def test_a_stopped_project_stays_and_so_does_a_job_with_pins(
+    meta: dict[str, str], pin: ImagePin | None, is_kept: bool
 ) -> None:
     world = World()
-    [alloc_id] = ended(world, ClientStatus.COMPLETE, meta={COMPOSE_META: edition})
+    [alloc_id] = ended(world, ClientStatus.COMPLETE, meta=meta)
     job = world.state.job("default", "web")
     [group] = job.task_groups
     pinned = replace(group, tasks=tuple(replace(task, image_pin=pin) for task in group.tasks))

@@ -1,13 +1,10 @@
-"""What `job run` and `deploy` share: provide what a job needs, submit it, and follow it."""
+"""Submits a job, and follows it."""
 
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 lazy import shlex
-lazy from pathlib import Path
-
-from msgspec.structs import replace
 
 from daemon.api.jobs import JOB_GET, JOB_REGISTER, JobRegisterResponse
 from daemon.cli.following.judge import Outcome, Verdict, is_under_way
@@ -19,16 +16,11 @@ from daemon.model.job import Job, JobSource
 lazy from daemon.api.allocs import ALLOC_LIST, EVAL_GET
 lazy from daemon.api.deployments import JOB_DEPLOYMENTS
 lazy from daemon.api.ingress import ROUTE_LIST
-lazy from daemon.cli.apply.git import commit_of
-lazy from daemon.cli.apply.resources import needed
-lazy from daemon.cli.compose import local_engine, mount_data, own_node, updates
 lazy from daemon.cli.following import follow, rollout
 lazy from daemon.cli.following.release import ReleaseFollower
 lazy from daemon.cli.following.watch import Line
-lazy from daemon.cli.images.shipment import ImageOptions, Shipment
 lazy from daemon.cli.ports import port_lines
 lazy from daemon.cli.views.launches import next_launch
-lazy from daemon.compose.storage import Needs
 
 _ROUTES_S = 20.0
 _REVERTED = "==> The release has failed, and the previous one is back. Fix it, and deploy again."
@@ -36,48 +28,6 @@ _REVERTED = "==> The release has failed, and the previous one is back. Fix it, a
 REGISTER_S = 30.0
 #: the job has deadlines of its own; this limit only prevents a script from waiting for ever.
 FOLLOW_S = 24 * 3600.0
-
-
-def prepare_project(
-    session: Session, job: Job, source: JobSource, needs: Needs, options: ImageOptions, prefer: str
-) -> tuple[Job, JobSource]:
-    """Provide what a Compose project needs besides its job. Returns what to submit."""
-    own_node.choose_node(session, job, needs)
-    local_engine.require_settings(session, job, needs)
-    local_engine.require_not_in_compose(session, job, needs)
-    local_engine.warn_of_docker_volumes(session, needs)
-    mount_data.check_edits(session, job, needs, prefer)
-    with Shipment(session, job, needs, options) as shipment:
-        shipment.build()
-        shipment.publish()
-        if needs.deployed_job is None:
-            # its volumes decide on which node a new project runs, and so which one pulls its images
-            _write_needed(session, job, needs, is_pinned_later=True)
-            marked = shipment.pin()
-            if needs.backup is not None:
-                _write_needed(session, marked, needs)
-            return marked, source
-        marked = shipment.pin()
-    if needs.successor is not None and updates.has_new_images(job, marked, needs.deployed_job):
-        successor, source, needs = needs.successor
-        marked = updates.with_images_of(
-            marked, replace(job, task_groups=successor.task_groups, mounts=successor.mounts)
-        )
-    _write_needed(session, marked, needs)
-    return marked, source
-
-
-def _write_needed(session: Session, job: Job, needs: Needs, *, is_pinned_later: bool = False) -> None:
-    for resource in needed(job, needs, is_pinned_later=is_pinned_later):
-        if resource.compare(session).action:
-            resource.write(session)
-            if resource.key.kind == "variable" and needs.deployed:
-                session.console.note(f"The {resource.key} has changed, so its services restart shortly.")
-
-
-def with_commit(job: Job, file: str) -> Job:
-    """The job with the git commit of its file's folder, if that has one."""
-    return replace(job, commit=commit_of(Path(file).parent)) if file != "-" else job
 
 
 def submit(
@@ -95,6 +45,7 @@ def submit(
     json_output: bool,
     verbose: bool,
     is_brief: bool = False,
+    follows_revert: bool = False,
 ) -> int:
     """Returns the exit code. `is_brief`: show one line for each service, unless something fails."""
     answer = session.call(
@@ -120,11 +71,8 @@ def submit(
         with noting_interruption(session, job.id):
             follower = follower_for(session, job.namespace, verbose=verbose, is_brief=is_brief)
             verdict = follow_submission(follower, job, answer, wait, until == "healthy", timeout_s)
-            has_failed = is_brief and verdict.outcome is Outcome.FAILED
-            if has_failed and follow_revert(
-                session, job, answer.version, verbose=verbose, timeout_s=timeout_s
-            ):
-                session.console.progress([_REVERTED])
+            if follows_revert and verdict.outcome is Outcome.FAILED:
+                follow_failure(session, job, answer.version, verbose=verbose, timeout_s=timeout_s)
     urls = _urls(session, job, waits=not detach) if job.claims and not verdict.exit_code else []
     if json_output:
         session.console.json(_result(session, job, answer, verdict) | ({"URLs": urls} if urls else {}))
@@ -246,6 +194,14 @@ def follow_revert(
     session.console.progress([f"==> Rolling back to version {current.reverts_to}"])
     verdict = follower.health(current, current.version, timeout_s, since_index=current.job_modify_index)
     return not verdict.exit_code
+
+
+def follow_failure(
+    session: Session, job: Job, failed_version: int, *, verbose: bool, timeout_s: float
+) -> None:
+    """Follow the revert of a failed release, if there is one, and say how it has ended."""
+    if follow_revert(session, job, failed_version, verbose=verbose, timeout_s=timeout_s):
+        session.console.progress([_REVERTED])
 
 
 def _result(session: Session, job: Job, answer: JobRegisterResponse, verdict: Verdict) -> dict[str, Any]:

@@ -1,0 +1,123 @@
+"""Compares a project with its stored job, and stops the changes that its user may not have meant."""
+
+from collections.abc import Iterator
+
+import click
+from msgspec.structs import replace
+
+from daemon.cli.confirm import confirm
+from daemon.cli.console import Console
+from daemon.cli.release.options import ReleaseOptions
+from daemon.cli.text import clean
+from daemon.compose.abandoned import copies_into_volumes
+from daemon.compose.facts import ClusterFacts
+from daemon.model.errors import Conflict
+from daemon.model.job import Job, TaskGroup
+from daemon.model.projects import ENCRYPTS_IN_PLACE_SINCE, has_plain_values
+from daemon.model.route_changes import lost_hosts_warning
+from daemon.model.start_order import overlap_obstacle
+
+
+def check_update(console: Console, job: Job, cluster: ClusterFacts, options: ReleaseOptions) -> None:
+    """Raises: Conflict, InvalidInput, click.Abort."""
+    running = cluster.running_job
+    if running is None:
+        return
+    if has_plain_values(running) and cluster.feature_level < ENCRYPTS_IN_PLACE_SINCE:
+        raise Conflict(
+            f'this would encrypt the private values of "{job.id}", for which servers of 0.6 would replace all its '
+            "containers; finish their upgrade first (`encamp cluster status` shows the versions)"
+        )
+    for restart in map(clean, _restarts(running, job)):
+        if options.is_unattended:
+            raise Conflict(
+                f"{restart} -watch leaves that to you: run `encamp job run` with its Compose file once"
+            )
+        console.note(restart)
+    if not options.shares_data:
+        for group in _sharing_data(running, job):
+            _confirm_sharing(console, group, options)
+    _confirm_lost_hosts(console, running, job, options)
+
+
+def _restarts(running: Job, job: Job) -> Iterator[str]:
+    """A sentence for each reason to replace containers although the file may be unchanged."""
+    if not running.is_project:
+        yield f'All containers of "{job.id}" are replaced once, because it gets the current rules for Compose files.'
+    if (
+        running.task_groups
+        and job.uses_private_network
+        and not (running.colocate or running.uses_private_network)
+    ):
+        numbers = sorted({number for _, number in running.static_ports - job.static_ports})
+        closed = f" These ports of its nodes close: {', '.join(map(str, numbers))}." if numbers else ""
+        yield (
+            f'"{job.id}" moves into the private network, so all its containers are replaced once, and old ones cannot '
+            f"reach new ones meanwhile.{closed}"
+        )
+    for service in dict.fromkeys(mount.service for mount in copies_into_volumes(job, running)):
+        yield f'"{service}" is replaced once, because the files that it has written move into a volume.'
+
+
+def _sharing_data(running: Job, job: Job) -> Iterator[TaskGroup]:
+    """The groups that have stopped first so far, and whose replacements would now start on data in use."""
+    # a token that may not read the job learns only its `meta`
+    is_unknown = not running.task_groups and has_plain_values(running)
+    for group in job.task_groups:
+        stored = running.group(group.name)
+        if _shares_data(group) and (is_unknown or (stored is not None and not _shares_data(stored))):
+            yield _with_pins_of(stored, group) if stored is not None else group
+
+
+def _shares_data(group: TaskGroup) -> bool:
+    return group.update is not None and group.update.share_data
+
+
+def _with_pins_of(stored: TaskGroup, group: TaskGroup) -> TaskGroup:
+    """Only a pin says whether an image has a VOLUME."""
+    pins = {(task.name, task.pinnable_image): task.image_pin for task in stored.tasks}
+    tasks = (replace(task, image_pin=pins.get((task.name, task.pinnable_image))) for task in group.tasks)
+    return replace(group, tasks=tuple(tasks))
+
+
+def _confirm_sharing(console: Console, group: TaskGroup, options: ReleaseOptions) -> None:
+    if not (obstacle := overlap_obstacle(group)):
+        return
+    danger = clean(
+        f'with `order: start-first`, two containers of "{group.name}" would run at once, and {obstacle}; '
+        "that damages a database"
+    )
+    if not options.may_ask:
+        raise Conflict(
+            f"{danger}. Remove that key; or, if they can share their data, submit the file once with "
+            "`encamp deploy -share-data`"
+        )
+    console.warn(danger)
+    confirm()
+
+
+def _confirm_lost_hosts(console: Console, running: Job, job: Job, options: ReleaseOptions) -> None:
+    """With the values of a staging copy but without its -name, production would turn into that copy.
+
+    Where nobody is asked, the servers warn of it.
+    """
+    needs_consent = options.may_ask or (options.is_deploy and not (options.yes or options.is_dry))
+    if needs_consent and (warning := lost_hosts_warning(running, job)):
+        console.warn(clean(f"{warning}; a second copy of a project needs its own -name"))
+        confirm()
+
+
+def confirm_first_push(image: str, stored: Job | None, options: ReleaseOptions, *, is_needed: bool) -> None:
+    """A push may publish the image. `is_needed`: a node has another engine than the user. Raises: Conflict."""
+    pins = (task.image_pin for task in (stored.tasks if stored is not None else ()))
+    if any(pin is not None and pin.is_built and pin.digest for pin in pins):
+        return
+    if options.may_ask:
+        click.confirm(clean(f"Push {image} to its registry?"), default=False, abort=True, err=True)
+    elif not (is_needed or options.is_deploy):
+        raise Conflict(
+            clean(
+                f"the image {image} would be pushed to its registry for the first time, which may publish it. "
+            )
+            + "Run `encamp deploy` once to push it; or remove the registry from its name, to upload it to the cluster"
+        )

@@ -1,0 +1,140 @@
+"""Release: the steps from a job that was read to its submission.
+
+Theory: a command chooses the options, and how far to go. It never chooses the order: each step first runs those before
+it, and none runs twice. Nothing in the cluster changes before all checks have passed, and nothing that a running job
+uses changes before its nodes have the new images.
+"""
+
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from functools import cached_property
+from typing import Self
+lazy from pathlib import Path
+
+from msgspec.structs import replace
+
+from daemon.api.jobs import JOB_GET
+from daemon.cli.job_file import Loaded
+from daemon.cli.release.options import ReleaseOptions
+from daemon.cli.session import Session
+from daemon.cli.uploads.folders import upload_folders
+from daemon.model.errors import Conflict, InvalidInput, NotFound
+from daemon.model.job import Job
+lazy from daemon.cli.apply.git import commit_of
+lazy from daemon.cli.commands.volume_backups import back_up_job
+lazy from daemon.cli.images.shipment import Shipment
+lazy from daemon.compose.build import Build
+lazy from plugins.images import UPLOAD_SCHEME
+
+#: submits a job, and returns a number for the caller of `Release.submit`.
+Send = Callable[[Job], int]
+
+
+class Release:
+    """That of a job file. Leaving the block removes the temporary tags of its builds. Its steps raise EncampError."""
+
+    def __init__(
+        self,
+        session: Session,
+        loaded: Loaded,
+        options: ReleaseOptions,
+        meanwhile: Callable[[], None] = lambda: None,
+    ) -> None:
+        """`meanwhile` is called every second while images travel."""
+        self._session = session
+        self._loaded = loaded
+        self._options = options
+        self._meanwhile = meanwhile
+        self._job = loaded.job
+        self._cleanup = ExitStack()
+        self._steps_left = [self._check, self._build, self._pin, self._provide]
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *about: object) -> None:
+        self._cleanup.close()
+
+    def check(self) -> None:
+        """Raise what the release would be refused for, and ask what the user must confirm. It changes nothing."""
+        self._run_through(self._check)
+
+    def build(self) -> None:
+        """Build the images, and push or upload them."""
+        self._run_through(self._build)
+
+    def pin(self) -> Job:
+        """The job with the pins of its images, which its nodes have by then."""
+        self._run_through(self._pin)
+        return self._job
+
+    def submit(self, send: Send) -> int:
+        """Provide what the job needs, and send it."""
+        self._run_through(self._provide)
+        if self._options.backs_up:
+            self._back_up()
+        return self._send(send)
+
+    def _run_through(self, last: Callable[[], None]) -> None:
+        while last in self._steps_left:
+            self._steps_left.pop(0)()
+
+    def _check(self) -> None:
+        """The servers check a job file when they get it."""
+
+    def _build(self) -> None:
+        self._job = upload_folders(self._session, self._job, self._loaded.file)
+        if self._options.pins:
+            self._record_commit()
+            self._shipment.build(self._builds(), always=self._options.builds)
+            self._shipment.publish()
+
+    def _pin(self) -> None:
+        if self._options.pins:
+            self._job = self._shipment.pin(self._job, is_required=not self._options.is_deploy)
+
+    def _provide(self) -> None:
+        """The volumes and variables of a job file are its author's business."""
+
+    def _send(self, send: Send) -> int:
+        return send(self._job)
+
+    @cached_property
+    def _shipment(self) -> Shipment:
+        return Shipment(self._session, self._job, self._cleanup, self._meanwhile, pulls=self._options.pulls)
+
+    def _record_commit(self) -> None:
+        """The git commit of the file's folder, if that has one."""
+        if self._loaded.file != "-":
+            self._job = replace(self._job, commit=commit_of(Path(self._loaded.file).parent))
+
+    def _builds(self) -> Sequence[Build]:
+        """`encamp deploy` builds an image `upload://NAME` without a tag from the Dockerfile beside the file."""
+        folder = Path(self._loaded.file).parent
+        if not (self._options.is_deploy and (folder / "Dockerfile").is_file()):
+            return ()
+        images = {task.pinnable_image for task in self._job.tasks}
+        names = sorted(name for name in images if name.startswith(UPLOAD_SCHEME) and name.count(":") == 1)
+        if len(names) > 1:
+            raise InvalidInput(
+                f"one Dockerfile cannot build both {names[0]} and {names[1]}; upload the others with "
+                "`encamp image push NAME:TAG`, and name them with their tags"
+            )
+        return [
+            Build(name, (), str(folder), (), inline="", environment={}, tries_pull=False, is_always=True)
+            for name in names
+        ]
+
+    def _back_up(self) -> None:
+        """A first deployment has no data. Raises Conflict if there is no backup, so that nothing is released."""
+        session, job = self._session, self._job
+        namespace = job.namespace or session.namespace
+        try:
+            session.call(JOB_GET, id=job.id, namespace=namespace)
+        except NotFound:
+            return
+        session.console.progress([f'==> Backing up "{job.id}"'])
+        try:
+            back_up_job(session, job.id, namespace)
+        except (NotFound, Conflict) as error:
+            raise Conflict(f"nothing was released: {error.message}") from None

@@ -1,0 +1,176 @@
+"""ProjectRelease: what the steps of a release do for a Compose project."""
+
+from collections.abc import Callable
+from contextlib import suppress
+from functools import cached_property
+
+from msgspec.structs import replace
+
+from daemon.cli.apply.resources import CREATE, Secrets
+from daemon.cli.compose import guards, local_engine
+from daemon.cli.compose.admission import require_admission
+from daemon.cli.compose.migrations import with_migration_basis
+from daemon.cli.compose.mount_data import check_edits
+from daemon.cli.compose.provisions import needed
+from daemon.cli.compose.rights import require_rights
+from daemon.cli.job_file import Loaded
+from daemon.cli.release.options import ReleaseOptions
+from daemon.cli.release.pipeline import Release, Send
+from daemon.cli.session import Session
+from daemon.cli.text import clean
+from daemon.jobspec.difftypes import JobDiff
+from daemon.jobspec.hidden import changed_values
+from daemon.model.errors import DeadlineExceeded, InvalidInput, NotFound, PermissionDenied, Unavailable
+from daemon.model.job import Job
+from daemon.model.projects import has_plain_values
+lazy from daemon.cli.compose.adoption import Adoption
+
+
+class ProjectRelease(Release):
+    def __init__(
+        self,
+        session: Session,
+        loaded: Loaded,
+        options: ReleaseOptions,
+        meanwhile: Callable[[], None] = lambda: None,
+    ) -> None:
+        super().__init__(session, loaded, options, meanwhile)
+        assert loaded.plan is not None
+        self._plan = loaded.plan
+        self._stored = loaded.plan.cluster.job
+        #: the file asks for no other container, so a newer image must not bring one about.
+        self._keeps_images = False
+
+    @cached_property
+    def _adoption(self) -> Adoption | None:
+        return Adoption(self._session, self._job, self._plan) if self._options.adopts else None
+
+    def _check(self) -> None:
+        session, job, plan, options = self._session, self._job, self._plan, self._options
+        if options.is_rehearsal:
+            self._require_stored_secrets()
+            return
+        self._require_rights()
+        if not self._admit():
+            return
+        guards.check_update(session.console, job, plan.cluster, options)
+        if self._adoption is not None:
+            self._adoption.confirm(may_ask=options.may_ask)
+            return
+        local_engine.require_settings(session, job, plan)
+        if not options.is_unattended:
+            local_engine.require_not_in_compose(session, job, plan)
+            local_engine.warn_of_docker_volumes(session, plan)
+        # a plan needs neither the right to ask a node, nor that node
+        with suppress(*((PermissionDenied, Unavailable, DeadlineExceeded) if options.is_dry else ())):
+            check_edits(session, job, plan, options.prefer)
+
+    def _require_rights(self) -> None:
+        try:
+            require_rights(self._session, self._job, self._plan, follows=self._options.follows)
+        except PermissionDenied as refusal:
+            is_for_another_token = "register-job" in refusal.details.get("capabilities", ())
+            if not (self._options.is_dry and is_for_another_token):
+                raise
+
+    def _admit(self) -> bool:
+        """Ask the servers about the job. Returns whether it is to be submitted."""
+        options = self._options
+        try:
+            diff = require_admission(self._session, self._job, options.check_index)
+        except InvalidInput, NotFound:
+            if not options.is_declared:
+                raise
+            return (
+                True  # the folder may be about to create its namespace, or to prune the owner of its routes
+            )
+        if self._stored is None:
+            return True
+        if options.is_declared:
+            self._keeps_images = diff is None or (has_plain_values(self._stored) and not _changes_tasks(diff))
+            return diff is not None
+        if diff is not None and not options.is_dry:
+            self._session.console.progress(_notable_changes(diff))
+        return True
+
+    def _require_stored_secrets(self) -> None:
+        """The copy reads the job's variables, and writing them would restart the real services."""
+        for resource in needed(self._job, self._plan):
+            if isinstance(resource, Secrets) and (action := resource.compare(self._session).action):
+                what = "is new" if action == CREATE else "would change"
+                raise InvalidInput(
+                    f"the file cannot be rehearsed: the {resource.key} {what}, and the copy shares it with the "
+                    "running job; deploy the change of its `secrets` alone first"
+                )
+
+    def _build(self) -> None:
+        options, builds = self._options, self._plan.builds
+        is_all_built = not builds
+        if builds and not (options.is_unattended or self._keeps_images):
+            is_all_built = self._shipment.build(builds, always=options.builds, near=self._near(self._job))
+            for name, is_needed in self._shipment.pushes():
+                guards.confirm_first_push(name, self._stored, options, is_needed=is_needed)
+            # `apply` may be about to create the namespace
+            with suppress(*((NotFound,) if options.is_declared else ())):
+                self._shipment.publish()
+        if not is_all_built:
+            # an image that is kept may be of any commit
+            self._job = replace(self._job, commit="")
+        elif not options.is_declared:
+            self._record_commit()
+
+    def _pin(self) -> None:
+        if self._stored is None and self._adoption is None:
+            # its volumes decide on which node a new project runs, and so which one pulls its images
+            self._write_needed(is_pinned_later=True)
+        if not self._keeps_images:
+            self._shipment.publish()
+            job = self._free_uploaded_groups()
+            self._job = replace(self._shipment.pin(self._near(job)), constraints=job.constraints)
+        self._job = with_migration_basis(self._session, self._job, self._stored)
+
+    def _near(self, job: Job) -> Job:
+        """The job with a constraint for the node on which it will start, if nothing else leads it there."""
+        return job if self._adoption is None else self._adoption.near(job)
+
+    def _free_uploaded_groups(self) -> Job:
+        """A group was bound to its node only because no other one could get its image."""
+        uploaded = self._shipment.uploaded
+        free = {name for name, images in self._plan.bound_by_image.items() if images <= uploaded}
+        groups = (
+            replace(group, sticky_node=False) if group.name in free else group
+            for group in self._job.task_groups
+        )
+        return replace(self._job, task_groups=tuple(groups))
+
+    def _provide(self) -> None:
+        """An adoption chooses the node of the volumes, and must be able to remove them again."""
+        has_all = self._stored is None and self._plan.backup is None
+        if self._adoption is None and not has_all:
+            self._write_needed()
+
+    def _write_needed(self, node_id: str = "", *, is_pinned_later: bool = False) -> None:
+        session = self._session
+        for resource in needed(self._job, self._plan, node_id=node_id, is_pinned_later=is_pinned_later):
+            action = resource.compare(session).action
+            # `apply` has made the other changes, in which a volume file wins
+            if action == CREATE or (action and not self._options.is_declared):
+                resource.write(session)
+                if resource.key.kind == "variable" and self._plan.cluster.running_tasks:
+                    session.console.note(f"The {resource.key} has changed, so its services restart shortly.")
+
+    def _send(self, send: Send) -> int:
+        if self._adoption is None:
+            return send(self._job)
+        return self._adoption.run(self._job, self._loaded.source, self._write_needed, send)
+
+
+def _changes_tasks(diff: JobDiff) -> bool:
+    return any(task.type != "None" for group in diff.task_groups for task in group.tasks)
+
+
+def _notable_changes(diff: JobDiff) -> list[str]:
+    """Shown before the build, so that there is time to notice an outdated .env or checkout."""
+    removed = [group.name for group in diff.task_groups if group.type == "Deleted"]
+    lists = {"These values change": changed_values(diff), "These services are removed": removed}
+    return [clean(f"==> {title}: {', '.join(names)}") for title, names in lists.items() if names]

@@ -1,0 +1,100 @@
+"""ClusterFacts: what the conversion of a project must know of the cluster. Pure."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Any, NamedTuple
+
+from daemon.model.job import Job, Task
+from daemon.model.levels import LEVEL
+
+
+class Registered(NamedTuple):
+    """A directory that was registered as a volume. `is_superseded`: a restore has given the volume another one."""
+
+    node_id: str
+    path: str
+    is_superseded: bool = False
+    has_backup: bool = False
+
+
+class OwnNode(NamedTuple):
+    id: str
+    name: str
+
+
+@dataclass(frozen=True, kw_only=True, repr=False)
+class ClusterFacts:
+    """The defaults describe an empty cluster. Facts that few projects need are functions, which ask when called."""
+
+    #: the project's stored job. For a token that may only plan, it has nothing but its `meta`.
+    job: Job | None = None
+    #: the caller can neither read nor plan jobs, so `job` says nothing.
+    is_hidden: bool = False
+    #: no cluster was asked.
+    is_offline: bool = False
+    #: as in `Features`.
+    feature_level: int = LEVEL
+    has_private_ports: bool = False
+    #: the names of the dynamic volumes in the project's namespace. The next three are by these names.
+    volumes: frozenset[str] = frozenset()
+    registered: Mapping[str, Registered] = field(default_factory=dict)
+    mounted_at: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    owners: Mapping[str, str] = field(default_factory=dict)
+    #: takes a folder and the project's `x-encamp`. Returns the id of the node that may mount that very folder, or "".
+    find_node: Callable[[str, Mapping[str, Any]], str] = lambda folder, settings: ""
+    #: finds the node on which the command runs, if the cluster has others too.
+    find_own_node: Callable[[], OwnNode | None] = lambda: None
+    #: finds another job of the project's namespace.
+    find_job: Callable[[str], Job | None] = lambda name: None
+    #: takes the name of a volume for anonymous volumes. True only if its nodes confirm that it has no data.
+    is_vacant: Callable[[str], bool] = lambda volume: False
+    #: finds the ids of the nodes that run the project.
+    running_nodes: Callable[[], frozenset[str]] = frozenset
+    #: whether the caller may register a folder as a volume.
+    may_register: Callable[[], bool] = lambda: True
+
+    @property
+    def is_first(self) -> bool:
+        """Whether the cluster is known not to have the project yet."""
+        return not (self.is_offline or self.is_hidden or (self.job is not None and self.job.is_project))
+
+    @property
+    def running_job(self) -> Job | None:
+        """The stored job, unless it is stopped."""
+        return self.job if self.job is not None and not self.job.stop else None
+
+    @cached_property
+    def running_tasks(self) -> dict[str, Task]:
+        """The tasks of `running_job`, by name."""
+        return {task.name: task for task in self.running_job.tasks} if self.running_job else {}
+
+    def other_owner(self, project: str, volume: str) -> str:
+        """The project whose volume has this generated name too, as `app-db` with `data` and `app` with `db-data`."""
+        if volume not in self.volumes or _has_own_volume(self.job, volume):
+            return ""
+        owner = self.owners.get(volume)
+        if owner == project:
+            return ""
+        prefixes = {volume[:at] for at, letter in enumerate(volume) if letter == "-"}
+        for name in sorted(prefixes - {project}):
+            if name == owner or _has_own_volume(self.find_job(name), volume):
+                return name
+        return ""
+
+
+#: takes the namespace that the file names, or "", and the name of the project.
+LookUp = Callable[[str, str], ClusterFacts]
+
+
+def offline(namespace: str, name: str) -> ClusterFacts:
+    """The `LookUp` of a command that needs no agent."""
+    return ClusterFacts(is_offline=True, has_private_ports=True)
+
+
+def _has_own_volume(job: Job | None, volume: str) -> bool:
+    return job is not None and any(
+        request.source == volume == f"{job.id}-{label}"
+        for group in job.task_groups
+        for label, request in group.volumes.items()
+    )
