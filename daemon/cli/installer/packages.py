@@ -32,7 +32,7 @@ def plugins(home: Path) -> set[str]:
     return names.union(*(manifest.points for manifest in plugin_packages.installed(home).values()))
 
 
-def carry_plugin_folders(old: Path, new: Path) -> Iterator[str]:
+def _carry_plugin_folders(old: Path, new: Path) -> Iterator[str]:
     root = plugin_packages.root_of(new)
     present = plugin_packages.installed(new)
     for folder, manifest in plugin_packages.installed(old).items():
@@ -90,7 +90,7 @@ def _use_python(script: Path, old: Path, new: Path) -> None:
 
 def carry_over(old: Path, new: Path, bundled: Collection[str]) -> Iterator[str]:
     """Copy what `new` lacks, except what is `bundled` with either. Yields a message for each package."""
-    yield from carry_plugin_folders(old, new)
+    yield from _carry_plugin_folders(old, new)
     present = installed(new)
     for name, package in installed(old).items():
         if name in bundled:

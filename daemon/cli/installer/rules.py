@@ -6,6 +6,8 @@ from enum import Enum, auto
 
 import msgspec
 
+from daemon.model.levels import OLDEST_VERSION
+
 #: an agent that crashes just after it has reported readiness has not come up.
 STEADY_S = 10.0
 #: one failed start may have a passing cause, such as a port that is still in use.
@@ -43,6 +45,11 @@ def downgrade_risk(old: Release, new: Release) -> str:
     )
 
 
+def is_too_old(release: Release) -> bool:
+    """Whether its agents cannot work together with those of this version."""
+    return _numbers(release.version) < _numbers(OLDEST_VERSION)
+
+
 def _numbers(version: str) -> list[int]:
     return [int(each) for each in re.findall(r"\d+", version)[:3]]
 
@@ -68,6 +75,11 @@ class Unit(msgspec.Struct, frozen=True):
     has_job: bool = False
     pid: int = 0
     program: str = ""
+
+    @property
+    def is_stopped(self) -> bool:
+        """A stop that has timed out leaves the unit failed."""
+        return self.state in ("failed", "inactive") and not self.has_job
 
     @classmethod
     def parse(cls, shown: str) -> Unit:
@@ -103,7 +115,7 @@ class Start:
 
     def observe(self, unit: Unit, now_s: float) -> Outcome | None:
         """None: it is too early to tell."""
-        if unit.state in ("failed", "inactive") and not unit.has_job:
+        if unit.is_stopped:
             return Outcome.FAILED if unit.state == "failed" else Outcome.STOPPED
         if unit.invocation in ("", self._replaced):
             return None

@@ -9,11 +9,11 @@ from pathlib import Path
 from click import echo
 
 from daemon.cli.installer import packages
-from daemon.cli.installer.rules import Outcome, Release, downgrade_risk, rollback_risk
+from daemon.cli.installer.rules import Outcome, Release, downgrade_risk, is_too_old, rollback_risk
 from daemon.cli.installer.service import Service
 from daemon.cli.installer.versions import Installed, Versions, link, run
 from daemon.model.errors import Conflict, DeadlineExceeded, Unavailable
-from plugins import packages as plugin_packages
+from daemon.model.levels import OLDEST_VERSION, TOO_OLD_ADVICE
 
 _CONFIGURATION = "/etc/encamp"
 
@@ -38,6 +38,13 @@ class Installer:
                 f"encamp {release.version} may be unable to read the data of the installed {old.release.version}: "
                 f"{risk}. Nothing was changed. Read `encamp help upgrade` before you add -force"
             )
+        needs_full_stop = old is not None and is_too_old(old.release)
+        if old and needs_full_stop and self._owns_service() and not self.service.unit().is_stopped:
+            raise Conflict(
+                f"the agent runs encamp {old.release.version}, which cannot work together with {release.version}: "
+                f"{TOO_OLD_ADVICE}. Nothing was changed. `systemctl stop encamp` stops an agent, but not its tasks; "
+                "see `encamp help upgrade`"
+            )
         new = versions.add(unpacked, release)
         for message in packages.repair(unpacked, new.home):
             echo(message)
@@ -49,7 +56,15 @@ class Installer:
             versions.select(new, old)
             echo(f"Installed encamp {release.version} in {new.home}")
         self._link_command()
-        self._upgrade_agent(new)
+        if self._owns_service():
+            self.service.update_units(versions.command)
+        if needs_full_stop:
+            echo(
+                f"This version cannot work together with agents older than {OLDEST_VERSION}. Stop and upgrade all "
+                "other agents of the cluster too. Then start the servers, and last the nodes: `systemctl start encamp`"
+            )
+        else:
+            self._upgrade_agent(new)
         versions.confirm()
         for name in versions.prune(self.service.unit().program):
             echo(f"Removed the unused version {name}")
@@ -59,11 +74,6 @@ class Installer:
         bundled = old.release.bundled + new.release.bundled
         for message in packages.carry_over(old.home, new.home, bundled):
             echo(message)
-        earlier = self.versions.previous()
-        # 0.4 has not taken them along, if the operator has gone back to it
-        if earlier and earlier.home != new.home and not plugin_packages.root_of(old.home).exists():
-            for message in packages.carry_plugin_folders(earlier.home, new.home):
-                echo(message)
         if self.force:
             return
         unchanged = f"encamp {old.release.version} stays in use"
@@ -108,8 +118,6 @@ class Installer:
                 echo(f"Warning: {path.parent} is read-only. If encamp is not found, run {command}", err=True)
 
     def _upgrade_agent(self, new: Installed) -> None:
-        if self._owns_service():
-            self.service.update_units(self.versions.command)
         unit = self.service.unit()
         if not unit.program:
             echo("Next: `encamp cluster init`, `encamp cluster join`, or `encamp help getting-started`")

@@ -78,12 +78,9 @@ class Versions:
         """The selected version, or else the virtual environment in the prefix."""
         return self._linked("current") or self._at(self.prefix)
 
-    def previous(self) -> Installed | None:
-        return self._linked("previous")
-
     def fallback(self) -> Installed | None:
         """The version that an unfinished upgrade has started from."""
-        return self.previous() if self._unconfirmed.exists() else None
+        return self._linked("previous") if self._unconfirmed.exists() else None
 
     def _linked(self, name: str) -> Installed | None:
         path = self.prefix / name

@@ -72,12 +72,17 @@ class Machine:
         return sorted(path.name for path in self.prefix.glob("versions/[!.]*"))
 
 
-@pytest.fixture
-def machine(tmp_path):
-    machine = Machine(tmp_path)
-    machine.install("1")
+def installed_before(root, version):
+    """A machine whose agent runs this version."""
+    machine = Machine(root)
+    machine.install(version)
     machine.calls.clear()
     return machine
+
+
+@pytest.fixture
+def machine(tmp_path):
+    return installed_before(tmp_path, "1")
 
 
 def add_package(home, name, *files, is_plugin=False, requires=()):
@@ -126,17 +131,6 @@ def test_a_version_stays_while_a_task_searches_the_folder_of_its_plugin(machine,
         assert machine.versions == ["1", "2", "3"]
 
 
-def test_plugins_return_after_a_version_that_does_not_know_them(machine):
-    place = "share/encamp/plugins/good/encamp-plugin.json"
-    manifest = machine.prefix / "versions/1" / place
-    manifest.parent.mkdir(parents=True)
-    manifest.write_text('{"version": "1", "points": {"good": "good"}}')
-    machine.install("2")
-    shutil.rmtree(machine.prefix / "versions/2/share")
-    machine.install("3")
-    assert (machine.prefix / "versions/3" / place).exists()
-
-
 def test_another_build_of_a_version_gets_its_own_directory(machine):
     for _ in range(2):
         machine.install("1", build="abc")
@@ -172,6 +166,31 @@ def test_a_stopped_or_foreign_agent_is_not_restarted(machine, name, value):
     setattr(machine, name, value)
     machine.install("2")
     assert (machine.current, machine.calls) == ("2", [])
+
+
+@pytest.mark.parametrize("force", [False, True])
+@pytest.mark.parametrize("state", ["active", "activating", "deactivating"])
+def test_a_running_agent_of_0_5_is_not_upgraded(tmp_path, state, force):
+    machine = installed_before(tmp_path, "0.5.0")
+    machine.state = state
+    machine.fails("runs encamp 0.5.0.*upgrade through version 0.6, or stop all agents", "0.7.0", force=force)
+    assert (machine.versions, machine.current, machine.calls) == (["0.5.0"], "0.5.0", [])
+
+
+@pytest.mark.parametrize("state", ["inactive", "failed"])
+def test_a_stopped_agent_of_0_5_is_upgraded_and_waits_for_the_others(tmp_path, capsys, state):
+    machine = installed_before(tmp_path, "0.5.0")
+    machine.state = state
+    machine.install("0.7.0")
+    assert (machine.current, machine.calls) == ("0.7.0", [])
+    assert "Stop and upgrade all other agents" in capsys.readouterr().out
+
+
+def test_a_running_agent_of_0_6_is_restarted(tmp_path, capsys):
+    machine = installed_before(tmp_path, "0.6.0")
+    machine.install("0.7.0")
+    assert machine.calls == ["0.7.0"]
+    assert "other agents" not in capsys.readouterr().out
 
 
 def test_a_foreign_command_is_not_replaced(machine, capsys):
