@@ -9,7 +9,6 @@ import asyncio
 import errno
 import inspect
 import os
-import re
 import shutil
 from abc import abstractmethod
 from collections.abc import Callable, Mapping, Sequence
@@ -36,7 +35,6 @@ from plugins.driver import (
     TaskHandle,
 )
 from plugins.preparation import Preparation, contained
-from plugins.signatures import signature_of
 from plugins.supervisor.commands import DEFAULT_PATH, find_program
 from plugins.supervisor.driver import SupervisedDriver
 from plugins.supervisor.streams import run_command
@@ -82,7 +80,7 @@ class ProcessDriver(SupervisedDriver):
 
     @abstractmethod
     def command(self, task: TaskConfig, config: Any) -> Command:
-        """The command for a task. `config` is its `config` block, as `task_config`. Raises: DriverError."""
+        """The command for a task; called in a thread. `config` is its block, as `task_config`. Raises: DriverError."""
 
     async def fingerprint(self) -> Fingerprint:
         """Check for the programs and the supervisor."""
@@ -107,7 +105,8 @@ class ProcessDriver(SupervisedDriver):
             raise DriverError(f"task config: {error}") from error
         account = find_account(task.user or str(os.geteuid()))
         await self.__prepare(task, config)
-        return await self.launch(task, await self.__command(task, config), account)
+        command = _COMMANDS.submit(contained, partial(self.command, task, config))
+        return await self.launch(task, await asyncio.wrap_future(command), account)
 
     @classmethod
     def takes_one_off_runs(cls) -> bool:
@@ -121,10 +120,6 @@ class ProcessDriver(SupervisedDriver):
         return await start_attached(self.start, task, self.context.data_dir)
 
     async def __prepare(self, task: TaskConfig, config: Any) -> None:
-        # a driver for encamp 0.4 may have a helper of this name
-        if not inspect.ismethod(self.prepare) or "progress" not in signature_of(self.prepare).parameters:
-            return
-
         def show(message: str) -> None:
             self.context.emit(DriverEvent(task_id=task.id, message=message, details={PROGRESS: "true"}))
 
@@ -133,15 +128,6 @@ class ProcessDriver(SupervisedDriver):
                 await self.prepare(task, config, preparation.progress)
             else:
                 await preparation.run(partial(self.prepare, task, config, preparation.progress))
-
-    async def __command(self, task: TaskConfig, config: Any) -> Command:
-        try:
-            return await asyncio.wrap_future(_COMMANDS.submit(contained, partial(self.command, task, config)))
-        except Exception as error:
-            # a driver for encamp 0.4 may need the loop's thread, as asyncio and sqlite3 then say
-            if isinstance(error, DriverError) or not re.search("event loop|thread", str(error)):
-                raise
-        return self.command(task, config)
 
     async def launch(
         self,

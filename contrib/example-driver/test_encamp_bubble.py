@@ -2,7 +2,7 @@
 
 from encamp_bubble import Bubble
 
-from plugins.kit import ShellContract
+from encamp import ShellContract
 
 
 class TestBubble(ShellContract):

@@ -1,29 +1,17 @@
 """What encamp offers to drivers and programs, as data: modules, their public names, and how these are called.
 
-`python tests/released/names.py` prints it for the version on the PYTHONPATH. names.json is that of the first release.
+`python tests/released/names.py` prints it for the version on the PYTHONPATH. names.json is that of 0.6.
 """
 
 import importlib
 import inspect
 import json
 import sys
-import types
 from annotationlib import Format
 from typing import Any
 
-MODULES = (
-    "encamp",
-    "gossip",
-    "plugins.cgroups.layout",
-    "plugins.configblock",
-    "plugins.driver",
-    "plugins.fingerprint.base",
-    "plugins.kit",
-    "plugins.spec",
-    "plugins.supervisor.commands",
-    "plugins.supervisor.driver",
-    "plugins.supervisor.types",
-)
+#: the modules that the manuals import, and what they show of each; None: its `__all__`.
+MODULES = {"encamp": None, "encamp_client": None, "gossip": None, "gossip.memory.world": ["World"]}
 #: parameters: name, kind, whether it may be left out.
 Call = list[tuple[str, str, bool]]
 
@@ -38,17 +26,11 @@ def call_of(found: Any) -> Call | None:
 
 
 def offered(module: str) -> dict[str, Any]:
-    """The public names of a module: for classes with their members, without what comes from other packages."""
+    """The public names of a module: for classes with their members."""
     found = {}
     loaded = importlib.import_module(module)
-    # some names are loaded when they are asked for
-    for name in set(dir(loaded)):
+    for name in MODULES[module] or loaded.__all__:
         value = getattr(loaded, name)
-        home = getattr(value, "__module__", None) or module
-        if name.startswith("_") or name == "TYPE_CHECKING" or isinstance(value, types.ModuleType):
-            continue
-        if home.partition(".")[0] not in ("encamp", "gossip", "plugins", "builtins"):
-            continue
         members = {}
         if inspect.isclass(value):
             members = {

@@ -1,4 +1,4 @@
-"""Drivers and programs written for the first release go on working: all names are there and take the same arguments."""
+"""Drivers and programs written for 0.6 go on working: all names are there and take the same arguments."""
 
 import json
 from enum import EnumType

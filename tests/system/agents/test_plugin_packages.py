@@ -14,7 +14,7 @@ from tests.support.harness import wait_for
 from tests.support.small_wheels import environment, wheel
 
 DRIVER = """
-import os, sqlite3, time, msgspec
+import os, time, msgspec
 from encamp import Command, ProcessDriver, hookimpl
 
 class Config(msgspec.Struct, forbid_unknown_fields=True):
@@ -49,16 +49,9 @@ PREPARES = """
     def command(self, task, config):
         return Command(argv=["sh", "-c", config.script, str(self.context.cache.path("key"))], limit_memory=True)
 """
-RELEASED = """
-    def __init__(self, context):
-        super().__init__(context)
-        self.database = sqlite3.connect(":memory:")
-
-    def prepare(self, script):
-        return self.database.execute("select ?", [script]).fetchone()[0]
-
+PLAIN = """
     def command(self, task, config):
-        return Command(argv=["sh", "-c", self.prepare(config.script)])
+        return Command(argv=["sh", "-c", config.script])
 """
 MISBEHAVES = """
     def prepare(self, task, config, progress):
@@ -163,7 +156,7 @@ def test_slow_preparation_memory_limits_and_the_settings_of_every_driver(agent, 
     for folder in (agent.directory, *agent.directory.parents):
         if not folder.stat().st_mode & 1:
             folder.chmod(folder.stat().st_mode | 0o11)
-    for name, body in (("slow", PREPARES), ("released", RELEASED), ("off", RELEASED)):
+    for name, body in (("slow", PREPARES), ("plain", PLAIN), ("off", PLAIN)):
         install(agent, name, body)
     with agent.config.open("a") as config:
         config.write('plugin "off" {\nconfig { enabled = false }\n}\n')
@@ -172,13 +165,13 @@ def test_slow_preparation_memory_limits_and_the_settings_of_every_driver(agent, 
     for name, script in (("first", "cat $0/built"), ("second", "cat $0/built"), ("hog", HOG)):
         submit(agent, name, "slow", script, 'user = "nobody"')
     submit(agent, "root", "slow")
-    submit(agent, "old", "released", HOG)
+    submit(agent, "free", "plain", HOG)
 
     (first, events), (second, more_events) = result(agent, "first"), result(agent, "second")
     assert first == second != ""
     assert (events + more_events).count("step 1") == 1
     assert "OOM" in result(agent, "hog")[1]
-    assert result(agent, "old")[0] == "unlimited"
+    assert result(agent, "free")[0] == "unlimited"
     assert "denied_host_uids" in result(agent, "root")[1]
     assert "disabled in the agent" in agent.run("node", "status", "-self", "-verbose").stdout
 
@@ -201,7 +194,7 @@ def test_a_failed_or_stopped_preparation_harms_neither_other_tasks_nor_the_cache
 def test_a_folder_is_built_from_a_clean_copy(agent, tmp_path):
     source = tmp_path / "source"
     for folder, version in ((".", "2"), ("build", "1"), ("mine.egg-info", "1"), ("env", "1")):
-        wheel(source / folder, "mine", version, {"mine.py": DRIVER % RELEASED}, plugin="mine")
+        wheel(source / folder, "mine", version, {"mine.py": DRIVER % PLAIN}, plugin="mine")
     (source / "env/pyvenv.cfg").touch()
     (source / "backend.py").write_text(BACKEND)
     (source / "pyproject.toml").write_text(
@@ -214,7 +207,7 @@ def test_a_folder_is_built_from_a_clean_copy(agent, tmp_path):
 
 def test_a_plugin_stays_while_a_task_uses_its_programs(agent, tmp_path):
     wheel(tmp_path / "wheels", "tool", "1", {"tool.py": "def main(): print('used')"}, script="tool")
-    install(agent, "needed", RELEASED, "tool")
+    install(agent, "needed", PLAIN, "tool")
     agent.start()
     submit(agent, "user", "needed", "while tool; do sleep 0.2; done")
     wait_for("its output", lambda: "used" in agent.run("job", "logs", "user", check=False).stdout)
