@@ -50,7 +50,7 @@ class JoinCheckRequest(Query, frozen=True, kw_only=True):
     listeners: tuple[str, ...] = ()
     #: of a server: where the leader shall send a datagram.
     udp_listener: str = ""
-    #: servers of version 0.6 with private ports refuse a request without it.
+    #: False only from a version that is too old to join.
     knows_private_ports: bool = False
 
 

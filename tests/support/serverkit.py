@@ -102,8 +102,8 @@ class Kit:
 
     async def report(self, node: Node, alloc: Allocation, status: ClientStatus, *, healthy: bool | None = None,
                      exit_code: int = 0, event: TaskEvent | None = None,
-                     ahead_s: float = 0.0, is_old: bool = False, state: TaskState | None = None) -> None:  # fmt: skip
-        """What a node would report of an allocation, whose clock is so much ahead; `is_old`: it does not say so."""
+                     ahead_s: float = 0.0, state: TaskState | None = None) -> None:  # fmt: skip
+        """What a node would report of an allocation, whose clock is so much ahead."""
         now = time_ns() + int(ahead_s * 10**9)
         ended = status in (ClientStatus.COMPLETE, ClientStatus.FAILED)
         terminated = TaskEvent(type=EventType.TERMINATED, time_ns=now, exit_code=exit_code,
@@ -125,7 +125,7 @@ class Kit:
         await self.call(
             api.NODE_UPDATE_ALLOC,
             api.NodeUpdateAllocRequest(
-                node_id=node.id, secret_id=node.secret_id, updates=(update,), sent_at_ns=0 if is_old else now
+                node_id=node.id, secret_id=node.secret_id, updates=(update,), sent_at_ns=now
             ),
         )
 

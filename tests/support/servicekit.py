@@ -4,9 +4,8 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.enums import ClientStatus
-from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.service import ServiceInstance
-from tests.support.serverkit import make_node
+from tests.support.virtual_time import time_ns
 
 
 def instance(alloc, name="web", port=80, **facts):
@@ -16,8 +15,7 @@ def instance(alloc, name="web", port=80, **facts):
 
 
 async def new_node(kit, name="n1"):
-    """Older agents get no jobs with services."""
-    return await kit.node(name, attributes={**make_node().attributes, ATTRIBUTE: str(LEVEL)})
+    return await kit.node(name)
 
 
 async def offer(kit, node, alloc, *instances, status=ClientStatus.RUNNING):
@@ -26,5 +24,6 @@ async def offer(kit, node, alloc, *instances, status=ClientStatus.RUNNING):
         secret_id=node.secret_id,
         updates=(replace(alloc, client_status=status),),
         services={alloc.id: instances},
+        sent_at_ns=time_ns(),
     )
     await kit.call(api.NODE_UPDATE_ALLOC, request)

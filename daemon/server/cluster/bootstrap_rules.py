@@ -49,7 +49,7 @@ def next_step(
     for answer in others.values():
         if why := answer.server.age_refusal:
             return Wait(why)
-        if answer.region and me.region and answer.region != me.region:
+        if answer.region != me.region:
             return Wait(
                 f"server {answer.server.name} is in region {answer.region!r}, but this server is in "
                 f"{me.region!r}: retry_join names servers of the same region, and retry_join_wan those of others"

@@ -241,7 +241,7 @@ class GossipPool:
             address = status.gossip_wan_address if self._is_wide else status.gossip_address
             if not address:
                 return JoinOutcome("it does not gossip (yet)")
-            if not self._is_wide and status.region not in ("", self._region):
+            if not self._is_wide and status.region != self._region:
                 problem = (
                     f"it is in region {status.region!r}, but this server is in {self._region!r}: `-wan` and "
                     "`retry_join_wan` join regions"

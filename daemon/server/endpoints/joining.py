@@ -18,6 +18,7 @@ from daemon.model.armor import armor
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.join_token import JoinTicket, JoinToken, hash_secret
+from daemon.model.levels import OLDEST_VERSION
 from daemon.rpc import probe
 from daemon.rpc.dispatch import Call, handles
 from daemon.rpc.keys import Kind, key_text
@@ -110,6 +111,10 @@ class JoinEndpoints:
     async def check(self, request: api.JoinCheckRequest, call: Call) -> api.JoinOffer:
         """Describe the cluster to a machine with a valid token."""
         token = self._valid_token(request)
+        if not request.knows_private_ports:
+            raise InvalidInput(
+                f"this machine's version of encamp is too old; install {OLDEST_VERSION} or newer"
+            )
         state = self._context.state
         config = self._config
         offer = api.JoinOffer(

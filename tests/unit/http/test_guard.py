@@ -8,7 +8,6 @@ from daemon.agent.http_setup import HttpSetup
 from daemon.api.access import Role
 from daemon.api.catalog import ALLOC_LIST, JOB_SUMMARY, NAMESPACE_LIST, OPERATIONS
 from daemon.http.connections import OF_TASK_MAX, Limits
-from daemon.model.errors import InvalidInput
 from daemon.server.config import ServerConfig
 from tests.support.aclkit import WITH_ACLS, everything_in, new_token, token_for
 from tests.support.httpkit import HttpKit
@@ -166,13 +165,3 @@ async def test_a_request_that_a_server_does_not_know_is_not_taken_for_a_missing_
     for path in ("/v1/job/web/summary", "/v1/namespaces", "/v1/job/web/allocations"):
         status, text = await http(kit).refusal("GET", path)
         assert status == 501 and "finish the upgrade of " in text, path
-
-
-@pytest.mark.parametrize("kit", ["open"], indirect=True)
-async def test_a_variable_path_that_only_an_old_server_refuses_is_not_called_invalid(kit, monkeypatch):
-    def refuse(path):
-        raise InvalidInput(f"{path!r} is no path of a variable: use 1 to 128 letters", path=path)
-
-    monkeypatch.setattr("daemon.server.endpoints.variables.check_path", refuse)
-    status, text = await http(kit).refusal("GET", "/v1/var/a.b")
-    assert status == 501 and "finish the upgrade of " in text

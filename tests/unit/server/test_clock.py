@@ -51,10 +51,10 @@ def test_who_follows_takes_the_time_from_the_log_and_who_leads_never_goes_back()
     assert clock.now_ns() == 1020 * NS_PER_S
 
 
-def resumed(away_s: float, *, level: int = 2) -> float:
+def resumed(away_s: float) -> float:
     """Seconds that count of the time between the last entry and the start."""
     time, state = Time(), State()
-    state.apply(1, FeatureLevelSet(time_ns=int(time.wall_s) * NS_PER_S, level=level))
+    state.apply(1, Noop(time_ns=int(time.wall_s) * NS_PER_S))
     clock = time.clock()
     time.wall_s += away_s
     resume(clock, state)
@@ -65,8 +65,6 @@ def test_time_without_servers_does_not_count_but_for_a_short_restart() -> None:
     assert resumed(90) == 90
     assert resumed(8 * HOUR_S) == 0
     assert resumed(-240 * HOUR_S) == 0
-    # the log of the first version may have been silent while its server was there
-    assert resumed(5 * HOUR_S, level=1) == 5 * HOUR_S
 
 
 def test_a_calendar_reads_each_time_by_the_step_before_it() -> None:

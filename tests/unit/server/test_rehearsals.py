@@ -14,7 +14,6 @@ from daemon.model.enclosure import Enclosure, TaskValues
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import COMPOSE_META, Action, VolumeRequest
-from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.node import DriverInfo, HostVolume, NodeNetwork
 from daemon.model.one_off import Schedule
 from daemon.model.rehearsal import REHEARSALS_KEPT, Result, Stage
@@ -43,12 +42,12 @@ def shop(config=None, task=None, group=None, **changes):
 
 
 class Theatre(Site):
-    async def open(self, level=LEVEL):
+    async def open(self):
         resources = make_node().node_resources
         networks = (*resources.networks, NodeNetwork(device="encamp", ip="172.26.64.1", mode="bridge"))
         self.nodes["a"] = await self.kit.node(
             "a",
-            attributes=ATTRIBUTES | {ATTRIBUTE: str(level)},
+            attributes=ATTRIBUTES,
             drivers={"docker": DriverInfo(detected=True, healthy=True)},
             node_resources=replace(resources, networks=networks),
             host_volumes={"static": HostVolume(name="static", path="/static")},
@@ -225,14 +224,6 @@ async def test_a_refusal_changes_nothing(theatre, upgrade, why):
     with pytest.raises(NotFound, match="no action"):
         await theatre.rehearse(action="missing")
     assert theatre.inventory() == before and not theatre.history
-
-
-async def test_an_older_node_gets_no_copy(kit):
-    theatre = Theatre(kit)
-    await theatre.open(level=5)
-    await theatre.deploy()
-    with pytest.raises(Conflict, match="too old"):
-        await theatre.rehearse()
 
 
 STARTING = Condition(phase=Phase.STARTING, since_ns=1, cause=Cause.CHECK, message="no answer")

@@ -27,7 +27,6 @@ from tests.support.aclkit import (
     put_policy,
     token_for,
 )
-from tests.support.clusterkit import Network, until
 from tests.support.serverkit import Kit, make_job
 
 READ = 'namespace "default" { policy = "read" }'
@@ -65,18 +64,6 @@ async def test_without_acls_a_token_is_ignored(kit):
         await ask(kit, api.JOB_LIST, "anything")
     with pytest.raises(InvalidInput, match="ACL support disabled"):
         await bootstrap(kit)
-
-
-async def test_a_token_is_refused_while_an_older_server_would_ignore_it():
-    kit = await Network().host("old", level=2, acl=WITH_ACLS.acl)
-    try:
-        await until("a leader", lambda: kit.leads and kit.log.state.feature_level == 2)
-        with pytest.raises(Unavailable, match="when all servers are upgraded"):
-            await ask(kit, api.JOB_LIST, SECRET, Caller(Role.OPERATOR))
-        await ask(kit, api.JOB_LIST, "", Caller(Role.OPERATOR))
-        await ask(kit, api.SERVICE_LIST, "", Caller(Role.HTTP))
-    finally:
-        await kit.server.close()
 
 
 async def test_a_token_replaces_the_rights_of_the_key(guarded):

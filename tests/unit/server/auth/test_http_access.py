@@ -8,7 +8,7 @@ from daemon.api import catalog as api
 from daemon.api.access import Caller, Capable, Entry, Principal, Role
 from daemon.config.settings import AclSettings
 from daemon.model.credentials import Identity
-from daemon.model.errors import NotFound, PermissionDenied
+from daemon.model.errors import PermissionDenied
 from tests.support.aclkit import add_node, ask, populate, request_about, token_for
 from tests.support.clusterkit import MemoryConnection, Network, until
 from tests.support.serverkit import make_job
@@ -76,16 +76,6 @@ async def test_with_acls_the_token_decides_also_through_a_node(site):
     await ask(site.server, api.ROOT_KEY_LIST, caller=HTTP, **BASIC)
     with pytest.raises(PermissionDenied):
         await ask(site.server, api.ROOT_KEY_LIST, caller=HTTP, **FULL)
-
-
-@pytest.mark.parametrize("site", ["open"], indirect=True)
-async def test_a_node_passes_nothing_to_a_server_that_would_not_judge_it(site):
-    del site.server.dispatcher._handlers[api.ACL_CHECK.name]
-    with pytest.raises(PermissionDenied, match="when the servers are upgraded"):
-        await ask(site.agent, api.NODE_LIST, caller=HTTP, **FULL)
-    with pytest.raises(NotFound):
-        await ask(site.agent, api.AGENT_SELF, caller=HTTP, **FULL)
-    await ask(site.agent, api.AGENT_HEALTH, caller=HTTP, **BASIC)
 
 
 @pytest.mark.parametrize("site", STATES, indirect=True)

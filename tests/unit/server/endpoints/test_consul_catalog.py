@@ -15,7 +15,6 @@ from daemon.node.identity import Identity
 from daemon.server.config import ServerConfig
 from daemon.server.consul_advice import consul_warnings
 from daemon.server.endpoints import consul
-from daemon.state.state import State
 from tests.support.serverkit import Kit, make_job, make_node
 from tests.support.servicekit import instance, new_node, offer
 
@@ -74,15 +73,6 @@ async def test_a_node_gets_all_services_in_pages_and_then_only_those_that_change
             None,
             None,
         )
-
-
-async def test_a_job_with_the_provider_nomad_runs_during_an_upgrade_and_is_hidden_after_it(kit, monkeypatch):
-    job = make_job("web", group={"services": (Service(name="web", nomad_only=True),)})
-    for level in (2, 3):
-        monkeypatch.setattr(State, "feature_level", level)
-        await kit.run(job)
-        [group] = kit.server.context.state.job("default", "web").task_groups
-        assert group.services[0].nomad_only == (level == 3)
 
 
 async def test_only_variables_below_a_public_prefix_are_keys(kit):

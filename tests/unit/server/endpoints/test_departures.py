@@ -48,8 +48,7 @@ async def test_a_node_that_leaves_is_down_after_the_expiry_of_a_small_cluster(ne
         beats = leader.server.leader.nodes.heartbeats
         beats.expiry_s = 0.5
         answer = await beat(host, next(numbers), connection=7)
-        assert answer.heartbeat_ttl_ns == 3e9, "an agent without a level expects the first interval"
-        assert beats.interval_s == 1000
+        assert answer.heartbeat_ttl_ns == 1000e9
         assert answer.report_interval_ns == 1e9
         host.server.departures.note(caller(7))
         node = await until(

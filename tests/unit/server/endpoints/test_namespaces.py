@@ -236,12 +236,6 @@ async def test_a_secret_of_another_namespace_needs_a_policy(kit):
     assert (await kit.run(job)).warnings == ()
 
 
-async def test_an_old_node_has_no_dynamic_metadata(kit):
-    node = await kit.node(attributes={ATTRIBUTE: "2", "nomad.version": "0.2.0"})
-    with pytest.raises(InvalidInput, match=r"runs encamp 0\.2\.0, which has no dynamic metadata"):
-        await do(kit, api.NODE_META_APPLY, id=node.id, meta={"rack": "r2"})
-
-
 async def test_an_explanation_names_no_forbidden_pool_and_none_of_its_nodes(kit):
     await kit.node("hidden-node", node_pool="hidden-pool")
     await kit.node("other", node_pool="open")

@@ -163,16 +163,13 @@ async def test_memory_max_does_not_escape_a_quota_of_memory(kit, most):
     assert "exceeds the 100 MB" in (await kit.run(job)).warnings[0]
 
 
-async def test_a_bind_of_its_own_files_runs_only_where_a_node_confines_it(kit):
+async def test_a_bind_of_its_own_files_runs_only_in_a_version_that_is_confined(kit):
     drivers = {"docker": DriverInfo(detected=True, healthy=True)}
-    for name, level in (("n1", "5"), ("n2", "6")):
-        await kit.node(
-            name, drivers=drivers, attributes={"encamp.feature_level": level, "kernel.name": "linux"}
-        )
+    await kit.node(drivers=drivers)
     mount = {"type": "bind", "source": "local/nginx.conf", "target": "/etc/nginx.conf"}
     job = red(count=4, task={"driver": "docker", "config": {"image": "nginx", "mount": [mount]}})
     await kit.run_and_settle(job)
-    assert [alloc.node_name for alloc in kit.server.context.state.allocs_by_job("red", "web")] == 4 * ["n2"]
+    assert len(list(kit.server.context.state.allocs_by_job("red", "web"))) == 4
 
     await restrict(kit, restricted=False)
     await kit.run(job)

@@ -170,14 +170,6 @@ async def test_a_snapshot_holds_them(kit):
     assert restored.services.index("default", "web") >= state.services.index("default", "web")
 
 
-async def test_nodes_that_do_not_know_services_get_no_such_jobs(kit):
-    await kit.node()
-    job = make_job("web", group={"services": (Service(name="web"),)})
-    await kit.run_and_settle(job)
-    assert not kit.allocs("web")
-    assert "does not support services" in str(await kit.why("web"))
-
-
 async def test_why_names_what_runs_and_does_not_answer(kit):
     node = await three(kit, count=2)
     first, second = kit.allocs("web")
@@ -238,13 +230,11 @@ async def test_dns_finds_a_service_in_every_spelling(kit):
     assert later > index and left == ["billing-api"]
 
 
-async def test_an_instance_that_warns_is_found_and_passes_for_older_agents(kit):
+async def test_an_instance_that_warns_is_found(kit):
     node = await three(kit, count=1)
     (alloc,) = kit.allocs("web")
     await offer(kit, node, alloc, instance(alloc, status=Health.WARNING))
     assert len(await named(kit, passing=True)) == 1
-    older = await kit.node("n2", attributes={**make_node().attributes, ATTRIBUTE: "2"})
     want = api.Want(kind=api.SourceKind.SERVICE, name="web")
-    for asking, status in ((node, Health.WARNING), (older, Health.PASSING)):
-        request = api.SourcesRequest(node_id=asking.id, secret_id=asking.secret_id, wants=(want,))
-        assert (await kit.call(api.NODE_SOURCES, request)).found[0].instances[0].status == status
+    request = api.SourcesRequest(node_id=node.id, secret_id=node.secret_id, wants=(want,))
+    assert (await kit.call(api.NODE_SOURCES, request)).found[0].instances[0].status == Health.WARNING

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from daemon.api import catalog as api
 from daemon.api.access import Role
 from daemon.model.enums import ClientStatus
-from daemon.model.errors import NotFound, Unavailable
+from daemon.model.errors import Unavailable
 from daemon.model.scopes import Namespace, NodePool
 from daemon.model.service import Health, Service
 from daemon.server.events.catalog import TOPICS
@@ -178,17 +178,14 @@ async def test_a_proxy_without_a_token_hears_of_every_change_and_of_nothing_else
         assert [new["Payload"]["Service"]] == await http.get("/v1/service/web")
         assert types(await other.news()) == ["ServicesChanged"]
         kit.server.change_buffer._size = 1
-        # first no server can be reached, and then one of an older version
-        for error, status in (
-            (Unavailable("no server"), Health.FAILING),
-            (NotFound("no such method"), Health.PASSING),
-        ):
-            way.cut(error)
-            await offer(kit, node, alloc, instance(alloc, status=status))
-            await kit.run_and_settle(make_job(status.value))
-            way.error = error if isinstance(error, NotFound) else None
-            assert types(await stream.news()) == ["ServicesChanged"]
-        way.error, kit.server.change_buffer._size = None, 100
+        way.cut(Unavailable("no server"))
+        await offer(kit, node, alloc, instance(alloc, status=Health.FAILING))
+        await kit.run_and_settle(make_job("other"))
+        way.error = None
+        assert types(await stream.news()) == ["ServicesChanged"]
+        kit.server.change_buffer._size = 100
+        await offer(kit, node, alloc, instance(alloc, status=Health.PASSING))
+        assert types(await stream.news()) == ["ServiceRegistration"]
         for _ in range(11):
             await kit.beat(node)
             assert not await stream.news()

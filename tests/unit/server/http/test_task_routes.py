@@ -14,6 +14,7 @@ from daemon.agent.endpoints import NodeMonitor
 from daemon.agent.logs import MonitorHandler
 from daemon.api import catalog as api
 from daemon.api.access import Role
+from daemon.api.alloc_files import FileFrame
 from daemon.model.base import decode, encode
 from daemon.model.errors import Unavailable
 from daemon.model.tasks import TaskState
@@ -102,13 +103,13 @@ async def test_files_and_logs_of_a_real_node(kit, tmp_path, monkeypatch):
 
 
 class Scripted:
-    """A node of an older version, whose frames are bare data."""
+    """A node whose streams follow a script."""
 
     sent, is_cancelled = 0, False
 
     @handles(api.FS_LOGS)
     async def logs(self, request, call):
-        await call.stream.send(b"old")
+        await call.stream.send(encode(FileFrame(data=b"old")))
         await asyncio.sleep(2.5)
         raise Unavailable("the node has gone")
 
@@ -116,7 +117,7 @@ class Scripted:
     async def endless(self, request, call):
         try:
             while True:
-                await call.stream.send(b"x")
+                await call.stream.send(encode(FileFrame(data=b"x")))
                 self.sent += 1
         finally:
             self.is_cancelled = True

@@ -9,7 +9,6 @@ from daemon.api import catalog as api
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.job import COMPOSE_META, IMAGE_REVISION
-from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.node import DriverInfo
 from daemon.model.pins import ImagePin
 from daemon.model.policies import Constraint, UpdateStrategy
@@ -34,8 +33,8 @@ def app(image_pin=None, *, image="app:latest", meta=PROJECT, count=1, **task):
     return make_job(count=count, meta=meta, task=task, group={"update": UpdateStrategy(max_parallel=0)})
 
 
-async def add_node(kit, name="n1", arch="amd64", level=LEVEL):
-    attributes = {"kernel.name": "linux", "cpu.arch": arch, ATTRIBUTE: str(level)}
+async def add_node(kit, name="n1", arch="amd64"):
+    attributes = {"kernel.name": "linux", "cpu.arch": arch}
     return await kit.node(
         name, attributes=attributes, drivers={"docker": DriverInfo(detected=True, healthy=True)}
     )
@@ -189,14 +188,3 @@ async def test_a_submission_is_told_of_the_nodes_that_could_run_it(kit):
     (task,) = (await kit.call(api.IMAGE_HOSTS, api.ImageHostsRequest(job=only("!=", "n3")))).tasks
     assert [host.name for host in task.hosts] == ["n2", "n1"] and task.running_hosts == 1
     assert task.architectures == ("arm64", "amd64") and task.containers == ((nodes[1].id, alloc.id),)
-
-
-async def test_a_job_is_not_pinned_while_that_would_keep_it_from_an_older_node(kit):
-    await add_node(kit)
-    request = api.ImageHostsRequest(job=app())
-    assert (await kit.call(api.IMAGE_HOSTS, request)).can_pin
-    await add_node(kit, "n2", level=5)
-    assert not (await kit.call(api.IMAGE_HOSTS, request)).can_pin
-    await release(kit, app(pin("a")))
-    (task,) = (await kit.call(api.IMAGE_HOSTS, request)).tasks
-    assert [host.name for host in task.hosts] == ["n1"]

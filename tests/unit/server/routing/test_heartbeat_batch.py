@@ -74,17 +74,6 @@ async def test_many_go_in_one_call_and_each_node_gets_its_own_answer_or_error(ne
     assert make_node("n1").id in leader.server.connections._connections
 
 
-async def test_a_leader_that_does_not_know_the_call_gets_each_alone(network: Network) -> None:
-    leader, follower = await servers(network)
-    await register(leader, "n1", "n2")
-    del leader.dispatcher._handlers[TOGETHER]
-    calls = received(leader)
-    for _ in range(2):
-        answers = await asyncio.gather(beat(follower, "n1"), beat(follower, "n2"))
-        assert not any(answer.register_again for answer in answers)
-    assert calls == [TOGETHER, *[ALONE] * 4], "it is not asked again each time"
-
-
 async def test_one_that_takes_long_does_not_keep_the_answers_of_the_others(network: Network) -> None:
     leader, follower = await servers(network)
     await register(leader, "n1", "n2")

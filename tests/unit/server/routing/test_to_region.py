@@ -11,6 +11,8 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.model.errors import Conflict, EncampError, NotFound, PermissionDenied, Unavailable
+from daemon.model.levels import LEVEL
+from daemon.model.server import ServerRecord
 from daemon.rpc.dispatch import Call
 from daemon.rpc.timeouts import LOST_S
 from daemon.rpc.transport.curve import public_key
@@ -203,16 +205,14 @@ async def test_only_servers_pass_requests_on(network: Network) -> None:
 
 def test_a_new_server_does_not_join_another_region() -> None:
     def status(id_: str, region: str, cluster: str = "") -> api.ServerStatusResponse:
-        server = SimpleNamespace(id=id_, name=f"server-{id_}")
-        return api.ServerStatusResponse(server=server, region=region, cluster_id=cluster)  # type: ignore[arg-type]
+        server = ServerRecord(id=id_, name=f"server-{id_}", feature_level=LEVEL)
+        return api.ServerStatusResponse(server=server, region=region, cluster_id=cluster)
 
     step = next_step(status("1", "west"), {"10.0.0.2:4647": status("2", "global", "c")})
     assert (
         isinstance(step, Wait)
         and "server-2 is in region 'global', but this server is in 'west'" in step.reason
     )
-    # one of the first release does not say its region
-    assert not isinstance(next_step(status("1", "west"), {"10.0.0.2:4647": status("2", "", "c")}), Wait)
 
 
 async def test_a_region_is_renamed_one_server_after_the_other() -> None:

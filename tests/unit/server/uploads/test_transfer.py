@@ -254,10 +254,3 @@ def test_a_full_leader_yields_only_if_a_majority_has_room(servers, monkeypatch):
     full &= {first.name}
     push(session, noise(2 * MB))
     assert len(servers.listed().uploads) == 1
-
-
-def test_a_cluster_with_an_older_server_refuses_uploads(servers):
-    session = servers.start(level=5).session()
-    with pytest.raises(Unavailable, match=r"the upload was not written.*finish the upgrade of server a"):
-        push(session, b"layer")
-    assert not servers.files()

@@ -8,11 +8,11 @@ from daemon.api import catalog as api
 from daemon.cli.text import render
 from daemon.cli.views import usage as view
 from daemon.model.enums import JobType
-from daemon.model.errors import InvalidInput, NotFound, PermissionDenied, unknown_method
+from daemon.model.errors import InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.model.failure import Failure, JobFailures
 from daemon.model.job import ParameterizedConfig
 from daemon.model.scopes import Namespace
-from daemon.model.usage import USAGE_SINCE, Bucket, route_series
+from daemon.model.usage import Bucket, route_series
 from daemon.node.usage.core import Key, Unwritten
 from daemon.node.usage.file import UsageFile
 from tests.support.aclkit import add_node, ask, everything_in, populate, token_for
@@ -51,7 +51,6 @@ class Nodes:
 
 @pytest.fixture
 async def nodes(kit, tmp_path):
-    await kit.until("the feature level", lambda: kit.server.context.state.feature_level >= USAGE_SINCE)
     for name in ("n1", "n2", "n3"):
         await kit.node(name)
     return Nodes(kit, tmp_path)
@@ -90,12 +89,12 @@ async def test_a_chart_fills_the_console_or_the_screen(nodes, allocs, width):
         assert "▲" in next(each for each in lines if "└" in each)
 
 
-async def test_silent_and_old_nodes_are_named_and_no_memory_is_taken_away(kit, nodes, allocs):
-    nodes.faults = {allocs[1].node_id: None, allocs[2].node_id: unknown_method("Usage.Read")}
+async def test_silent_and_failing_nodes_are_named_and_no_memory_is_taken_away(kit, nodes, allocs):
+    nodes.faults = {allocs[1].node_id: None, allocs[2].node_id: Unavailable("its disk is full")}
     found, sizes = await asyncio.gather(nodes.usage(), kit.call(api.JOB_RECOMMEND, api.PeriodQuery(id="web")))
     assert memory(found) == [(10, 10)] and sizes.tasks[0].proposed.memory == 64
     reasons = {each.id: each.reason for each in found.missing}
-    assert "in time" in reasons[allocs[1].node_id] and "version" in reasons[allocs[2].node_id]
+    assert "in time" in reasons[allocs[1].node_id] and "disk is full" in reasons[allocs[2].node_id]
 
 
 async def test_a_new_job_does_not_inherit_the_history_of_its_name(kit, nodes, allocs):

@@ -13,14 +13,12 @@ from daemon.health.job_health import Assessment
 from daemon.model.alert import Alert
 from daemon.model.enums import ClientStatus, JobHealth, NodeStatus
 from daemon.model.errors import Conflict
-from daemon.model.levels import LEVEL, newest_level
 from daemon.model.node import BRIDGE_BLOCKED, PRIVATE_NETWORK_BLOCKED, UNREACHABLE_PEERS, DriverInfo
 from daemon.model.policies import Constraint, ReschedulePolicy
 from daemon.model.private_network import Peer, Sighting
 from daemon.model.resources import Network, Port
 from daemon.model.route import NO_TLS, Route
 from daemon.model.service import Service
-from daemon.notify.incidents import incidents
 from daemon.server.controllers.alerts.causes import with_causes
 from daemon.server.nodes import evals
 from daemon.state.commands import NetworkReport, NodeStatusUpdate
@@ -46,11 +44,8 @@ def got():
 
 
 @pytest.fixture
-async def kit(request, got, monkeypatch):
-    """Its parameter is the feature level."""
-    level = getattr(request, "param", LEVEL)
-    monkeypatch.setattr("daemon.consensus.membership.SCHEMA", level)
-    kit = await Kit(replace(CONFIG, feature_level=level), notify=got).start()
+async def kit(got):
+    kit = await Kit(CONFIG, notify=got).start()
     yield kit
     await kit.close()
 
@@ -122,23 +117,6 @@ async def test_a_caller_who_may_not_see_a_cause_does_not_learn_its_id(kit):
     team = await token_for(kit, "team", 'namespace "default" { policy = "read" }')
     assert await listed(kit) == {DOWN: "", JOB: DOWN}
     assert await listed(kit, team) == {JOB: ""}
-
-
-@pytest.mark.parametrize("kit", [5], indirect=True)
-async def test_no_cause_is_stored_or_sent_while_a_server_could_not_read_it(kit, got):
-    await notifier(kit)
-    node = await kit.node()
-    await serve(kit, make_job())
-    await lose(kit, node)
-    assert await got.within(200) == [{DOWN: "firing", JOB: "firing"}]
-    assert [page["id"] for page in incidents({"payload": got.messages[0]})] == [DOWN, JOB]
-    state = kit.server.context.state
-    assert state.feature_level == 5
-    assert max(map(newest_level, state.table("reported").values())) <= 5
-    assert await listed(kit) == {DOWN: "", JOB: DOWN}
-    await kit.node()
-    await report(kit, "web", healthy=True)
-    assert await got.within(100) == [{DOWN: "resolved", JOB: "resolved"}]
 
 
 async def test_a_cause_that_is_not_due_yet_is_sent_with_its_effect(kit, got):

@@ -3,12 +3,10 @@
 import asyncio
 
 import pytest
-from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.notify import outcome
 from daemon.notify.outcome import Fate, Outcome
-from daemon.server.controllers.alerts import messages
 from daemon.state.apply import alerts as apply
 from tests.support.aclkit import WITH_ACLS
 from tests.support.rehearsal import rehearse
@@ -80,9 +78,8 @@ async def test_a_partial_delivery_is_not_repeated_and_shows_as_a_failure(kit, he
     assert not (await status(kit)).problem
 
 
-@pytest.mark.parametrize("level", [5, 6])
-async def test_a_rejected_message_leaves_the_queue_also_during_an_upgrade(helper, level):
-    kit = await Kit(replace(WITH_ACLS, feature_level=level), notify=helper).start()
+async def test_a_rejected_message_leaves_the_queue(helper):
+    kit = await Kit(WITH_ACLS, notify=helper).start()
     try:
         await notifier(kit, after_ns=0, events=("job",))
         helper.failure = Outcome(Fate.REJECTED, "status 400", "too long")
@@ -127,12 +124,7 @@ async def test_a_retry_waits_as_asked_and_new_words_of_the_receiver_are_not_writ
     assert (await status(kit)).problem == "status 429, saying: request 1"
 
 
-@pytest.mark.parametrize("is_upgraded", [True, False])
-async def test_alerts_without_room_are_paged_and_closed_after_a_long_outage(
-    kit, helper, monkeypatch, is_upgraded
-):
-    if not is_upgraded:
-        monkeypatch.setattr(messages, "PAGING_SINCE", 99)
+async def test_alerts_without_room_are_paged_and_closed_after_a_long_outage(kit, helper):
     names = [f"web{number}" for number in range(25)]
     await block(kit, "db")
     await block(kit, *names)
@@ -144,8 +136,7 @@ async def test_alerts_without_room_are_paged_and_closed_after_a_long_outage(
     helper.failure = None
     await asyncio.sleep(130)
     assert helper.open == {"job/default/db"}
-    if is_upgraded:
-        assert len(helper.pages) == len(set(helper.pages))
+    assert len(helper.pages) == len(set(helper.pages))
 
 
 async def test_the_pages_of_dropped_messages_are_made_up_for(kit, helper, monkeypatch):

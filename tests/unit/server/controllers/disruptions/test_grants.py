@@ -6,17 +6,13 @@ import pytest
 
 from daemon.api.templates import NODE_RESTART_SLOT, RestartSlotRequest
 from daemon.model.enums import ClientStatus
-from daemon.model.levels import LEVEL
 from daemon.model.policies import UpdateStrategy
 from daemon.server.config import ServerConfig
 from tests.support.serverkit import Kit, make_job
 
 
-@pytest.mark.parametrize("is_upgrading", [False, True])
 @pytest.mark.parametrize("max_parallel", [0, 1])
-async def test_the_leader_gives_turns(max_parallel, is_upgrading, monkeypatch):
-    if is_upgrading:
-        monkeypatch.setattr("daemon.server.controllers.disruptions.grants.BUDGET_SINCE", LEVEL + 1)
+async def test_the_leader_gives_turns(max_parallel):
     kit = await Kit(ServerConfig(data_dir=None)).start()
     try:
         node = await kit.node()

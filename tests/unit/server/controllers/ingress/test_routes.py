@@ -113,21 +113,15 @@ class Cluster(Kit):
 
 
 @pytest.fixture
-async def kit(request):
+async def kit():
     kit = await Cluster().start()
-    kit.edge = await kit.node(
-        attributes={"encamp.feature_level": getattr(request, "param", "4"), "kernel.name": "linux"}
-    )
+    kit.edge = await kit.node()
     await kit.do(api.INGRESS_APPROVE, id=kit.edge.id)
     await kit.do(api.NAMESPACE_PUT, spec=Namespace(name="rival"))
     following = asyncio.create_task(kit.follow())
     yield kit
     following.cancel()
     await kit.close()
-
-
-#: the ingress node has this version. Otherwise it has 0.4.
-upgraded = pytest.mark.parametrize("kit", ["6"], indirect=True)
 
 
 async def test_bad_routes_are_refused(kit):
@@ -354,10 +348,9 @@ async def test_a_restart_right_after_the_alert_begins_with_the_hanging_instance(
 
 async def test_keys_without_effect_are_problems_of_the_route(kit):
     await kit.do(api.INGRESS_ACME, acme=ACME, accept_terms=True)
-    await kit.run(job(path="/.well-known/acme-challenge", sticky="cookie"))
+    await kit.run(job(path="/.well-known/acme-challenge"))
     problems = " ".join((await kit.route(30)).problems)
     assert "gets no challenges" in problems
-    assert "ignores sticky" in problems
 
 
 async def test_a_rehearsal_orders_no_certificate(kit):
@@ -378,7 +371,6 @@ def test_an_empty_restriction_causes_a_warning():
     assert "keeps no client out" in str(parse_job(routed(route="allow = []")).diagnostics)
 
 
-@upgraded
 async def test_a_firewall_and_a_missing_ingress_node_are_alerts(kit):
     await kit.run_and_settle(job(tls="none", probe=False))
     await kit.serve(*kit.live("shop"))
@@ -394,7 +386,6 @@ async def test_a_firewall_and_a_missing_ingress_node_are_alerts(kit):
     ]
 
 
-@upgraded
 async def test_an_unreachable_instance_is_explained_by_the_network_and_not_by_its_log(kit):
     await kit.do(api.JOB_REGISTER, job=job(tls="none", probe=False))
     await kit.serve(*await kit.until("the placement", lambda: kit.live("shop")))
@@ -511,24 +502,12 @@ async def test_a_certificate_that_expires_and_purged_passwords_are_alerts(kit):
     assert (await kit.do(api.JOB_GET, id="shop")).health == "degraded"
 
 
-@pytest.mark.parametrize("guess", ["hangs", "is_stale"])
-async def test_the_guesses_of_an_older_ingress_node_raise_no_alert(kit, guess):
-    await kit.run_and_settle(job(tls="none"))
-    await kit.serve(*kit.live("shop"))
-    await kit.route(30)
-    rate = ErrorRate(requests=3, errors=3, is_failing=True, **{guess: True})
-    await kit.watch(report=IngressReport(version=(await kit.news()).config_version, error_rates={HOST: rate}))
-    assert (await kit.route(2)).status == "ready"
-    assert not (await kit.do(api.ALERT_LIST)).alerts
-
-
 def http_check(**fields):
     return Check(
         **{"name": "c", "type": "http", "path": "/up", "interval_ns": 10**9, "timeout_ns": 10**9} | fields
     )
 
 
-@upgraded
 @pytest.mark.parametrize(
     ("route", "check", "expected"),
     [

@@ -9,12 +9,11 @@ import pytest
 from daemon.api import catalog as api
 from daemon.config.settings import ServerSettings
 from daemon.model.enums import ClientStatus, JobType, NodeStatus
-from daemon.model.errors import InvalidInput, Unavailable
+from daemon.model.errors import InvalidInput
 from daemon.model.node import Node
 from daemon.model.policies import Constraint
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.server.config import ServerConfig
-from daemon.state.state import State
 from tests.support.launchkit import Time
 from tests.support.serverkit import Kit, make_job
 
@@ -195,17 +194,6 @@ async def test_what_was_ending_on_a_held_node_has_ended(rack: Rack) -> None:
     state = rack.kit.server.context.state
     await rack.kit.until("its end", lambda: state.alloc(alloc.id).client_status == ClientStatus.LOST)  # type: ignore[union-attr]
     assert "n7" in rack.held()
-
-
-async def test_with_an_older_server_in_the_cluster_nothing_is_held(
-    rack: Rack, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(State, "feature_level", 1)
-    await rack.lose(7)
-    await rack.kit.until("all replacements", lambda: rack.replaced() == 7)
-    assert not rack.held()
-    with pytest.raises(Unavailable, match="mass_loss_share_percent was not written"):
-        await rack.share(0)
 
 
 async def test_a_share_that_makes_no_sense_is_refused(rack: Rack) -> None:

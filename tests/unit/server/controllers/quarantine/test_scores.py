@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import Eligibility, NodeStatus
+from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.node import DrainStrategy, Node, NodeQuarantine
 from daemon.model.scheduler_config import OBSERVE, OFF, ON, QuarantineConfig
 from daemon.server.controllers.quarantine.rules import quarantine_limit, step
@@ -23,7 +24,9 @@ def key(name: str) -> tuple[str, str]:
 
 
 def node(name: str, **facts: object) -> Node:
-    return Node(id=name, name=name, **{"status": NodeStatus.READY, **facts})  # type: ignore[arg-type]
+    return Node(
+        id=name, name=name, attributes={ATTRIBUTE: str(LEVEL)}, **{"status": NodeStatus.READY, **facts}
+    )  # type: ignore[arg-type]
 
 
 def failing(nodes: list[str], jobs: int = 3, times: int = 1) -> FailureScores:

@@ -164,14 +164,13 @@ async def test_the_log_of_an_idle_cluster_knows_the_time(host: Host) -> None:
     await host.kit.until("an entry", lambda: state.time_ns > before + TICK_S * NS_PER_S)
 
 
-@pytest.mark.parametrize("is_old", [True, False])
-async def test_a_nodes_clock_takes_no_time_from_a_rollout(host: Host, is_old: bool) -> None:
+async def test_a_nodes_clock_takes_no_time_from_a_rollout(host: Host) -> None:
     kit = host.kit
     node = await kit.node()
     await kit.run_and_settle(msgspec.structs.replace(rolling("web", 600), type=JobType.SERVICE))
     host.time.passed_s = 500
     [alloc] = kit.live("web")
-    await kit.report(node, alloc, ClientStatus.RUNNING, healthy=True, ahead_s=500 - 2 * HOUR_S, is_old=is_old)
+    await kit.report(node, alloc, ClientStatus.RUNNING, healthy=True, ahead_s=500 - 2 * HOUR_S)
     row = kit.server.context.state.latest_deployment("default", "web")
     assert row is not None
     left_s = (row.task_groups["g"].require_progress_by_ns - kit.server.context.clock.now_ns()) / NS_PER_S
