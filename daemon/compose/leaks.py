@@ -3,7 +3,10 @@
 import os
 import re
 from contextlib import suppress
-from fnmatch import fnmatch
+from pathlib import PurePath
+
+lazy from docker.utils.build import Pattern
+lazy from docker.utils.fnmatch import fnmatchcase
 
 from daemon.compose.forms import is_remote
 from daemon.compose.project import Files
@@ -36,9 +39,9 @@ def check_build(service: Service) -> None:
     path = os.path.join(context, given.get("dockerfile", "Dockerfile"))
     if not _COPIES_ALL.search(given.get("dockerfile_inline") or _text(files, path)):
         return
-    patterns = (_text(files, f"{path}.dockerignore") or _text(files, f"{context}/.dockerignore")).split()
+    ignored = _text(files, f"{path}.dockerignore") or _text(files, f"{context}/.dockerignore")
     for name in inside:
-        if not _is_ignored(name, patterns):
+        if not _is_ignored(name, ignored):
             message = f"the Dockerfile copies {name} into the image, where it is not encrypted"
             service.warn("build", message, f"add the line {name} to .dockerignore")
 
@@ -49,10 +52,16 @@ def _text(files: Files, path: str) -> str:
     return ""
 
 
-def _is_ignored(name: str, patterns: list[str]) -> bool:
-    """The last pattern that matches the file, or a folder above it, decides."""
+def _is_ignored(name: str, dockerignore: str) -> bool:
+    """The last pattern that matches the file, or a folder above it, decides.
+
+    The library's `PatternMatcher` would ignore case, which the engine does not.
+    """
+    paths = [name, *map(str, PurePath(name).parents[:-1])]
+    patterns = [Pattern(line.strip()) for line in dockerignore.splitlines() if not line.startswith("#")]
     for pattern in reversed(patterns):
-        plain = os.path.normpath(pattern.removeprefix("!")).lstrip("/").replace("**/", "*")
-        if fnmatch(name, plain) or fnmatch(name, f"{plain}/*"):
-            return not pattern.startswith("!")
+        # the build reports a malformed pattern
+        with suppress(re.error):
+            if any(fnmatchcase(path, pattern.cleaned_pattern) for path in paths):
+                return not pattern.exclusion
     return False

@@ -124,6 +124,30 @@ def test_a_build_that_copies_dot_env_gets_a_warning(tmp_path, dockerfile, ignore
     assert ("copies .env into the image" in render(result.diagnostics)) == is_leaked
 
 
+@pytest.mark.parametrize(
+    ("ignored", "name", "is_leaked"),
+    [
+        ("# .env", ".env", True),
+        ("old .env", ".env", True),
+        (".ENV", ".env", True),
+        ("[z-a]", ".env", True),
+        ("*.env", "config/prod.env", True),
+        ("**/d.env", "config/prod.env", True),
+        ("config\n!config/prod.env", "config/prod.env", True),
+        ("  .env  ", ".env", False),
+        ("*/*.env", "config/prod.env", False),
+        ("**/*.env", "config/prod.env", False),
+        ("./config/", "config/prod.env", False),
+        ("**/config", "a/b/config/prod.env", False),
+        ("my config", "my config/prod.env", False),
+    ],
+)
+def test_dockerignore_is_read_as_docker_reads_it(tmp_path, ignored, name, is_leaked):
+    files = f"--- {name}\nA=1\n--- Dockerfile\nFROM a\nCOPY . .\n--- .dockerignore\n{ignored}\n"
+    result = read(tmp_path, one(f"build: .\nenv_file: {name}", files))
+    assert (f"copies {name} into the image" in render(result.diagnostics)) == is_leaked
+
+
 @pytest.mark.parametrize("mount", [".:/app", ".:/app:ro", "./.env:/app/.env:ro"])
 def test_no_env_file_is_stored_in_the_job(tmp_path, mount):
     result = read(tmp_path, one(f"volumes: ['{mount}']", "--- .env\nA=1\n"))
