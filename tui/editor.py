@@ -22,9 +22,9 @@ from textual.widgets import TextArea
 from daemon.api.jobs import JOB_COMPARE_SOURCE, JOB_GET, JOB_SOURCE
 from daemon.cli.text import clean
 from daemon.cli.views.plan import ADVICE, RUN_COMMAND
+from daemon.folders.text import read_text
 from daemon.model.errors import EncampError, NotFound
 from daemon.model.job import Job, JobSource
-from daemon.model.text import NotText, read_text
 from tui.dialogs import Confirm
 from tui.lines import Lines
 from tui.output import Pane
@@ -154,7 +154,7 @@ class EditorPage(Page):
                 path.write_bytes(area.text.encode())
                 code = self.app.run_in_terminal([*shlex.split(editor), str(path)])
                 text = read_text(path.read_bytes())
-        except (OSError, ValueError, NotText) as error:
+        except (OSError, ValueError) as error:
             self.app.toast(f"cannot edit with {editor!r}: {error}; set $EDITOR", is_error=True)
             return
         if code:

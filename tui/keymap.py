@@ -4,7 +4,7 @@ import os
 import tomllib
 from pathlib import Path
 
-from daemon.model.text import NotText, read_text
+from daemon.folders.text import NotText, read_text
 from tui.actions import ACTIONS, name_of
 
 

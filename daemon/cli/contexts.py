@@ -13,6 +13,7 @@ lazy from pathlib import Path
 
 import msgspec
 
+from daemon.folders.text import NotText, read_text
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.rpc.address import split_addresses
 lazy from plugins.private import replace_private_file
@@ -82,10 +83,10 @@ def read(path: str) -> Contexts:
     try:
         with open(path, "rb") as file:
             mode, data = os.fstat(file.fileno()).st_mode, file.read(BYTES_MAX)
-        found = msgspec.json.decode(data.removeprefix(b"\xef\xbb\xbf").strip() or b"{}", type=Contexts)
+        found = msgspec.json.decode(read_text(data).strip() or "{}", type=Contexts)
     except FileNotFoundError:
         return Contexts()
-    except (OSError, msgspec.DecodeError, UnicodeDecodeError) as error:
+    except (OSError, msgspec.DecodeError, NotText) as error:
         raise InvalidInput(
             f"cannot read the contexts in {path}: {error}; repair or remove the file"
         ) from None

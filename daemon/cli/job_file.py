@@ -21,7 +21,7 @@ from daemon.cli.framework import option
 from daemon.cli.settings import Settings
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.job import Job, JobSource
-from daemon.model.text import NotText, read_text
+from daemon.model.text import text_of
 lazy from daemon.cli import connect
 lazy from daemon.cli.compose.facts import cluster_facts
 lazy from daemon.cli.text import clean, many
@@ -202,11 +202,8 @@ def assignment(text: str) -> tuple[str, str]:
 
 def _variables(path: str) -> str:
     """The text of a file with variables. Raises: InvalidInput, OSError."""
-    try:
-        with open(path, "rb") as file:
-            return read_text(file.read())
-    except NotText as error:
-        raise InvalidInput(f"{path}: {error.message}") from None
+    with open(path, "rb") as file:
+        return text_of(path, file.read())
 
 
 def parse(

@@ -9,11 +9,11 @@ from pathlib import Path
 import msgspec
 
 from daemon.cli.job_file import read_file
+from daemon.folders.text import NotText, read_text
 from daemon.jobspec.body import Body, Value
 from daemon.jobspec.diagnostics import render
 from daemon.jobspec.read import decode_text, read_plain
 from daemon.model.errors import InvalidInput
-from daemon.model.text import NotText, read_text
 from daemon.model.variable import Variable
 
 _KEYS = ("path", "namespace", "items", "jobs")
@@ -124,9 +124,7 @@ def _content(name: str, data: bytes) -> str:
     try:
         return read_text(data)
     except NotText as error:
-        raise InvalidInput(
-            f"{name} is not UTF-8 text: {error.message}; encode it, for example with base64"
-        ) from None
+        raise InvalidInput(f"{name} is not text: {error}, or encode it, for example with base64") from None
 
 
 def hcl(variable: Variable) -> list[str]:

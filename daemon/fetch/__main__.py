@@ -19,7 +19,7 @@ from daemon.fetch.work import carry_out
 
 #: for names of hosts, and of files in zip archives. Python loads these modules when they are needed, and then this
 #: process may not be able to read them any more.
-_CODECS = ("idna", "cp437", "utf-16")
+_CODECS = ("idna", "cp437", "utf-8-sig", "utf-16")
 #: seconds between two lines of progress.
 _EVERY_S = 0.5
 

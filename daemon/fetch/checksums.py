@@ -1,6 +1,5 @@
 """Computes and compares checksums, and finds that of a file in a list such as SHA256SUMS."""
 
-import codecs
 import hashlib
 import re
 from collections.abc import Sequence
@@ -8,6 +7,7 @@ from itertools import takewhile
 from typing import BinaryIO
 
 from daemon.fetch.order import Order, WrongFile, shown
+from daemon.folders.text import legible_part
 
 _PIECE = 1 << 20
 _TYPES = {32: "md5", 40: "sha1", 64: "sha256", 128: "sha512"}
@@ -59,10 +59,8 @@ def find_sums(data: bytes, *paths: str) -> list[str]:
 
 def _lines(data: bytes) -> list[tuple[str, str]]:
     """(name, checksum) of all lines that have a checksum."""
-    is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    text = data.decode("utf-16" if is_wide else "utf-8", errors="replace").removeprefix("\ufeff")
     found = []
-    for line in text.splitlines():
+    for line in legible_part(data).splitlines():
         match = next(filter(None, (form.fullmatch(line.strip()) for form in _FORMS)), None)
         if match and len(match["hex"]) in _TYPES:
             found.append((match["name"] or "", f"{_TYPES[len(match['hex'])]}:{match['hex'].lower()}"))

@@ -1,4 +1,4 @@
-"""Folders on a user's machine: which files are uploaded, how, and how results arrive.
+"""Folders on a user's machine: how files become text, which are uploaded, how, and how results arrive.
 
 It needs only the standard library, and imports nothing else of encamp, because the Python client ships the same files.
 """

@@ -13,6 +13,7 @@ from pathlib import PurePath
 from . import FolderError
 from .links import DEPTH_MAX
 from .parts import File
+from .text import NotText, read_text
 
 Names = tuple[str, ...]
 #: the files that declare a Python environment. Like inputs, they travel although git ignores them.
@@ -45,13 +46,12 @@ def matching_files(folder: str, pattern: str, output: str = "") -> list[str]:
 
 def lines_of(content: bytes, name: str) -> list[str]:
     """The inputs of a list: its lines, without the empty ones. Raises: FolderError."""
-    is_utf16 = content.startswith((b"\xff\xfe", b"\xfe\xff"))
     try:
-        text = content.decode("utf-16" if is_utf16 else "utf-8-sig")
-    except UnicodeDecodeError as error:
-        line = content.count(b"\n", 0, error.start) + 1
-        raise FolderError(f"line {line} of {name} is not UTF-8; save the file as UTF-8") from None
-    lines = [line for line in text.replace("\r\n", "\n").replace("\r", "\n").split("\n") if line.strip()]
+        text = read_text(content)
+    except NotText as error:
+        line = error.before.count("\n") + 1
+        raise FolderError(f"line {line} of {name}: {error}") from None
+    lines = [line for line in text.split("\n") if line.strip()]
     if not lines:
         raise FolderError(f"{name} has no line with an input")
     return lines

@@ -10,10 +10,10 @@ import re
 
 from msgspec import Struct, field
 
+from daemon.folders.text import NotText, lines, read_text
 from daemon.jobspec.body import Attribute, Body, Value
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, DiagnosticKind, error
 from daemon.jobspec.source import Source
-from daemon.model.text import NotText, lines, read_text
 lazy from daemon.jobspec.hcl.build import read_body
 lazy from daemon.jobspec.hcl.classic import ClassicRefused, ClassicSyntaxError, read_classic
 lazy from daemon.jobspec.hcl.expand import Expander
@@ -49,7 +49,7 @@ def decode_text(data: str | bytes, name: str) -> tuple[Source, list[Diagnostic]]
         except NotText as failure:
             source = Source(name, failure.before + "\ufffd")
             place = source.range(len(failure.before), len(failure.before) + 1)
-            return source, [error(failure.message, place)]
+            return source, [error(f"this is not text: {failure}", place)]
     else:
         text = lines(data)
         if len(text) > SIZE_MAX_BYTES:

@@ -16,8 +16,8 @@ from pathlib import Path
 
 import msgspec
 
+from daemon.folders.text import NotText, read_text
 from daemon.model.errors import InvalidInput
-from daemon.model.text import NotText, read_text
 
 KEY_BYTES = 32
 #: no valid key file is larger.
@@ -118,7 +118,7 @@ def _text(data: bytes, path: Path) -> str:
     try:
         return read_text(data)
     except NotText as error:
-        raise InvalidInput(f"{path} is not a key file: {error.message}") from None
+        raise InvalidInput(f"{path} is not a key file: {error}") from None
 
 
 def join_proof(join_key: bytes, key: str, node_id: str) -> bytes:

@@ -19,6 +19,7 @@ from urllib.parse import quote
 from ._folders import FolderError
 from ._folders.parts import File, all_files
 from ._folders.selection import matching_files, project_files
+from ._folders.text import NotText, read_text
 from .connection import PATIENCE_S, Connection, Scope
 from .errors import EncampError, InvalidInput, JobFailed, NotFound, WaitTimeout
 from .model import Job, Status
@@ -67,8 +68,8 @@ class Client:
 
     def run(self, file: str | os.PathLike[str], variables: Mapping[str, object] | None = None) -> Job:
         """Submit a job file, and upload the folders that it names."""
-        with _local_errors("the job file cannot be read: "):
-            text = Path(file).read_text(encoding="utf-8-sig")
+        with _local_errors(f"the job file {file} cannot be read: "):
+            text = read_text(Path(file).read_bytes())
         assignments = (_assignment(name, value) for name, value in (variables or {}).items())
         return self._submit(text, "".join(assignments), Path(file).parent, os.fspath(file))
 
@@ -369,5 +370,5 @@ def _assignment(name: str, value: object) -> str:
 def _local_errors(prefix: str = "") -> Iterator[None]:
     try:
         yield
-    except (FolderError, OSError, UnicodeError) as error:
+    except (FolderError, NotText, OSError, UnicodeError) as error:
         raise InvalidInput(f"{prefix}{error}") from None

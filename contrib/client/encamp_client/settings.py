@@ -13,6 +13,7 @@ from typing import Any
 
 import httpx
 
+from ._folders.text import read_text
 from .errors import InvalidInput, NotFound
 
 _LOCAL_AGENT = "http://127.0.0.1:4646"
@@ -137,7 +138,7 @@ def _read_contexts(path: Path) -> tuple[str, dict[str, dict[str, Any]]]:
     """The name of the current one, and all by name."""
     try:
         is_shared = os.name == "posix" and path.stat().st_mode & 0o077
-        saved = json.loads(path.read_text("utf-8-sig").strip() or "{}")
+        saved = json.loads(read_text(path.read_bytes()).strip() or "{}")
         contexts = saved.get("contexts", {})
         tokens = [context.get("token") for context in contexts.values()]
     except FileNotFoundError:

@@ -25,6 +25,7 @@ from daemon.cli.session import Session
 from daemon.cli.settings import Settings
 from daemon.cli.text import clean, many
 from daemon.cli.uploads.folders import read_folders
+from daemon.folders.text import legible_part
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticKind, Severity, render, warning
 from daemon.jobspec.parse import ParseResult, parse_job
 from daemon.jobspec.read import decode_text
@@ -238,7 +239,7 @@ class Folder:
         """Whether the file contains a job. A job with errors counts, so that its errors are reported."""
         data = self._data(file)
         source, wrong = decode_text(data, str(file))
-        text = data.decode("utf-8-sig", "replace") if wrong else source.text
+        text = legible_part(data) if wrong else source.text
         if "job" not in text or file.name.endswith(".vars.hcl"):
             return False
         indents = _JOB_BLOCK.findall(text)

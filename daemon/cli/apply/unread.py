@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from daemon.cli.apply.resources import Key
+from daemon.folders.text import legible_part
 from daemon.jobspec.diagnostics import DiagnosticError
 from daemon.jobspec.jsontext import read_json
 from daemon.jobspec.read import SIZE_MAX_BYTES, Document, decode_text, is_json, read_hcl
 from daemon.jobspec.source import Source
-from daemon.model.text import NotText, read_text
 
 FILES_MAX = 20_000
 _PROSE = (".md", ".rst", ".adoc")
@@ -90,10 +90,7 @@ def _file(path: Path) -> Unread:
         return Unread(reason, frozenset())
     with path.open("rb") as file:
         data = file.read(SIZE_MAX_BYTES)
-    try:
-        text = read_text(data)
-    except NotText:
-        text = data.decode("latin-1")
+    text = legible_part(data)
     if path.name.endswith(".vars.hcl") and not _GROUP.search(text):
         return Unread(reason, frozenset())
     stems = {path.name[:at] for at, char in enumerate(path.name + ".") if char == "."}

@@ -18,6 +18,7 @@ from daemon.cli.with_session import with_session
 from daemon.jobspec.auth_config import plain_method, read_config
 from daemon.model.base import NS_PER_S
 from daemon.model.login import AuthMethod, AuthMethodStub, BindingRule
+from daemon.model.text import text_of
 
 _Decorator = Callable[[Callable[..., Any]], Callable[..., Any]]
 _TTL_S_MAX = 10**9
@@ -27,8 +28,9 @@ def given_text(value: str) -> str:
     """The value of an option; `-` stands for standard input, and `@FILE` for the content of a file."""
     if value != "-" and not value.startswith("@"):
         return value
-    data = sys.stdin.buffer.read() if value == "-" else Path(value[1:]).read_bytes()
-    return data.decode(errors="replace")
+    if value == "-":
+        return text_of("standard input", sys.stdin.buffer.read())
+    return text_of(value[1:], Path(value[1:]).read_bytes())
 
 
 def _all(*options: _Decorator) -> _Decorator:

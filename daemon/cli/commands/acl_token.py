@@ -21,6 +21,7 @@ from daemon.cli.with_session import with_session
 from daemon.model.acl import MANAGEMENT, Link, Token
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
+from daemon.model.text import text_of
 lazy from daemon.cli.token_descendants import descendants, revoke_all
 
 TokenType = Literal["client", "management"]
@@ -51,7 +52,7 @@ def _token_options(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 @command("bootstrap", example="encamp acl bootstrap")
-@click.argument("file", type=click.File("r", errors="replace"), required=False)
+@click.argument("file", type=click.File("rb"), required=False)
 @json_option
 @with_session
 def bootstrap(session: Session, file: Any, as_json: bool) -> None:
@@ -59,7 +60,7 @@ def bootstrap(session: Session, file: Any, as_json: bool) -> None:
 
     FILE, or `-` for stdin, has a UUID that becomes the token's secret. By default the secret is random.
     """
-    secret = file.read(1024).strip() if file is not None else ""
+    secret = text_of("FILE", file.read(1024)).strip() if file is not None else ""
     # no token exists yet, so one in the environment belongs to another cluster
     token = session.call(api.ACL_BOOTSTRAP, bootstrap_secret=secret, token="").token
     session.show(token, view.token_lines, as_json=as_json)

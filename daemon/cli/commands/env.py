@@ -20,6 +20,7 @@ from daemon.model.encrypted_env import VERSION_BYTES_MAX
 from daemon.model.enums import JobType
 from daemon.model.env_overrides import check_name
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
+from daemon.model.text import text_of
 from daemon.model.wording import some_names
 lazy from daemon.api.consequences import fate_of_values
 lazy from daemon.api.deployments import JOB_DEPLOYMENTS
@@ -216,7 +217,12 @@ def _read_values(assignments: Sequence[str], file: str) -> dict[str, str]:
 def _read_value(name: str) -> str:
     if sys.stdin.isatty():
         return str(click.prompt(f"Value of {name}", hide_input=True, err=True))
-    text = _read_text("-")
+    try:
+        text = _read_bytes("-").decode()
+    except UnicodeDecodeError:
+        raise InvalidInput(
+            f"the value of {name} is not text in UTF-8; encode it, for example with base64"
+        ) from None
     if not text:
         # the program before the pipe has probably failed
         raise InvalidInput(f"standard input has no value for {name}; for an empty one, write {name}=")
@@ -227,7 +233,7 @@ def _read_value(name: str) -> str:
 def _read_file(path: str) -> dict[str, str]:
     """A file in the format of Compose's `env_file`."""
     problems: list[Diagnostic] = []
-    text = _read_text(path).removeprefix("\ufeff").replace("\r\n", "\n")
+    text = text_of(path, _read_bytes(path))
     try:
         values = read_env_file(Source(path, text), {}, problems)
     except DiagnosticError as error:
@@ -242,14 +248,12 @@ def _read_file(path: str) -> dict[str, str]:
     return values
 
 
-def _read_text(path: str) -> str:
+def _read_bytes(path: str) -> bytes:
     try:
         with click.open_file(path, "rb") as file:
-            data = file.read(VERSION_BYTES_MAX + 1)
-        if len(data) > VERSION_BYTES_MAX:
-            raise InvalidInput(f"{path} has more than {VERSION_BYTES_MAX // 1024} KB")
-        return str(data.decode())
+            data: bytes = file.read(VERSION_BYTES_MAX + 1)
     except OSError as error:
         raise InvalidInput(f"{path} cannot be read: {error.strerror}") from None
-    except UnicodeDecodeError:
-        raise InvalidInput(f"{path} is not text in UTF-8; encode it, for example with base64") from None
+    if len(data) > VERSION_BYTES_MAX:
+        raise InvalidInput(f"{path} has more than {VERSION_BYTES_MAX // 1024} KB")
+    return data

@@ -2,7 +2,7 @@
 
 import shutil
 import time
-from typing import TextIO
+from typing import BinaryIO
 
 import click
 
@@ -16,6 +16,7 @@ from daemon.cli.with_session import with_session
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.ingress import AcmeSettings
 from daemon.model.route import ACME, Route
+from daemon.model.text import text_of
 
 _LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
 #: longer than the leader waits for the authority.
@@ -124,7 +125,7 @@ def approve(session: Session, node: str, revoke: bool) -> None:
 )
 @option(
     "-directory-ca",
-    type=click.File(errors="replace"),
+    type=click.File("rb"),
     metavar="FILE",
     help="The root certificates of a private directory's HTTPS.",
 )
@@ -137,7 +138,7 @@ def acme(
     email: str,
     accept_terms: bool,
     directory: str | None,
-    directory_ca: TextIO | None,
+    directory_ca: BinaryIO | None,
     resolver: str,
     skip_check: bool,
     disable: bool,
@@ -155,7 +156,7 @@ def acme(
     known = session.call(api.INGRESS_STATUS).acme or AcmeSettings(directory=_LETS_ENCRYPT)
     if directory and directory != known.directory:
         known = AcmeSettings(directory=directory)
-    ca = directory_ca.read(1 << 20) if directory_ca else known.ca
+    ca = text_of("the file of -directory-ca", directory_ca.read(1 << 20)) if directory_ca else known.ca
     settings = AcmeSettings(
         email=email, directory=known.directory, ca=ca, resolver=resolver, skip_check=skip_check
     )

@@ -5,8 +5,8 @@ import json
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from daemon.folders.text import read_text
 from daemon.model.errors import InvalidInput, Unavailable
-from daemon.model.text import read_text
 from daemon.model.variable import item_of_key, path_of_secret
 from daemon.node.vault import answers
 from daemon.node.vault.client import Client, Mount
@@ -103,7 +103,7 @@ def consul_export(name: str, data: bytes) -> list[Source]:
     """The keys in the output of `consul kv export`, or of `GET /v1/kv/?recurse`. Pure. Raises: InvalidInput."""
     try:
         rows = json.loads(read_text(data))
-    except (ValueError, RecursionError, InvalidInput) as error:
+    except (ValueError, RecursionError) as error:
         raise InvalidInput(f"{name} is not the JSON that `consul kv export` prints: {error}") from None
     if not isinstance(rows, list) or len(rows) > SECRETS_MAX:
         raise InvalidInput(

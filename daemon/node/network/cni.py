@@ -20,10 +20,10 @@ from typing import Any
 
 import msgspec
 
+from daemon.folders.text import read_text
 from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node, NodeNetwork
 from daemon.model.resources import AllocatedPort, DNSConfig
-from daemon.model.text import NotText, read_text
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.network import kernel, programs
 from daemon.node.network.links import is_namespace
@@ -156,7 +156,7 @@ class CniNetworks:
             chain = read_chain(read_text(path.read_bytes()))
             for plugin in chain.plugins:
                 self._program(plugin)
-        except (OSError, ValueError, NotText, NetworkProblem) as error:
+        except (OSError, ValueError, NetworkProblem) as error:
             log.warning("the network of %s is not offered: %s", path, error)
             return
         self._chains.setdefault(chain.name, chain)

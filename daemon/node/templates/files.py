@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from daemon.model.errors import InvalidInput
 from daemon.model.task_paths import place_of
 from daemon.model.template import Template
-from daemon.model.text import NotText, read_text
+from daemon.model.text import text_of
 from daemon.node.disk.layout import AllocLayout
 from plugins.folder import Folder
 lazy from daemon.template.constants import bytes_of
@@ -51,10 +51,7 @@ def read_file(layout: AllocLayout, task: str, path: str) -> str:
             data = file.read(FILE_BYTES_MAX + 1)
     if len(data) > FILE_BYTES_MAX:
         raise InvalidInput(f"{path} has more than {FILE_BYTES_MAX >> 20} MiB")
-    try:
-        return read_text(data)
-    except NotText as error:
-        raise InvalidInput(f"{path} is not text: {error.message}") from None
+    return text_of(path, data)
 
 
 def write_file(

@@ -3,6 +3,8 @@
 import tomllib
 from collections.abc import Mapping
 
+from daemon.folders.text import read_text
+
 #: where a task sees its environment, and a Python that uv has downloaded for it.
 PYTHON_DIR = "/python"
 BIN_DIR = f"{PYTHON_DIR}/venv/bin"
@@ -42,7 +44,7 @@ def source_of(files: Mapping[str, bytes]) -> str:
 def _project_table(content: bytes) -> Mapping[str, object]:
     """Many projects have this file only for the settings of their tools."""
     try:
-        project = tomllib.loads(content.decode("utf-8-sig")).get("project", {})
+        project = tomllib.loads(read_text(content)).get("project", {})
     except ValueError, RecursionError:
         # uv says what is wrong with it
         return {"dependencies": None}

@@ -4,12 +4,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from daemon.folders.text import NotText, read_text
 from daemon.jobspec.diagnostics import DiagnosticError
 from daemon.jobspec.hcl import build
 from daemon.jobspec.hcl.nodes import Literal, Node, RawAttribute, RawBlock, RawBody, Unary
 from daemon.jobspec.hcl.plain import NotPlain, read_plain_body
 from daemon.jobspec.source import Range, Source
-from daemon.model.text import NotText, read_text
 from tests import ROOT
 
 FILES = sorted([*(ROOT / "contrib").rglob("*.hcl"), *(ROOT / "tests/unit/jobspec/cases").rglob("*.hcl")])

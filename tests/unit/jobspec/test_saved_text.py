@@ -1,13 +1,17 @@
 """The same text, saved by editors, shells and spreadsheets of all kinds, means the same."""
 
 import codecs
+import re
 from pathlib import Path
 
 import pytest
 
 from daemon.config.load import load_config
+from daemon.folders.text import NotText, read_text
+from daemon.jobspec.diagnostics import render
 from daemon.jobspec.parse import parse_job
-from daemon.model.text import NotText, read_text
+from daemon.model.errors import InvalidInput
+from daemon.model.text import text_of
 from daemon.rpc.keys import read_keys
 from tui import keymap
 
@@ -40,9 +44,6 @@ SAVED = {
     "old mac lines": lambda text: text.replace("\n", "\r").encode(),
     "PowerShell": lambda text: codecs.BOM_UTF16_LE + text.replace("\n", "\r\n").encode("utf-16-le"),
     "big endian": lambda text: codecs.BOM_UTF16_BE + text.encode("utf-16-be"),
-    "no mark": lambda text: text.encode("utf-16-le"),
-    "no mark, big endian": lambda text: text.encode("utf-16-be"),
-    "UTF-32": lambda text: codecs.BOM_UTF32_LE + text.encode("utf-32-le"),
 }
 ways = pytest.mark.parametrize("save", SAVED.values(), ids=SAVED)
 
@@ -66,6 +67,27 @@ def test_configuration_and_key_files(save, tmp_path: Path):
     keys.touch(mode=0o600)
     keys.write_bytes(save("# comment\nencamp-server-" + "A" * 43 + "\n"))
     assert read_keys(keys).server
+
+
+@pytest.mark.parametrize(
+    ("data", "cause"),
+    [
+        (JOB.encode("latin-1"), "byte 0xfc is not UTF-8.*older code page"),
+        (JOB.encode("utf-16-le"), "UTF-16 without a byte-order mark"),
+        (JOB.encode("utf-16-be"), "UTF-16 without a byte-order mark"),
+        ('job "a" {}'.encode("utf-16-le"), "UTF-16 without a byte-order mark"),
+        (codecs.BOM_UTF32_LE + JOB.encode("utf-32-le"), "UTF-32"),
+        (codecs.BOM_UTF32_BE + JOB.encode("utf-32-be"), "UTF-32"),
+        (JOB.encode("utf-16")[:-1], "begins as UTF-16, but is cut off"),
+        (b"\x89PNG\r\n\x1a\n\0\0", "binary"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_no_other_encoding_is_guessed(data, cause):
+    [found] = parse_job(data, filename="report.hcl", variables={"greeting": "x"}).errors
+    assert re.search(f"(?s)(?=.*report.hcl).*{cause}.*save it as UTF-8", render([found]))
+    with pytest.raises(InvalidInput, match=f"prod.env is not text: .*{cause}.*save it as UTF-8"):
+        text_of("prod.env", data)
 
 
 @pytest.mark.parametrize("page", ["cp1252", "latin-1", "cp850"])

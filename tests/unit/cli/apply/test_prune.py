@@ -35,6 +35,8 @@ SPELLINGS = (
 )
 DAMAGES = (
     lambda text: f"# caf\xe9\n{text}".encode("latin-1"),
+    lambda text: text.encode("utf-16-le"),
+    lambda text: text.encode("utf-32"),
     lambda text: text.replace("job ", "jbo ").encode(),
     lambda text: text[:3].encode(),
     lambda text: b"",
