@@ -12,8 +12,8 @@ from typing import NamedTuple
 from daemon.model.severity import SEVERITY_OF, Severity
 lazy from daemon.model.wording import iso as iso
 lazy from daemon.model.wording import many as many
-lazy from daemon.model.wording import size as size
 lazy from daemon.model.wording import span as span
+lazy from plugins.sizes import size as size
 
 NONE = "<none>"
 _NS = 1_000_000_000

@@ -13,6 +13,7 @@ from daemon.folders.text import NotText, read_text
 from daemon.jobspec.body import Body, Value
 from daemon.jobspec.diagnostics import render
 from daemon.jobspec.read import decode_text, read_plain
+from daemon.jobspec.writer import literal
 from daemon.model.errors import InvalidInput
 from daemon.model.variable import Variable
 
@@ -22,10 +23,6 @@ _SHOWN = ("lock", "createindex", "modifyindex", "createtime", "modifytime")
 _NUMBER = re.compile(r"[-+]?(?:0[xX][0-9a-fA-F]+|[0-9.]+(?:[eE][-+]?[0-9]+)?)")
 #: what HCL would not read as a plain key.
 _RESERVED = ("for", "if", "in", "null", "true", "false")
-#: a simple `${name}` gets its usual escape. Other openings of templates are written as code points, which is safe
-#: whatever surrounds them.
-_SPECIAL = re.compile(r'(?<![$%])(?P<simple>[$%]\{[\w.]*\})|[^ -~]|["\\]|[$%](?=\{)', re.ASCII)
-_ESCAPES = {"\n": "\\n", "\r": "\\r", "\t": "\\t", '"': '\\"', "\\": "\\\\"}
 
 
 class VariableFile(msgspec.Struct, frozen=True, kw_only=True):
@@ -130,24 +127,12 @@ def _content(name: str, data: bytes) -> str:
 def hcl(variable: Variable) -> list[str]:
     """The variable as a file that `read_variable` reads."""
     width = max((len(_key(key)) for key in variable.items), default=0)
-    lines = [f"namespace = {_quoted(variable.namespace)}", f"path      = {_quoted(variable.path)}"]
+    lines = [f"namespace = {literal(variable.namespace)}", f"path      = {literal(variable.path)}"]
     if variable.jobs:
-        lines.append(f"jobs      = [{', '.join(map(_quoted, variable.jobs))}]")
-    items = [f"  {_key(key):<{width}} = {_quoted(value)}" for key, value in sorted(variable.items.items())]
+        lines.append(f"jobs      = [{', '.join(map(literal, variable.jobs))}]")
+    items = [f"  {_key(key):<{width}} = {literal(value)}" for key, value in sorted(variable.items.items())]
     return [*lines, "", "items = {", *items, "}"]
 
 
 def _key(key: str) -> str:
-    return key if key.isidentifier() and key.isascii() and key not in _RESERVED else _quoted(key)
-
-
-def _quoted(text: str) -> str:
-    """An HCL string in ASCII. Unlike JSON, HCL has no surrogate pairs, `\\b` or `\\f`."""
-    return f'"{_SPECIAL.sub(_escape, text)}"'
-
-
-def _escape(found: re.Match[str]) -> str:
-    if found["simple"]:
-        return found[0][0] + found[0]
-    code = ord(found[0])
-    return _ESCAPES.get(found[0]) or (f"\\u{code:04x}" if code <= 0xFFFF else f"\\U{code:08x}")
+    return key if key.isidentifier() and key.isascii() and key not in _RESERVED else literal(key)

@@ -1,7 +1,6 @@
 """Converts the `build` of a service into the arguments of `docker build`. Pure."""
 
 import os
-import re
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field, replace
 from graphlib import CycleError, TopologicalSorter
@@ -68,14 +67,6 @@ def image_of(service: Service) -> str:
     """The name of its image; "" if it has none."""
     is_built = service.get("build") is not None
     return str(service.get("image") or (f"{service.project.name}-{service.name}".lower() if is_built else ""))
-
-
-def registry_of(image: str) -> str:
-    """The registry that a name spells out. Docker Hub is never implied, because a push there may publish the image."""
-    host, slash, _ = image.partition("/")
-    if image.startswith(UPLOAD_SCHEME):
-        return ""
-    return host if slash and (re.search("[.:]", host) or host == "localhost") else ""
 
 
 def builds_of(services: list[Service]) -> list[Build]:

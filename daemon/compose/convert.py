@@ -5,7 +5,7 @@ from pathlib import Path
 from uuid import UUID
 
 from daemon.compose import deploy, differences, forms, spreading, traefik
-from daemon.compose.build import builds_of, image_of, registry_of
+from daemon.compose.build import builds_of, image_of
 from daemon.compose.container import write_task
 from daemon.compose.facts import ClusterFacts
 from daemon.compose.folders import Homes, folder_name, relative_mounts, seeded_name, volume_name
@@ -30,6 +30,7 @@ from daemon.model.job import COMPOSE_META, Job
 from daemon.model.levels import ATTRIBUTE
 from daemon.model.projects import CONVERTED, ENCRYPTED
 from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, BackupPolicy, DynamicVolume
+from plugins.image_names import named_registry
 from plugins.images import UPLOAD_SCHEME
 
 _NODE_NAME = "${node.unique.name}"
@@ -244,7 +245,7 @@ def _group(
 def _has_local_image(service: Service) -> bool:
     """Whether its image may be only in the engine that has built it."""
     image = image_of(service)
-    if service.get("build") is None or registry_of(image) or image.startswith(UPLOAD_SCHEME):
+    if service.get("build") is None or named_registry(image) or image.startswith(UPLOAD_SCHEME):
         return False
     deployed = service.cluster.job and service.cluster.job.task(service.group, service.name)
     pin = deployed.image_pin if deployed else None

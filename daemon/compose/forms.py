@@ -13,12 +13,13 @@ from daemon.compose.variables import Private
 from daemon.jobspec.body import Value, wrap
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, nearest
 from plugins.durations import parse_duration
+from plugins.sizes import bytes_of
 
 #: takes a value and the folder of its file. Raises: DiagnosticError.
 Form = Callable[[Value, str], Any]
 #: of one range. Each port is a block of the job.
 PORTS_MAX = 2048
-_SIZE = re.compile(r"([0-9]{1,15}(?:\.[0-9]{1,9})?) ?([kmgt]?)i?b?")
+
 _RANGE = r"[0-9]{1,5}(?:-[0-9]{1,5})?"
 _PORT = re.compile(rf"(?:(?:(\[.*\]|[0-9a-fA-F.:]*):)?({_RANGE})?:)?({_RANGE})(?:/(\w+))?")
 _QUOTED = re.compile(r"""'[^']*+'|"((?:\\.|[^"\\])*+)("?)|(\\.)""", re.DOTALL)
@@ -80,8 +81,8 @@ def mode(value: Value, _: str = "") -> int:
 
 def size(value: Value, _: str = "") -> int:
     """Bytes."""
-    found = _SIZE.fullmatch(text(value).lower()) or refuse(value, "expected a size such as 512m")
-    return int(float(found[1]) * 1024 ** " kmgt".index(found[2] or " "))
+    count = bytes_of(text(value))
+    return refuse(value, "expected a size such as 512m") if count is None else count
 
 
 def duration(value: Value, _: str = "") -> int:

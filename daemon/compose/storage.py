@@ -21,7 +21,7 @@ from daemon.compose.service import Service
 from daemon.compose.unsaved import backup_advice
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import DiagnosticError, nearest
-from daemon.jobspec.writer import Writer
+from daemon.jobspec.writer import Writer, literal
 from daemon.model.local_data import OF_THE_SYSTEM
 from daemon.model.mounts import Mount, MountKind
 from daemon.model.seeds import mount_blocks, sent_digests, verbatim
@@ -29,7 +29,7 @@ from daemon.model.seeds import mount_blocks, sent_digests, verbatim
 
 def allowing(paths: list[str]) -> str:
     """The lines of an agent's configuration that allow these host paths."""
-    return f'plugin "docker" {{\n  config {{\n    volumes {{ allowed_paths = {json.dumps(paths)} }}\n  }}\n}}'
+    return f'plugin "docker" {{\n  config {{\n    volumes {{ allowed_paths = {literal(paths)} }}\n  }}\n}}'
 
 
 @dataclass

@@ -1,10 +1,10 @@
 """The configuration that `encamp cluster init` and `join` write, as settings by their dotted keys. Pure."""
 
-import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
 from daemon.config.settings import AgentConfig
+from daemon.jobspec.writer import literal
 
 #: the beginning of the file.
 MARK = "# Written by `encamp cluster"
@@ -98,5 +98,4 @@ def _lines(tree: dict[str, Any], above: str) -> Iterator[str]:
             yield from (each and f"  {each}" for each in _lines(value, f"{above}{key}."))
             yield "}"
         else:
-            text = json.dumps(value, ensure_ascii=False).replace("${", "$${").replace("%{", "%%{")
-            yield f"{key:{width}} = {text}"
+            yield f"{key:{width}} = {literal(value)}"

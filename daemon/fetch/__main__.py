@@ -13,9 +13,10 @@ import time
 import msgspec
 
 from daemon.fetch.confine import confine
-from daemon.fetch.order import FetchError, Order, Reply, WrongFile, printable, size
+from daemon.fetch.order import FetchError, Order, Reply, WrongFile, printable
 from daemon.fetch.web import tls
 from daemon.fetch.work import carry_out
+from plugins.sizes import size
 
 #: for names of hosts, and of files in zip archives. Python loads these modules when they are needed, and then this
 #: process may not be able to read them any more.

@@ -15,8 +15,9 @@ from typing import BinaryIO
 
 from daemon.fetch.compression import CORRUPT, Damaged, Decompressed
 from daemon.fetch.members import Member, Readable, tar_members, zip_members
-from daemon.fetch.order import FetchError, Limits, size
+from daemon.fetch.order import FetchError, Limits
 from daemon.folders.links import DEPTH_MAX
+from plugins.sizes import size
 
 _PIECE = 1 << 20
 #: what the libraries raise for damaged files. zipfile has no class of its own for a password.

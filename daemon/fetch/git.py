@@ -15,9 +15,10 @@ from urllib.parse import urlsplit
 
 from daemon.fetch import credentials
 from daemon.fetch.addresses import Gate
-from daemon.fetch.order import FetchError, Order, shown, size
+from daemon.fetch.order import FetchError, Order, shown
 from daemon.fetch.relay import Relay
 from plugins import syscalls
+from plugins.sizes import size
 
 #: seconds between two checks of the size.
 _LOOK_S = 1.0

@@ -94,11 +94,3 @@ def shown(url: str) -> str:
     scheme, slashes, rest = before.partition("://")
     host, slash, path = rest.partition("/")
     return f"{scheme}{slashes}{host.rpartition('@')[2]}{slash}{path}{'?...' if mark else ''}"
-
-
-def size(count: int) -> str:
-    """A number of bytes for people."""
-    value, units = float(count), ["B", "KB", "MB", "GB", "TB"]
-    while value >= 1024 and len(units) > 1:
-        value, units = value / 1024, units[1:]
-    return f"{value:.3g} {units[0]}" if value < 1000 else f"{value:.0f} {units[0]}"

@@ -21,7 +21,8 @@ from urllib.parse import quote, unquote, urljoin, urlsplit
 from daemon.fetch.addresses import Gate
 from daemon.fetch.checksums import checksum_of, find_sums, verify
 from daemon.fetch.compression import Damaged, Decompressed, compression_of
-from daemon.fetch.order import FetchError, Order, shown, size
+from daemon.fetch.order import FetchError, Order, shown
+from plugins.sizes import size
 from plugins.tls import client_context
 
 #: (bytes so far, bytes in all or 0).

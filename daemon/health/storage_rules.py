@@ -16,7 +16,8 @@ from daemon.model.backup import BackupRepository, BackupTarget
 from daemon.model.policies import PeriodicConfig
 from daemon.model.snapshots import BackupWriter
 from daemon.model.volume import DELETING, UNAVAILABLE
-from daemon.model.wording import many, size, some_names
+from daemon.model.wording import many, some_names
+from plugins.sizes import size
 
 
 def disks(facts: Facts) -> Found:

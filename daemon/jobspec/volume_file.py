@@ -1,7 +1,6 @@
 """Reads the file of a dynamic host volume or a CSI volume, in HCL or JSON. Pure."""
 
 import re
-from decimal import Decimal
 
 from daemon.jobspec import csi_volume_file as csi
 from daemon.jobspec.csi_volume_file import CSIVolumeFile
@@ -23,6 +22,7 @@ from daemon.model.volume import (
     BackupPolicy,
     DynamicVolume,
 )
+from plugins.sizes import bytes_of
 
 _TEXTS = ("type", "id", "name", "namespace", "plugin_id", "node_id", "node_pool", "host_path")
 _CAPABILITY = BlockDef("capability", keys(access_mode="string", attachment_mode="string"))
@@ -49,7 +49,6 @@ _VOLUME = BlockDef(
     ),
 )
 _SUPPORT = Support(refused={("volume", "mount_options"): "write it in the volume block of the job"})
-_SIZE = re.compile(r"([0-9]{1,20}(?:\.[0-9]{1,9})?)\s*(?:([KMGTP])(I)?)?B?")
 
 
 def read_volume(
@@ -125,11 +124,7 @@ def _backup(fields: Fields, reader: Reader) -> BackupPolicy:
 
 def _bytes(fields: Fields, key: str, reader: Reader) -> int:
     """The size under `key` in bytes; 0 if it is absent or invalid. 1 GB is 1000 MB, and 1 GiB is 1024 MiB."""
-    found = _SIZE.fullmatch(fields.values.get(key, "0").strip().upper())
-    if found is None:
+    count = bytes_of(fields.values.get(key, "0"), is_decimal=True)
+    if count is None:
         reader.report(f"{key} is not a size", reader.places[key,], 'write for example "500MB" or "1.5GiB"')
-        return 0
-    number, letter, binary = found.groups()
-    base = 1024 if binary else 1000
-    exponent = "KMGTP".index(letter) + 1 if letter else 0
-    return int(Decimal(number) * base**exponent)
+    return count or 0

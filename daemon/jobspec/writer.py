@@ -18,7 +18,7 @@ def literal(data: Any) -> str:
     """A value as an expression without templates."""
     if isinstance(data, dict):
         return "{ " + ", ".join(f"{literal(key)} = {literal(each)}" for key, each in data.items()) + " }"
-    if isinstance(data, list):
+    if isinstance(data, list | tuple):
         return "[" + ", ".join(map(literal, data)) + "]"
     if not isinstance(data, str):
         return json.dumps(data)

@@ -7,7 +7,7 @@ from typing import Any
 from daemon.model.acl import Sealed
 from daemon.model.base import Wire
 from daemon.model.errors import InvalidInput
-lazy from plugins.docker_driver.units import DOCKER_HUB, HUB_HOSTS, registry_of
+lazy from plugins.image_names import is_host, registry_host, registry_of
 lazy from plugins.images import UPLOAD_SCHEME
 
 #: in one namespace.
@@ -64,20 +64,18 @@ def registry_name(address: str) -> str:
     """The one spelling of a registry's address, with its port. Raises: InvalidInput."""
     plain = address.lower().removeprefix("https://").removeprefix("http://")
     host, _, path = plain.partition("/")
-    is_like_host = "." in host or ":" in host or host == "localhost"
-    if not (_HOST.fullmatch(host) and is_like_host) or path.strip("/") not in ("", "v1", "v2"):
+    if not (_HOST.fullmatch(host) and is_host(host)) or path.strip("/") not in ("", "v1", "v2"):
         # the text is not repeated: an address may have a password before its host
         raise InvalidInput(
             "expected the registry's host as images name it, without a path: for example ghcr.io, "
             "registry.example.com:5000, or docker.io for Docker Hub"
         )
-    return HUB_HOSTS[0] if host in HUB_HOSTS else host
+    return registry_host(host)
 
 
 def registry_of_image(image: str) -> str:
     """Spelled as by `registry_name`."""
-    host = registry_of(image.removeprefix("docker://"))
-    return HUB_HOSTS[0] if host == DOCKER_HUB else host.lower()
+    return registry_of(image.removeprefix("docker://")).lower()
 
 
 def check_credentials(username: str, password: str) -> None:

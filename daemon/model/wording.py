@@ -1,4 +1,4 @@
-"""Times, sizes and counts as text, for commands and notifications. Pure."""
+"""Times and counts as text, for commands and notifications. Pure."""
 
 lazy from collections.abc import Sequence
 lazy from datetime import UTC, datetime, tzinfo
@@ -25,15 +25,6 @@ def span(seconds: float) -> str:
         if seconds < size * (60 if large == "m" else 24):
             return f"{int(seconds // size)}{large}"
     return ""
-
-
-def size(count: float) -> str:
-    """Bytes in binary units: `1.5 MiB`."""
-    for unit in ("B", "KiB", "MiB", "GiB"):
-        if abs(count) < 1024:
-            return f"{int(count)} {unit}" if unit == "B" else f"{count:.1f} {unit}"
-        count /= 1024
-    return f"{count:.1f} TiB"
 
 
 def many(count: int, noun: str) -> str:

@@ -12,7 +12,6 @@ from weakref import WeakKeyDictionary
 
 from daemon.aio.threads import in_thread
 from daemon.api.disks import NODE_FETCH_DISK, DiskPage, FetchDiskRequest, Position, ReadDiskRequest
-from daemon.fetch.order import size
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import DeadlineExceeded, EncampError, NotFound, NotLeader, PeerFault, Unavailable
 from daemon.node.disk.layout import AllocLayout
@@ -23,6 +22,7 @@ from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.taskconfig import Placed
 from daemon.rpc.timeouts import NODE_DISK_CALL_S
 from plugins.driver import DriverError
+from plugins.sizes import size
 
 log = logging.getLogger("encamp.node")
 

@@ -12,10 +12,12 @@ from typing import Any, Final
 
 from plugins.docker_driver.config import AuthBlock
 from plugins.docker_driver.settings import AuthSettings
-from plugins.docker_driver.units import DOCKER_HUB, HUB_HOSTS, registry_of
 from plugins.driver import DriverError
+from plugins.image_names import DOCKER_HUB, registry_host, registry_of
 
 HELPER_TIMEOUT_S: Final = 20.0
+#: the address under which Docker keeps the credentials for Docker Hub.
+_HUB_INDEX: Final = "https://index.docker.io/v1/"
 
 
 class AuthError(DriverError):
@@ -27,7 +29,8 @@ class AuthError(DriverError):
 
 def registry_header(image: str, block: AuthBlock | None, settings: AuthSettings) -> str:
     """The engine's X-Registry-Auth header; empty: pull without credentials. Raises AuthError."""
-    registry = registry_of(image)
+    host = registry_of(image)
+    registry = _HUB_INDEX if host == DOCKER_HUB else host
     found: dict[str, str] = {}
     if block is not None and (block.username or block.password):
         found = {
@@ -45,12 +48,6 @@ def registry_header(image: str, block: AuthBlock | None, settings: AuthSettings)
     return base64.urlsafe_b64encode(json.dumps(found).encode()).decode()
 
 
-def _plain(host: str) -> str:
-    """A registry's address without scheme and path, as keys of the file are compared."""
-    plain = host.removeprefix("https://").removeprefix("http://").partition("/")[0]
-    return HUB_HOSTS[0] if plain in HUB_HOSTS else plain
-
-
 def _from_file(path: Path, registry: str) -> dict[str, str]:
     """Credentials in a Docker client's configuration file; empty when it does not know the registry."""
     try:
@@ -59,13 +56,13 @@ def _from_file(path: Path, registry: str) -> dict[str, str]:
         raise AuthError(f"cannot read the registry credentials file {path}: {error}") from error
     if not isinstance(content, dict):
         raise AuthError(f"the registry credentials file {path} is not a JSON object")
-    wanted = _plain(registry)
+    wanted = registry_host(registry)
     helpers = content.get("credHelpers") or {}
     for host, helper in helpers.items():
-        if _plain(host) == wanted:
+        if registry_host(host) == wanted:
             return _from_helper(str(helper), registry)
     for host, entry in (content.get("auths") or {}).items():
-        if _plain(host) != wanted or not isinstance(entry, dict):
+        if registry_host(host) != wanted or not isinstance(entry, dict):
             continue
         found = _entry(path, host, entry)
         if found:
@@ -95,27 +92,26 @@ def _entry(path: Path, host: str, entry: dict[str, Any]) -> dict[str, str]:
 def _from_helper(helper: str, registry: str) -> dict[str, str]:
     """Ask `docker-credential-HELPER get`; empty when it does not know the registry."""
     program = f"docker-credential-{helper}"
-    question = registry if registry == DOCKER_HUB else _plain(registry)
     try:
         done = subprocess.run(
             [program, "get"],
-            input=question.encode(),
+            input=registry.encode(),
             capture_output=True,
             timeout=HELPER_TIMEOUT_S,
             check=False,
         )
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise AuthError(f"the credential helper {program} could not be run for {question}") from error
+        raise AuthError(f"the credential helper {program} could not be run for {registry}") from error
     if done.returncode != 0:
         words = done.stdout.decode(errors="replace").strip() or done.stderr.decode(errors="replace").strip()
         if "not found" in words:
             return {}
-        raise AuthError(f"the credential helper {program} failed for {question}: {words[:200]}")
+        raise AuthError(f"the credential helper {program} failed for {registry}: {words[:200]}")
     try:
         answer = json.loads(done.stdout)
         name, secret = str(answer["Username"]), str(answer["Secret"])
     except (ValueError, KeyError, TypeError) as error:
-        raise AuthError(f"the credential helper {program} returned no credentials for {question}") from error
+        raise AuthError(f"the credential helper {program} returned no credentials for {registry}") from error
     if name == "<token>":
         return {"identitytoken": secret, "serveraddress": registry}
     return {"username": name, "password": secret, "serveraddress": registry}

@@ -10,7 +10,7 @@ import json
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from plugins.docker_driver.units import HUB_HOSTS, split_image
+from plugins.image_names import DOCKER_HUB, registry_host, split_image
 from plugins.images import ImageFacts
 
 _SETTINGS = (
@@ -60,4 +60,4 @@ def registry_digests(name: str, inspected: Mapping[str, Any]) -> list[str]:
 def _short(repository: str) -> str:
     """Podman spells out Docker Hub, which Docker leaves out."""
     host, _, path = repository.partition("/")
-    return (path if host in HUB_HOSTS else repository).removeprefix("library/")
+    return (path if registry_host(host) == DOCKER_HUB else repository).removeprefix("library/")

@@ -62,7 +62,7 @@ from plugins.docker_driver.settings import DockerSettings
 from plugins.docker_driver.store import AHEAD_S, DockerImageStore
 from plugins.docker_driver.stream import Address, EngineDown, EngineError, default_endpoint
 from plugins.docker_driver.tracked import VERDICT_S, HandleState, Tracked, encode_state
-from plugins.docker_driver.units import duration_s, split_image
+from plugins.docker_driver.units import duration_s
 from plugins.docker_driver.view import view_of
 from plugins.docker_driver.visibility import why_hidden
 from plugins.driver import (
@@ -82,6 +82,7 @@ from plugins.driver import (
     TaskNotFound,
     TaskStats,
 )
+from plugins.image_names import split_image
 from plugins.images import ImageOwner
 
 #: how long a container may take to end after it was killed.

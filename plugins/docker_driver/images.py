@@ -18,8 +18,8 @@ from plugins.docker_driver.engine import Engine
 from plugins.docker_driver.kept import KeptImages
 from plugins.docker_driver.pull import pull
 from plugins.docker_driver.stream import EngineDown, EngineError
-from plugins.docker_driver.units import DEFAULT_TAG, full_name, split_image
 from plugins.driver import DriverError
+from plugins.image_names import DEFAULT_TAG, full_name, split_image
 from plugins.images import Report
 from plugins.private import replace_private_file
 

@@ -17,7 +17,7 @@ import msgspec
 
 from plugins.docker_driver.engine import Engine
 from plugins.docker_driver.stream import EngineError
-from plugins.docker_driver.units import split_image
+from plugins.image_names import split_image
 from plugins.images import ImageOwner, KeptImage, PinnedImage
 from plugins.private import replace_private_file
 

@@ -11,8 +11,8 @@ from typing import Any, Final, Literal
 
 from plugins.docker_driver.engine import Engine
 from plugins.docker_driver.stream import EngineError, line_error
-from plugins.docker_driver.units import full_name, split_image
 from plugins.driver import DriverError
+from plugins.image_names import full_name, split_image
 
 #: seconds between two progress events: people read them one by one.
 REPORT_EVERY_S: Final = 10.0

@@ -18,8 +18,8 @@ from plugins.docker_driver.kept import KeptImages
 from plugins.docker_driver.launch import Launcher
 from plugins.docker_driver.pull import refusal_kind
 from plugins.docker_driver.stream import EngineError
-from plugins.docker_driver.units import full_name, split_image
 from plugins.driver import ConfigError, DriverError, TaskConfig
+from plugins.image_names import full_name, split_image
 from plugins.images import (
     UPLOAD_SCHEME,
     ImageBlobs,

@@ -12,8 +12,9 @@ from daemon.copying.records import Omitted
 from daemon.copying.sender import send
 from daemon.copying.side import Side, shown
 from daemon.model.errors import EncampError, Unavailable
-from daemon.model.wording import many, size
+from daemon.model.wording import many
 from daemon.rpc.frame_size import LARGE_CHUNK_BYTES, FrameSize
+from plugins.sizes import size
 
 
 class Progress(Side):

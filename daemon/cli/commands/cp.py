@@ -22,8 +22,9 @@ from daemon.copying.receiver import name_of
 from daemon.copying.records import CopyError
 from daemon.model.alloc import Allocation
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
-from daemon.model.wording import many, size
+from daemon.model.wording import many
 from daemon.rpc.heap import keep_buffers
+from plugins.sizes import size
 
 
 @command("cp", example="encamp cp dump.sql shop/db:/tmp/\nencamp cp shop/web:/app/reports .")

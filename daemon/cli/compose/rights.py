@@ -1,6 +1,5 @@
 """Names all the rights that a token lacks for a Compose project at once, before anything is built or created."""
 
-import json
 from collections.abc import Callable, Collection, Iterator
 from functools import cache, partial
 from typing import NamedTuple
@@ -13,6 +12,7 @@ from daemon.cli.compose.provisions import needed
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.compose.plan import ProjectPlan
+from daemon.jobspec.writer import literal
 from daemon.model.capabilities import KIND_OF, words_for
 from daemon.model.errors import PermissionDenied, Unavailable
 from daemon.model.job import Job
@@ -119,14 +119,14 @@ def _policy(namespace: str, rights: Collection[Right]) -> Iterator[str]:
         for right in rights:
             if KIND_OF[right.capability] == kind:
                 words.setdefault(right.name, []).append(_word(right))
-        return {name: f"capabilities = {json.dumps(listed)}" for name, listed in words.items()}
+        return {name: f"capabilities = {literal(listed)}" for name, listed in words.items()}
 
-    yield f"namespace {json.dumps(namespace)} {{"
+    yield f"namespace {literal(namespace)} {{"
     yield f"  {words_by_name('namespace')['']}"
     if paths := words_by_name("variables"):
         yield "  variables {"
-        yield from (f"    path {json.dumps(path)} {{ {words} }}" for path, words in paths.items())
+        yield from (f"    path {literal(path)} {{ {words} }}" for path, words in paths.items())
         yield "  }"
     yield "}"
     for volume, words in words_by_name("host_volume").items():
-        yield f"host_volume {json.dumps(volume)} {{ {words} }}"
+        yield f"host_volume {literal(volume)} {{ {words} }}"

@@ -18,14 +18,14 @@ from daemon.cli.compose.user_engine import TRANSFER_S, docker, inspect, run_visi
 from daemon.cli.images.export import LocalImage
 from daemon.cli.session import Session
 from daemon.cli.text import clean
-from daemon.compose.build import Build, registry_of
+from daemon.compose.build import Build
 from daemon.model.errors import Conflict
 from daemon.model.pins import ImagePin
 from plugins.docker_driver.content import registry_digests
 from plugins.docker_driver.facts import engine_id
 from plugins.docker_driver.kept import HOST
-from plugins.docker_driver.units import split_image
 from plugins.fingerprint.cpu import ARCHES
+from plugins.image_names import named_registry, split_image
 from plugins.images import UPLOAD_SCHEME
 
 
@@ -152,7 +152,7 @@ class Builder:
                     f"The image {build.image} is not built again; `-build` or `encamp deploy` ships your changes."
                 )
             )
-        if registry_of(build.image):
+        if named_registry(build.image):
             return not registry_digests(build.tag, _inspected(build.tag) or {})
         # on another machine, it may be older than what a colleague has deployed
         return not is_deployed or all(task.shares_engine for task in tasks)
@@ -162,7 +162,7 @@ class Builder:
         declared = {platform.split("/")[1]: platform for platform in builds[0].platforms if "/" in platform}
         if declared:
             needed = self._architectures(builds, tasks, list(declared))
-            is_pushed = any(registry_of(build.image) for build in builds)
+            is_pushed = any(named_registry(build.image) for build in builds)
             return [",".join(builds[0].platforms)] if is_pushed else [declared[arch] for arch in needed]
         running = [host.arch for task in tasks for host in task.hosts[: task.running_hosts]]
         possible = [arch for task in tasks for arch in task.architectures]

@@ -19,7 +19,7 @@ from daemon.model.base import decode
 from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.job import Job, Task
 from daemon.model.pins import ImagePin
-from plugins.docker_driver.units import DEFAULT_TAG, split_image
+from plugins.image_names import DEFAULT_TAG, split_image
 from plugins.images import UPLOAD_SCHEME
 
 

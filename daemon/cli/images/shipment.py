@@ -8,10 +8,11 @@ from daemon.api.pins import IMAGE_HOSTS, ImageHostsResponse, TaskImage
 from daemon.api.prefetch import HOSTS_S, pins_of_revert
 from daemon.cli.images.pinning import NoImage, Pinner
 from daemon.cli.session import Session
-from daemon.compose.build import Build, registry_of
+from daemon.compose.build import Build
 from daemon.model.errors import InvalidInput, PermissionDenied
 from daemon.model.job import Job
 from daemon.model.pins import ImagePin
+from plugins.image_names import named_registry
 from plugins.images import UPLOAD_SCHEME
 lazy from daemon.cli.images.building import Builder, Built, UserEngine, push, push_lasting_tag
 lazy from daemon.cli.images.upload import ImageUploader
@@ -64,16 +65,16 @@ class Shipment:
         """The names that `publish` will push, each with whether a node has another engine than the user."""
         for built in self._unpublished:
             is_needed = any(task.has_other_engines for task in built.tasks)
-            yield from ((name, is_needed) for name in filter(registry_of, built.names))
+            yield from ((name, is_needed) for name in filter(named_registry, built.names))
 
     def publish(self) -> None:
         """Push or upload what was built. Raises: EncampError."""
         while self._unpublished:
             built = self._unpublished[0]
-            for name in filter(registry_of, built.names):
+            for name in filter(named_registry, built.names):
                 self._built[name] = built.pin(name, digest=push(self._session, name, built.variants[0]))
                 push_lasting_tag(self._session, name, built.variants[0])
-            if names := [name for name in built.names if not registry_of(name)]:
+            if names := [name for name in built.names if not named_registry(name)]:
                 upload_id = self._upload(built, names[0])
                 self._built |= {name: built.pin(name, upload=upload_id) for name in names}
             del self._unpublished[0]

@@ -12,7 +12,7 @@ from daemon.folders import FolderError
 from daemon.folders.parts import File, read_parts
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.upload import Blob, Upload, UploadKind, content_id
-from daemon.model.wording import size
+from plugins.sizes import size
 
 #: a new leader may lack parts that the old one has accepted.
 _ATTEMPTS = 3

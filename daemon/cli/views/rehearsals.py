@@ -6,7 +6,8 @@ from daemon.cli.text import Report, age, clean, pairs, section, status, table
 from daemon.model.backup import BackupRepository
 from daemon.model.base import NS_PER_S
 from daemon.model.rehearsal import JobRehearsals, Rehearsal, Result
-from daemon.model.wording import iso, size, span
+from daemon.model.wording import iso, span
+from plugins.sizes import size
 
 
 def report(rehearsal: Rehearsal, now_ns: int) -> Report:

@@ -6,7 +6,8 @@ from daemon.api.uploads import UploadStub, UploadUsage
 from daemon.cli.text import Cell, Report, Styled, age, table
 from daemon.model.base import NS_PER_S
 from daemon.model.upload import short_id
-from daemon.model.wording import size, span
+from daemon.model.wording import span
+from plugins.sizes import size
 
 
 def uploads(

@@ -5,15 +5,13 @@ nanoseconds. A small whole number as a duration nearly always lacks its unit, so
 it is accepted, because nanoseconds are usual there.
 """
 
-import re
 from typing import Any
 
 from daemon.jobspec.body import Value, kind_of
 from daemon.jobspec.hcl.convert import ConversionError, to_bool, to_int, to_number, to_text
+from plugins.sizes import bytes_of
 lazy from plugins.durations import MAX_NS, parse_duration
 
-_SIZE = re.compile(r"(\d+)\s*(B|KB|K|KIB|MB|M|MIB|GB|G|GIB)?", re.IGNORECASE)
-_FACTORS = {"": 1, "B": 1, "K": 1024, "M": 1024**2, "G": 1024**3}
 #: the largest number that the fleet's columns and the wire can represent exactly.
 _INT_MAX = 2**53
 
@@ -86,7 +84,7 @@ def string_map(value: Value) -> dict[str, str]:
 def _size(data: Any) -> int:
     if not isinstance(data, str):
         return to_int(data)
-    found = _SIZE.fullmatch(data.strip())
-    if found is None:
+    count = bytes_of(data)
+    if count is None:
         raise ConversionError(f'{data!r} is not a size; write bytes, or for example "512KB", "10MB"')
-    return int(found.group(1)) * _FACTORS[(found.group(2) or "")[:1].upper()]
+    return count

@@ -9,12 +9,12 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterable, Mapping
 
-from daemon.model.wording import size
 from daemon.node.disk.allocdisk import AllocDisk
 from daemon.node.gc import DiskUse
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.inputs import Evict
 from daemon.node.runner.taskconfig import Placed
+from plugins.sizes import size
 
 log = logging.getLogger("encamp.node")
 

@@ -10,10 +10,10 @@ from pathlib import Path
 
 from daemon.model.directories import INNER_DISK_ADVICE, STABLE_FILE_SYSTEMS, Directory, is_inner_copy
 from daemon.model.errors import Conflict
-from daemon.model.wording import size
 from daemon.node.volumes import files
 from plugins import mounts, syscalls
 from plugins.folder import Folder
+from plugins.sizes import size
 
 #: a restore leaves a twentieth of the free space to the jobs that are running, but no more than this.
 _SPARE_BYTES = 256 << 20

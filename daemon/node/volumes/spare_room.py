@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Mapping
 
 from daemon.model.errors import Conflict
-from daemon.model.wording import size
+from plugins.sizes import size
 
 #: a tenth of the disk stays free, but no more than this.
 _SPARE_BYTES_MAX = 20 << 30

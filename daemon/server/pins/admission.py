@@ -12,7 +12,7 @@ from daemon.model.pins import ImagePin
 from daemon.model.registry_login import CONTAINER_DRIVERS
 from daemon.server.submission import Submission
 from daemon.state.job_versions import same_release
-from plugins.docker_driver.units import DEFAULT_TAG, split_image
+from plugins.image_names import DEFAULT_TAG, split_image
 from plugins.images import UPLOAD_SCHEME
 
 _CONTENT = re.compile(r"[0-9a-f]{64}")

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from daemon.model.errors import InvalidInput
 from daemon.model.upload import Blob, Upload
-from daemon.model.wording import size
+from plugins.sizes import size
 
 #: a smaller file takes this much of the disk.
 _BLOCK_BYTES = 4096

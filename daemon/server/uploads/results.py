@@ -5,10 +5,10 @@ from collections.abc import Iterable
 
 from daemon.model.errors import InvalidInput
 from daemon.model.upload import Blob
-from daemon.model.wording import size
 from daemon.server.uploads.files import BlobKey
 from daemon.server.uploads.limits import charged
 from daemon.state.state import State
+from plugins.sizes import size
 
 
 class ListedResults:

@@ -9,7 +9,6 @@ from daemon.api import uploads as api
 from daemon.consensus.log import Log
 from daemon.model.errors import InvalidInput
 from daemon.model.upload import BLOBS_MAX, Blob, Upload, check_blob, check_config
-from daemon.model.wording import size
 from daemon.server.cluster.directory import Directory
 from daemon.server.cluster.peers import Peers
 from daemon.server.context import ServerContext
@@ -18,6 +17,7 @@ from daemon.server.uploads.files import BlobFiles, BlobKey
 from daemon.server.uploads.keeper import Keeper
 from daemon.server.uploads.limits import Usage
 from daemon.server.uploads.store import BlobStore, check_pieces
+from plugins.sizes import size
 
 
 class BlobService:

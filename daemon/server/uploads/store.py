@@ -15,12 +15,12 @@ from daemon.aio.threads import in_thread
 from daemon.api.uploads import Piece
 from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.upload import Blob, check_blob
-from daemon.model.wording import size
 from daemon.rpc.pieces import PIECES_MAX, READ_BYTES, WRITE_BYTES_MAX, pack, unpack
 from daemon.server.context import ServerContext
 from daemon.server.uploads.files import BlobFiles, BlobKey, Stored
 from daemon.server.uploads.leases import Leases
 from plugins.disk_full import NO_SPACE
+from plugins.sizes import size
 
 log = logging.getLogger("encamp.uploads")
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
-from daemon.fetch.order import printable, shown, size
+from daemon.fetch.order import printable, shown
 from daemon.jobspec.artifact_source import Source, SourceError, read_source
 from daemon.jobspec.rules.artifacts import links_problem, mode_problem
 from daemon.model.artifact import Artifact
@@ -34,6 +34,7 @@ from daemon.node.templates.files import parts_of
 from daemon.node.uploads.folders import fetch_folder
 from plugins.driver import Capabilities, DriverError
 from plugins.folder import Folder
+from plugins.sizes import size
 from plugins.supervisor.users import find_account
 
 #: concurrent downloads of one task.

@@ -23,10 +23,10 @@ from daemon.model.policies import MINUTE
 from daemon.model.rehearsal import Result, last_verdict
 from daemon.model.severity import Severity
 from daemon.model.variable import APPLY_RECORDS
-from daemon.model.wording import size
 from daemon.server.controllers.disruptions.waits import Waits
 from daemon.server.why.reasons import current_deployment, is_behind
 from daemon.state.state import State
+from plugins.sizes import size
 
 Healths = Mapping[tuple[str, str], Assessment]
 

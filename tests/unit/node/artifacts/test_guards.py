@@ -65,7 +65,7 @@ async def test_archives_that_unfold_to_more_than_allowed_are_given_up(place, web
     for name, mode in (("tgz", "any"), ("zip", "any"), ("gz", "file")):
         told = await trouble(place, f"{web.url}/bomb.{name}", mode=mode)
         assert told == (
-            f"bomb.{name} has more than 1 MB when unpacked, the limit set by "
+            f"bomb.{name} has more than 1.0 MiB when unpacked, the limit set by "
             "artifact.decompression_size_limit of the agent"
         )
     assert "contains more than 20 files" in await trouble(place, f"{web.url}/many.tgz")
@@ -81,8 +81,8 @@ async def test_downloads_that_are_larger_than_allowed_are_given_up(place, web):
             handler.wfile.write(bytes(MB))
 
     web.pages["/endless"] = endless
-    assert "/big has 2 MB, and artifact.http_max_size" in await trouble(place, f"{web.url}/big")
-    assert "/endless has more than 1 MB" in await trouble(place, f"{web.url}/endless")
+    assert "/big has 2.0 MiB, and artifact.http_max_size" in await trouble(place, f"{web.url}/big")
+    assert "/endless has more than 1.0 MiB" in await trouble(place, f"{web.url}/endless")
 
 
 @pytest.mark.parametrize(

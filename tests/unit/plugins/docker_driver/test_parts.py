@@ -31,7 +31,8 @@ from plugins.docker_driver.logpump import PositionFile
 from plugins.docker_driver.pull import Progress, pull_error
 from plugins.docker_driver.settings import AuthSettings
 from plugins.docker_driver.stream import Address, EngineDown, EngineError, open_stream, refusal
-from plugins.docker_driver.units import duration_s, full_name, registry_of, size_bytes, split_image
+from plugins.docker_driver.units import duration_s, size_bytes
+from plugins.image_names import full_name, registry_of, split_image
 from tests.support.engine_abilities import why_no_oom, why_no_statistics
 
 
@@ -64,10 +65,10 @@ def test_sizes() -> None:
 @pytest.mark.parametrize(
     ("name", "repository", "tag", "registry"),
     [
-        ("redis", "redis", "latest", "https://index.docker.io/v1/"),
-        ("redis:3.2", "redis", "3.2", "https://index.docker.io/v1/"),
-        ("team/app:1", "team/app", "1", "https://index.docker.io/v1/"),
-        ("docker.io/me/app:1", "docker.io/me/app", "1", "https://index.docker.io/v1/"),
+        ("redis", "redis", "latest", "docker.io"),
+        ("redis:3.2", "redis", "3.2", "docker.io"),
+        ("team/app:1", "team/app", "1", "docker.io"),
+        ("docker.io/me/app:1", "docker.io/me/app", "1", "docker.io"),
         ("localhost/app", "localhost/app", "latest", "localhost"),
         ("127.0.0.1:5000/app", "127.0.0.1:5000/app", "latest", "127.0.0.1:5000"),
         ("127.0.0.1:5000/a/b:2", "127.0.0.1:5000/a/b", "2", "127.0.0.1:5000"),

@@ -79,7 +79,9 @@ async def test_a_long_download_tells_how_far_it_is_and_ends_when_the_task_is_sto
     server = Server()
     async with running(tmp_path, server, artifact=ArtifactSettings(allow_loopback=True)) as agent:
         alloc = server.place(make_job(make_task(artifacts=(Artifact(source=f"{web.url}/slow"),))))
-        await until(lambda: any("of 4 MB" in each for each in events(server, alloc, "Downloading Artifacts")))
+        await until(
+            lambda: any("of 4.0 MiB" in each for each in events(server, alloc, "Downloading Artifacts"))
+        )
         server.stop(alloc)
         await server.status(alloc, "complete")
         assert not list((agent.config.alloc_path / alloc / "web/private").iterdir())
