@@ -9,11 +9,11 @@ from typing import Any
 
 from daemon.api.alloc_files import FS_LOGS, FileFrame
 from daemon.api.log_archive import ARCHIVE_READ
-from daemon.cli.logs.pump import BURST, QUIET_S
+from daemon.cli.logs.pump import BURST
 from daemon.cli.logs.timeline import DELAY_S, Log, due
 from daemon.cli.node_stream import NodeStream
 from daemon.cli.session import Session
-from daemon.cli.tail import Lines, last_lines
+from daemon.cli.tail import Lines
 from daemon.cli.text import paint
 from daemon.model.base import decode
 from daemon.model.errors import EncampError
@@ -54,11 +54,6 @@ class Output:
         self._is_marked = request["type"] == "stderr" and session.console.color
         self._time_ns = 0
         self._heard_s = self._written_s = time.monotonic()
-        #: None until the first frame. A node of a released version sends plain bytes, and does not count lines.
-        self._is_framed: bool | None = None
-        self._history = bytearray() if request.get("lines") is not None else None
-        if self._history is not None:
-            request |= {"origin": "end", "offset": max(64 * 1024, request["lines"] * 1024)}
         #: the number of the file and the offset up to which the log was read.
         self._place: tuple[int, int] | None = None
         #: a stream has been opened again, and has not said yet where it begins.
@@ -71,7 +66,7 @@ class Output:
             self.resume()
 
     def resume(self) -> None:
-        """Open the stream. It continues where it was paused; on a node of a released version, at the log's end."""
+        """Open the stream. It continues where it was paused."""
         request = self.request
         wants_history = bool(request.get("reports_gap") or request.get("since_ns"))
         request["reports_gap"] = wants_history and self._place is None
@@ -80,17 +75,13 @@ class Output:
             since_ns = max(1, self._time_ns - 10**9) if self._time_ns else self._began_ns - _SKEW_NS
             self._is_resuming = bool(self._time_ns)
             request = request | {"lines": None, "origin": "start", "offset": 0, "since_ns": since_ns}
-        elif self._is_framed is False:
-            request |= {"lines": None, "origin": "end", "offset": 0}
-        self._is_framed, self._heard_s, self.log.is_idle = None, time.monotonic(), False
+        self._heard_s, self.log.is_idle = time.monotonic(), False
         operation = ARCHIVE_READ if "node_id" in request else FS_LOGS
         self.stream = NodeStream(self._session, operation, framed=True, timed=True, **request)
 
     def pause(self) -> None:
         """Close the stream, and let the other logs go on without this one."""
         if self.stream is not None:
-            if self._is_framed is False:
-                self._release()
             self.stream.__exit__(None, None, None)
             self.stream, self.log.is_idle = None, True
 
@@ -113,34 +104,17 @@ class Output:
                 data = self.stream.recv(0)
             except TimeoutError:
                 silent_s = time.monotonic() - self._heard_s
-                if self.request.get("follow") and silent_s > (_SILENT_S if self._is_framed else QUIET_S):
+                if self.request.get("follow") and silent_s > _SILENT_S:
                     self.log.is_idle = True
-                    if self._is_framed is False:
-                        self._release()
                 if self.request.get("follow") and time.monotonic() - self._written_s > _BAR_S:
                     self.log.add(self._time_ns, self._lines.progress(), self._written_s)
                 return count > 0
             self._heard_s = time.monotonic()
             if data is None:
                 self.end()
-            elif self._is_framed is None and not data:
-                self._is_framed, self._history = True, None
-            elif self._is_framed:
+            elif data:
                 self._take(decode(data, FileFrame))
-            elif self._history is not None:
-                self._is_framed = False
-                self._history += data
-                if len(self._history) >= self.request["offset"]:
-                    self._release()
-            else:
-                self._is_framed = False
-                self._take(FileFrame(data=data))
         return True
-
-    def _release(self) -> None:
-        if self._history is not None:
-            data, self._history = last_lines(bytes(self._history), self.request["lines"]), None
-            self._take(FileFrame(data=data))
 
     def _take(self, frame: FileFrame) -> None:
         if frame.file_event and frame.times:
@@ -187,7 +161,6 @@ class Output:
     def end(self) -> None:
         """Close the stream, and show its last line even if that is not complete. Idempotent."""
         if not self.log.has_ended:
-            self._release()
             last_ns = self.log.waiting[-1][0] if self.log.waiting else self._time_ns
             self.log.add(last_ns, self._lines.end(), time.monotonic())
             self.log.has_ended = True

@@ -20,7 +20,6 @@ from daemon.model.errors import Unavailable
 from daemon.model.job import JobSource
 from daemon.model.policies import PeriodicConfig
 from daemon.model.service import Check, Service
-from daemon.model.summary import GroupSummary
 from daemon.model.tasks import START_FAILURES, TaskEvent, TaskState
 from daemon.node.runner import task_events
 from tests.support.cli.records import ALLOC, ALLOC_3, NOW_NS, make_alloc, make_job, make_stub, running
@@ -37,12 +36,6 @@ def test_a_job_of_which_nothing_runs_is_not_green(health):
     [_, row] = render(jobs.job_list([make_stub(health=health)], all_namespaces=False), color=True)
     assert GREEN not in row and health in row
     assert ("running" not in row) == (health in ("pending", "blocked", "failed"))
-
-
-def test_with_an_older_server_the_list_has_its_old_columns():
-    stub = make_stub(job_summary={"front": GroupSummary(running=1)})
-    header, row = render(jobs.job_list([stub], all_namespaces=False), color=True)
-    assert "Health" not in header and f"{GREEN}running" in row
 
 
 @pytest.mark.parametrize("kind", sorted(START_FAILURES))

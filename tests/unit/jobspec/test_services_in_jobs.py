@@ -3,7 +3,6 @@
 import pytest
 
 from daemon.jobspec.parse import parse_job
-from daemon.model.levels import newest
 from daemon.model.policies import SECOND
 from tests.support.casekit import JOB, read, said
 
@@ -182,12 +181,6 @@ def test_a_script_check_needs_a_command_and_a_task_but_no_port():
     assert "needs a command" in check('type = "script"' + TIMES)
     assert 'cannot run in the task "other"' in said(f'service {{\ntask = "other"\ncheck {{\n{keys}\n}}\n}}')
     assert "only a script check" in check(GOOD + '\ncommand = "true"')
-
-
-@pytest.mark.parametrize(("kind", "level"), [("tcp", 2), ("grpc", 3)])
-def test_only_new_kinds_of_checks_need_new_agents(kind, level):
-    job, _ = read(CHECK.format(keys=f'type = "{kind}"\ntask = "any"' + TIMES + LENIENT))
-    assert newest(job).level == level
 
 
 @pytest.mark.parametrize(("mode", "is_valid"), [("alloc", True), ("alloc_ipv6", False)])

@@ -56,10 +56,10 @@ class Theatre(Site):
 
     async def deploy(self, job=None, size_bytes=100, **policy):
         await self.volume(backup=BackupPolicy(target="offsite", **policy))
-        await self.stored(size_bytes)
+        await self.back_up(size_bytes)
         await self.kit.run_and_settle(job or shop())
 
-    async def stored(self, size_bytes):
+    async def back_up(self, size_bytes):
         [key] = [row.key for row in self.state.volumes.repositories.values() if row.volume_name == "pg"]
         self.listing = (Snapshot(id=SNAPSHOT, time_ns=5, size_bytes=size_bytes, files=1),)
         await self.kit.server.context.propose(
@@ -324,7 +324,7 @@ async def test_a_schedule_alerts_until_a_rehearsal_passes(theatre):
     await theatre.deploy(size_bytes=0, rehearse="*/2 * * * *")
     assert (await theatre.play()).is_scheduled
     assert "job/default/shop/rehearsal" in await theatre.alerts()
-    await theatre.stored(100)
+    await theatre.back_up(100)
     theatre.listing = (Snapshot(id="4567abcd", time_ns=6, size_bytes=100, files=1),)
     await theatre.play(Stage.SETTLING)
     assert not [alert for alert in await theatre.alerts() if theatre.copy.id in alert]

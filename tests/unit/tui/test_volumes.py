@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.operation import Kind
 from daemon.model.backup import BackupRepository
-from daemon.model.errors import Conflict, Unavailable
+from daemon.model.errors import Conflict
 from daemon.model.snapshots import BackupWriter, Snapshot
 from daemon.model.volume import BackupPolicy, DynamicVolume, Step, VolumeOperation
 from tests.support.tuikit import seen, stage
@@ -105,14 +105,6 @@ async def test_a_backup_shows_its_refusal_or_opens_the_volume():
         await hands.press("m", "end")
         await hands.answer("enter", "y")
         assert [method for method, _ in servers.writes] == [api.VOLUME_BACKUP, api.VOLUME_CANCEL]
-
-
-async def test_older_servers_list_their_volumes():
-    async with volumes() as (hands, servers):
-        servers.errors["HostVolume.Summaries"] = Unavailable("not supported yet", too_old=True)
-        await hands.press("r")
-        shows(hands, "pg", "9e3779b9")
-        assert "never" not in seen(hands.app)
 
 
 async def test_only_possible_changes_are_offered():

@@ -291,10 +291,3 @@ def test_the_printed_job_runs_as_a_job_file(servers, encamp, project, tmp_path, 
     (group,) = servers.session("data").call(api.JOB_GET, id="work").job.task_groups
     assert group.inputs == ('inputs/${x} %{y} "\\\n', "inputs/a", "inputs/b")
     assert group.count == 3
-
-
-def test_servers_that_are_not_upgraded_refuse_it(servers, encamp, project):
-    servers.start(level=5)
-    refused = encamp(*RUN, "true")
-    assert refused.code == 1
-    assert "upgrade" in refused.err

@@ -464,29 +464,6 @@ def unknown_method(_request):
     raise NotFound("no such RPC method: 'Job.Restart'")  # as version 0.5 sends it
 
 
-def test_restart_with_an_older_leader_waits_for_each_batch(agent: ScriptedAgent, encamp: Encamp) -> None:
-    agent.on(api.JOB_RESTART, unknown_method)
-    agent.on(api.SERVER_MEMBERS, api.SERVER_MEMBERS.response())
-    done: set[str] = set()
-    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
-    agent.on(api.ALLOC_RESTART, lambda request: (done.add(request.id), api.Empty())[1])
-    agent.on(api.JOB_GET, api.JobResponse(job=make_job()))
-    ids = ("8a1f0000-a", "8a1f0000-b", "8a1f0000-c")
-    agent.on(
-        api.ALLOC_LIST,
-        lambda _: api.AllocListResponse(
-            allocations=tuple(
-                running(id=id_, name=f"web.front[{n}]", restarts=int(id_ in done))
-                for n, id_ in enumerate(ids)
-            )
-        ),
-    )
-    result = encamp("job", "restart", "-batch-size", "2", "web")
-    assert result.code == 0, result
-    assert "Batch 1 of 2: 2 allocations" in result.out and "3 allocations restarted" in result.out
-    assert [request.id for request in agent.called(api.ALLOC_RESTART)] == list(ids)
-
-
 @pytest.mark.parametrize(
     ("step", "message"),
     [

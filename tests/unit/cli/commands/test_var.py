@@ -243,16 +243,6 @@ def test_a_server_that_is_too_old_for_variables_is_named(cluster, encamp):
     assert done.code == 1 and "finish the upgrade of server b (version 0.1.0) first" in done.err
 
 
-@pytest.mark.parametrize(("path", "is_valid"), [("a.b", True), ("a b", False), ("a/../b", False)])
-def test_a_path_that_only_an_old_server_refuses_gets_the_advice_to_upgrade(cluster, encamp, path, is_valid):
-    cluster.on(api.SERVER_MEMBERS, api.MembersResponse(servers=(ServerHealth(id="b", version="0.2.0"),)))
-    refusal = InvalidInput(f"{path!r} is no path of a variable: use 1 to 128 letters", path=path)
-    cluster.on(api.VARIABLE_GET, fails(refusal))
-    cluster.on(api.VARIABLE_PUT, fails(refusal))
-    done = encamp("var", "put", path, "k=v")
-    assert done.code == 1 and ("finish the upgrade of server b (version 0.2.0)" in done.err) == is_valid
-
-
 def test_a_value_that_is_no_text_is_refused(tmp_path: Path) -> None:
     file = tmp_path / "key.der"
     file.write_bytes(bytes(range(256)))

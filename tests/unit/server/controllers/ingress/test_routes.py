@@ -109,7 +109,13 @@ class Cluster(Kit):
             alloc, client_status=ClientStatus.RUNNING, deployment_status=AllocHealth(healthy=True)
         )
         own = {"node_id": self.edge.id, "secret_id": self.edge.secret_id}
-        await self.do(api.NODE_UPDATE_ALLOC, **own, updates=(update,), services={alloc.id: (instance,)})
+        await self.do(
+            api.NODE_UPDATE_ALLOC,
+            **own,
+            updates=(update,),
+            services={alloc.id: (instance,)},
+            sent_at_ns=time_ns(),
+        )
 
 
 @pytest.fixture
@@ -201,7 +207,7 @@ async def test_an_automatic_revert_does_not_take_a_route_back(kit):
 
 
 async def test_instances_are_its_own_healthy_allocations_and_never_change_the_configuration(kit):
-    await kit.run_and_settle(job(tls="cluster"))
+    await kit.run_and_settle(job(tls="cluster", probe=False))
     (old,), version = kit.live("shop"), (await kit.news()).config_version
 
     async def upstreams():
@@ -216,7 +222,7 @@ async def test_instances_are_its_own_healthy_allocations_and_never_change_the_co
         await kit.serve(old, status=status)
         assert await upstreams() == ({at(old)} if status == Health.PASSING else set())
         assert ("no healthy instance" in str((await kit.route()).problems)) == (status != Health.PASSING)
-    await kit.run_and_settle(job(tls="cluster", name="renamed", update=UpdateStrategy(canary=1)))
+    await kit.run_and_settle(job(tls="cluster", probe=False, name="renamed", update=UpdateStrategy(canary=1)))
     (new,) = (each for each in kit.live("shop") if each.id != old.id)
     await kit.serve(new, "renamed")
     assert await upstreams() == {at(old), at(new, is_canary=True)}
@@ -307,13 +313,17 @@ async def test_a_certificate_is_renewed_early_if_the_authority_asks_for_it(kit):
     assert [chain[:27] for chain in kit.replaced] == ["", "-----BEGIN CERTIFICATE-----"]
 
 
+def hanging_at(address):
+    return IngressReport(hanging={HOST: (address,)}, failed_probes={HOST: {address: ProbeResult.TIMED_OUT}})
+
+
 async def test_a_hanging_instance_is_an_alert_until_it_is_gone(kit):
     await kit.run_and_settle(job(tls="none"))
     await kit.serve(*kit.live("shop"))
     await kit.route(30)
     ((instance,),) = (await kit.watch()).pools.values()
     for port, expected in ((instance.port, ["job/default/shop", f"route/{HOST}/errors"]), (1, [])):
-        await kit.watch(report=IngressReport(hanging={HOST: (f"{instance.address}:{port}",)}))
+        await kit.watch(report=hanging_at(f"{instance.address}:{port}"))
         await asyncio.sleep(2)
         assert [alert.id for alert in (await kit.do(api.ALERT_LIST)).alerts] == expected
 
@@ -325,7 +335,7 @@ async def test_a_restart_right_after_the_alert_begins_with_the_hanging_instance(
 ):
     async def report_hanging(alloc):
         address = f"{pool[0].address}:{alloc.allocated_resources.shared.ports[0].value}"
-        await kit.watch(report=IngressReport(hanging={HOST: (address,)}))
+        await kit.watch(report=hanging_at(address))
 
     shop = job(tls="none")
     await kit.run_and_settle(replace(shop, task_groups=(replace(shop.task_groups[0], count=2),)))
@@ -584,8 +594,7 @@ async def test_a_certificate_that_one_caddy_rejects_is_an_alert(kit):
     await kit.run_and_settle(job(tls="cluster"))
     await kit.serve(*kit.live("shop"))
     await kit.route(30)
-    rejection = "Caddy rejects the certificate; replace it with one from another tool"
-    await kit.watch(report=IngressReport(errors={HOST: rejection}))
+    await kit.watch(report=IngressReport(rejected_certificates=(HOST,)))
     assert "cannot use" in str((await kit.do(api.ALERT_LIST)).alerts)
 
 
