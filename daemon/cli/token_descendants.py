@@ -13,6 +13,7 @@ from daemon.api.operation import Operation
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.model.errors import Conflict, NotFound
+from daemon.model.older.texts import names_creator
 
 _PASSES_MAX = 10
 
@@ -58,9 +59,7 @@ def descendants(session: Session, accessors: set[str]) -> Iterator[Descendant]:
         if accessors.intersection(key.creators):
             yield Descendant(f"the operator key {key.name!r} ({key.id[:8]})", key.id, KEY_REVOKE)
     for join in session.call(JOIN_TOKEN_LIST).join_tokens:
-        # version 0.4 has recorded only the words
-        is_named = join.created_by.rstrip(")").endswith(tuple(accessor[:8] for accessor in accessors))
-        if not is_named and accessors.isdisjoint(join.creators):
+        if accessors.isdisjoint(join.creators) and not names_creator(join.created_by, accessors):
             continue
         if join.status(now_ns) == "valid":
             yield Descendant(f"the join token {join.id} for {join.role}s", join.id, JOIN_TOKEN_REVOKE)

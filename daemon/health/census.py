@@ -7,7 +7,6 @@ it. Every other one is missing, whatever the job's phase. So a failure that nobo
 from dataclasses import dataclass, field
 
 from daemon.health.availability import Assessor, Purpose
-from daemon.health.conditions import absence_deadline_ns, gap_deadline_ns
 from daemon.health.deadlines import Deadlines
 from daemon.health.doubts import why_in_doubt
 from daemon.health.migrations import running_migrations
@@ -136,7 +135,7 @@ class GroupCensus:
 
     def _is_expected(self, alloc: AllocOutline, condition: Condition, *, is_group_down: bool) -> bool:
         """Whether an instance that is stopping or starting is within its deadlines."""
-        deadlines_ns = [absence_deadline_ns(self._state, alloc, condition, self._group)]
+        deadlines_ns = [absence.excused_until_ns(alloc, condition, self._group)]
         if condition.phase is Phase.STARTING:
             deadlines_ns.append(condition.since_ns + self._start_limit_ns)
         # with `healthy_deadline` alone, a database that hangs after its move would be reported after six minutes
@@ -192,7 +191,7 @@ class GroupCensus:
 
     def _is_planned_gap(self, alloc: Allocation) -> bool:
         """Whether its replacement waits for its end, or for the volume operation that has stopped it."""
-        deadline_ns = gap_deadline_ns(alloc, self._group)
+        deadline_ns = alloc.stop.until_ns if alloc.stop is not None else 0
         if self._deadlines.has_passed(deadline_ns):
             return False
         if why_in_doubt(self._state, alloc, self._group, self._deadlines):

@@ -1,9 +1,8 @@
-"""Reads the two recorded facts about an instance: its condition, and until when it may be absent. Pure."""
+"""Reads the condition of an instance, also before its node has stated one. Pure."""
 
-from daemon.model.absence import excused_until_ns, start_limit_ns
 from daemon.model.alloc import Allocation, AllocOutline
 from daemon.model.condition import Condition, Phase
-from daemon.model.job import TaskGroup
+from daemon.model.job import Job, TaskGroup
 from daemon.model.older import conditions as older
 from daemon.model.stops import StopReason
 from daemon.state.state import State
@@ -20,23 +19,12 @@ def condition_of(state: State, alloc: AllocOutline, group: TaskGroup) -> Conditi
     return older.condition_of(state.whole_alloc(alloc), group, state.services.of_alloc(alloc.id))
 
 
-def absence_deadline_ns(state: State, alloc: AllocOutline, condition: Condition, group: TaskGroup) -> int:
-    """Until when planned work excuses an allocation that is stopping or starting; 0: it does not."""
-    if deadline_ns := excused_until_ns(alloc, condition, group):
-        return deadline_ns
-    if condition.has_been_ready or condition.crash is not None:
-        return 0
-    predecessor = state.alloc(alloc.previous_allocation)
-    if predecessor is None or not older.was_stopped_as_planned(predecessor):
-        return 0
-    return alloc.create_time_ns + start_limit_ns(group)
-
-
-def gap_deadline_ns(ended: Allocation, group: TaskGroup) -> int:
-    """Until when planned work excuses the gap that an allocation has left; 0: it does not."""
-    if older.was_stopped_as_planned(ended):
-        return ended.modify_time_ns + start_limit_ns(group)
-    return ended.stop.until_ns if ended.stop is not None else 0
+def condition_in(job: Job | None, alloc: Allocation) -> Condition:
+    """Like `condition_of`, without the state, and so without the allocation's services."""
+    if alloc.condition is not None:
+        return alloc.condition
+    group = job.group(alloc.task_group) if job is not None else None
+    return older.condition_of(alloc, group or TaskGroup(name=alloc.task_group), services=())
 
 
 def is_paused(condition: Condition) -> bool:

@@ -19,6 +19,7 @@ lazy from zoneinfo import ZoneInfo
 from cronsim import CronSim, CronSimError
 
 from daemon.model.base import NS_PER_S
+from daemon.model.older.cron import current_spec
 from daemon.model.policies import PeriodicConfig
 
 #: the usual short forms of cron.
@@ -77,20 +78,6 @@ def spec_doubt(spec: str) -> str:
     return ""
 
 
-def changed_meanings(periodic: PeriodicConfig) -> list[str]:
-    """A warning for each spec of a stored job that the first release launched at other times."""
-    return [
-        f"the cron spec {spec!r} has six fields, and is read as minute, hour, day, month, weekday and year. The first "
-        f'release of encamp read its first field as the second: for that schedule, run the job with "{spec} *". '
-        f'For the current one, "{" ".join(("0", *fields))}" is unambiguous'
-        for spec in periodic.specs
-        if len(fields := spec.split()) == 6
-        and not spec_problem(spec)
-        and not spec_problem(f"{spec} *")
-        and _are_years(fields[5])
-    ]
-
-
 def zone_problem(name: str) -> str:
     """What is wrong with the name of a time zone; "" when it is known."""
     try:
@@ -106,7 +93,8 @@ def next_launch_ns(periodic: PeriodicConfig, after_ns: int) -> int:
     Units: UTC nanoseconds.
     """
     zone, after = _zone(periodic.time_zone), datetime.fromtimestamp(after_ns // NS_PER_S, UTC)
-    found = [moment for spec in periodic.specs if (moment := _next(_stored(spec), zone, after)) is not None]
+    specs = (_read(stored_spec(spec)) for spec in periodic.specs)
+    found = [moment for spec in specs if (moment := _next(spec, zone, after)) is not None]
     return min((int(each.timestamp()) * NS_PER_S for each in found), default=0)
 
 
@@ -114,15 +102,10 @@ def _zone(name: str) -> tzinfo:
     return UTC if name in ("", "UTC") else ZoneInfo(name)
 
 
-def _stored(spec: str) -> Spec:
-    """Parse the spec of a stored job. The first release read six fields with the second first; a spec such as
-    `0 30 2 * * *`, which is valid only in that way, keeps that meaning."""
-    return _read(f"{spec} *" if _is_seconds_first(spec) else spec)
-
-
 @lru_cache(maxsize=1024)
-def _is_seconds_first(spec: str) -> bool:
-    return len(spec.split()) == 6 and bool(spec_problem(spec)) and not spec_problem(f"{spec} *")
+def stored_spec(spec: str) -> str:
+    """The spec of a stored job, which has an old form until the cluster's data is converted."""
+    return current_spec(spec, spec_problem)
 
 
 @lru_cache(maxsize=1024)

@@ -11,13 +11,13 @@ from typing import Any, Protocol
 lazy from array import array
 
 from daemon.model.base import Wire
-from daemon.model.condition import Cause, Condition
+from daemon.model.condition import Cause, Condition, Crash
 from daemon.model.enums import CLIENT_TERMINAL, SERVER_TERMINAL, ClientStatus, DesiredStatus
 from daemon.model.metrics import AllocMetric
 from daemon.model.resources import AllocatedPort, AllocatedResources, AllocatedShared
 from daemon.model.stops import StopReason, StopRecord
 from daemon.model.tasks import TaskState
-lazy from daemon.model.older.stops import stop_reason_of
+lazy from daemon.model.older.texts import stop_reason_of
 
 
 class DesiredTransition(Wire, frozen=True, kw_only=True):
@@ -182,6 +182,11 @@ class Allocation(Wire, frozen=True, kw_only=True):
     def is_lost_without_replacement(self) -> bool:
         """True when it was lost with its node, and no allocation has been placed as its replacement."""
         return self.client_status == ClientStatus.LOST and not self.next_allocation
+
+    @property
+    def crash(self) -> Crash | None:
+        """The latest one that its node has reported."""
+        return self.condition.crash if self.condition is not None else None
 
     @property
     def stop_reason(self) -> StopReason | None:

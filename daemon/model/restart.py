@@ -8,7 +8,6 @@ from daemon.model.alloc import Allocation
 from daemon.model.disruption import Grant
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import InvalidInput
-from daemon.model.older.conditions import latest_crash
 
 ALL_AT_ONCE = "100%"
 _DIGITS_MAX = 18
@@ -57,7 +56,7 @@ def has_restarted(alloc: Allocation, grant: Grant, task: str) -> bool:
         return False
     if task in alloc.task_states:
         return not alloc.task_states[task].waits_for_restart
-    crash = latest_crash(alloc)
+    crash = alloc.crash
     crashed_task = crash.task if crash is not None and not crash.restarted_at_ns else ""
     return not any(
         state.waits_for_restart and name != crashed_task for name, state in alloc.task_states.items()

@@ -2,7 +2,6 @@
 
 from daemon.model.base import Wire
 from daemon.model.enums import TaskStateName
-lazy from daemon.model.older import texts as older_texts
 
 
 class TaskEvent(Wire, frozen=True, kw_only=True):
@@ -21,11 +20,6 @@ class TaskEvent(Wire, frozen=True, kw_only=True):
     def lines(self) -> list[str]:
         """The event's text. The first line is complete in itself; further ones show the source of an error."""
         return (self.display_message or self.message or self.type).splitlines()
-
-    @property
-    def is_child_oom(self) -> bool:
-        """True when it says that a process was killed for lack of memory, while the task itself was still running."""
-        return OOM_KILLS in self.details or older_texts.is_oom_kill(self.message)
 
 
 class TaskState(Wire, frozen=True, kw_only=True):

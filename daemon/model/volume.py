@@ -46,7 +46,6 @@ ANONYMOUS_SUFFIX = ".anonymous"
 MOUNTED_AT_MAX = 50
 #: the kinds of operations.
 MOVE, RESTORE, BACKUP = "move", "restore", "backup"
-OPERATIONS_SINCE = 4
 #: an operation that only reads which snapshots exist.
 LISTING = "listing"
 

@@ -26,6 +26,7 @@ from daemon.model.csi import NodeMounts
 from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.job import Job
 from daemon.model.volume import DynamicVolume
+from daemon.node.migrate import migrated
 from daemon.node.runner.records import AllocRecord
 from plugins.disk_full import Reserve, is_disk_full
 from plugins.private import private_database
@@ -177,7 +178,7 @@ class NodeStore:
                 raise Unavailable(
                     f"allocation {alloc_id} in {self._path} cannot be read: {error}", alloc_id=alloc_id
                 ) from error
-            stored.append(Stored(alloc=alloc, job=job, record=record))
+            stored.append(Stored(alloc=alloc, job=job, record=migrated(record)))
         return sorted(stored, key=lambda one: (one.alloc.create_index, one.alloc.id))
 
     def _rows(self, connection: sqlite3.Connection, table: str) -> list[tuple[str, bytes]]:

@@ -9,9 +9,11 @@ from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.failure import FAILURES_KEPT, FAILURES_KEPT_NS, Cause, Failure, JobFailures
+from daemon.model.older import texts as older_texts
 from daemon.model.tasks import (
     CHECK_EVENTS,
     MEMORY_PEAK,
+    OOM_KILLS,
     REQUESTED,
     START_FAILURES,
     STDERR,
@@ -129,7 +131,7 @@ def _of_tasks(tables: Tables, alloc: Allocation, states: bytes) -> Iterator[Fail
                 message = event.lines[0][:_MESSAGE_CHARS]
                 yield Failure(cause="check", message=message, last_ns=day_ns(event.time_ns), task=name)
             is_end = event.type == EventType.TERMINATED or event.type in START_FAILURES
-            if not is_end and not event.is_child_oom:
+            if not is_end and not _is_child_oom(event):
                 continue
             run, begin = state.events[begin:at], at + 1 if is_end else begin
             if (event.type, event.time_ns) in known or not (
@@ -189,14 +191,14 @@ def _why(
     """The cause and message of the end of a run; None if it is no failure. `run`: its events before the end."""
     if end.type in START_FAILURES:
         return "start", f"{end.type}: {end.lines[0]}"
-    if end.is_child_oom:
+    if _is_child_oom(end):
         # the task may have been measured just as it died
         is_fatal = any(
             "oom_killed" in each.details and each.time_ns - end.time_ns < NS_PER_S for each in following
         )
         return None if is_fatal else ("oom", end.message)
     # drivers report an OOM kill for any later failure of a task that has survived one
-    survived = any(event.is_child_oom and end.time_ns - event.time_ns >= NS_PER_S for event in run)
+    survived = any(_is_child_oom(event) and end.time_ns - event.time_ns >= NS_PER_S for event in run)
     if "oom_killed" in end.details and (not survived or end.signal == 9 or end.exit_code == 137):
         return "oom", "killed because it ran out of memory (OOM)"
     for each in run:
@@ -214,3 +216,8 @@ def _why(
     if end.exit_code or any(each.type == EventType.RESTARTING or each.fails_task for each in following):
         return "exit", f"exited with code {end.exit_code}"
     return None
+
+
+def _is_child_oom(event: TaskEvent) -> bool:
+    """Whether it says that a process was killed for lack of memory, while the task itself was still running."""
+    return OOM_KILLS in event.details or older_texts.is_oom_kill(event.message)

@@ -19,12 +19,10 @@ from daemon.cli.views import launches as launch_view
 from daemon.cli.views import runs as run_view
 from daemon.cli.views.failures import recent
 from daemon.model.errors import EncampError
-from daemon.model.job import Job
 lazy from daemon.api.rollouts import ROLLOUT_GET
 lazy from daemon.cli.following import rollout
 lazy from daemon.cli.views import deployments as deployment_view
 lazy from daemon.cli.views.metrics import failures
-lazy from daemon.jobspec.cron import changed_meanings
 
 
 def show(
@@ -46,7 +44,6 @@ def show(
     evals = [each for page in session.pages(EVAL_LIST, job=stub.id, **at) for each in page.evaluations]
     latest = session.call(JOB_LATEST_DEPLOYMENT, id=stub.id, **at).deployment
     console = session.console
-    _warn_of_schedule(session, answer.job)
     if as_json:
         whole = {
             "Job": answer.job,
@@ -95,12 +92,6 @@ def show(
     if hidden := len(allocs) - len(shown):
         rows = [*rows, f"{many(hidden, 'terminated allocation')} of older versions: -all-allocs"]
     console.section("Allocations", rows or ["No allocations placed"])
-
-
-def _warn_of_schedule(session: Session, job: Job) -> None:
-    if job.periodic is not None and not job.stop:
-        for warning in changed_meanings(job.periodic):
-            session.console.warn(warning)
 
 
 def show_regions(session: Session, namespace: str, job_id: str, regions: list[str], verbose: bool) -> None:

@@ -14,7 +14,6 @@ from daemon.model.alloc import Allocation
 from daemon.model.completion import did_its_work
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, EncampError
-from daemon.model.older.conditions import latest_crash
 from daemon.model.stops import StopReason
 
 _WAIT_S = 30.0
@@ -114,7 +113,7 @@ def _is_back(alloc: Allocation, earlier_starts: dict[str, int], running_since_s:
 
 
 def _failure(alloc: Allocation) -> str:
-    crash = latest_crash(alloc)
+    crash = alloc.crash
     if crash is not None and not crash.restarted_at_ns:
         return crash.message
     return "it has failed" if alloc.client_status == ClientStatus.FAILED else ""

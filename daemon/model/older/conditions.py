@@ -1,23 +1,18 @@
 """The condition of an allocation whose node has stated none, from its task events and services. Pure.
 
-Such a report has only the worst status of each service, so a failure counts unless all its checks tolerate it. How
-long a start took is not known.
+Such a report has only the worst status of each service, so a failure counts unless all its checks tolerate it. Stops
+and restarts in progress are not derived: the node states a condition with its next report.
 """
 
 from collections.abc import Mapping, Sequence
 
-from daemon.model.absence import absence_limit_ns
 from daemon.model.alloc import Allocation
 from daemon.model.condition import Cause, Condition, Crash, Phase
 from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.job import TaskGroup
-from daemon.model.older.stops import stop_reason_of
 from daemon.model.service import Health, ServiceInstance
-from daemon.model.stops import StopReason, StopRecord
-from daemon.model.tasks import REQUESTED, START_FAILURES, EventType, TaskEvent, TaskState
+from daemon.model.tasks import REQUESTED, START_FAILURES, EventType, TaskState
 
-_MISSING_INPUT = "Missing: "
-_STOPS = frozenset({EventType.SHUTDOWN_DELAY, EventType.RESTART_SIGNALED, EventType.KILLING})
 #: the worst first.
 _CHECK_CAUSES = (Cause.CHECK, Cause.NO_RESPONSE, Cause.UNROUTED_CHECK, Cause.OPTIONAL_CHECK)
 
@@ -29,7 +24,6 @@ def condition_of(alloc: Allocation, group: TaskGroup, services: Sequence[Service
     starts = (max(task.started_at_ns, task.last_restart_ns) for task in tasks)
     started_ns = max([alloc.create_time_ns, *starts])
     crash = crash_of(alloc.task_states, group)
-    stop = _stop_of(tasks, group)
     verdict = alloc.deployment_status
     is_judged = verdict is not None and verdict.healthy is not None and verdict.timestamp_ns >= started_ns
     cause = _cause(alloc, group, tasks, services, crash)
@@ -37,8 +31,6 @@ def condition_of(alloc: Allocation, group: TaskGroup, services: Sequence[Service
     since_ns = started_ns
     if alloc.client_status is ClientStatus.FAILED or cause is Cause.CRASH:
         phase = Phase.FAILING
-    elif any(map(_is_stopping, tasks)):
-        phase = Phase.STOPPING
     elif cause is Cause.NONE:
         phase = Phase.READY
         passes = (service.pass_time_ns for service in services if group.has_checks)
@@ -49,16 +41,15 @@ def condition_of(alloc: Allocation, group: TaskGroup, services: Sequence[Service
         has_passed = any(
             service.pass_time_ns and service.status is not Health.PASSING for service in services
         )
-        keeps_crashing = crash is not None and crash.is_repeated and stop is None
+        keeps_crashing = crash is not None and crash.is_repeated
         phase = Phase.FAILING if is_judged or has_passed or keeps_crashing else Phase.STARTING
     return Condition(
         phase=phase,
         since_ns=since_ns,
         cause=cause,
-        has_been_ready=alloc.is_healthy or any(task.restarts for task in tasks) or stop is not None,
+        has_been_ready=alloc.is_healthy or any(task.restarts for task in tasks),
         running_since_ns=started_ns,
         crash=crash,
-        stop=stop,
         message=_verdict_message(alloc),
     )
 
@@ -71,25 +62,12 @@ def rough_condition(alloc: Allocation, services: Sequence[ServiceInstance]) -> C
     return Condition(phase=Phase.READY if is_ready else Phase.FAILING, since_ns=alloc.create_time_ns)
 
 
-def was_stopped_as_planned(alloc: Allocation) -> bool:
-    """Whether servers that record no stops have stopped the allocation while it worked."""
-    if alloc.stop is not None or not alloc.server_terminal:
-        return False
-    was_away = alloc.client_status in (ClientStatus.LOST, ClientStatus.UNKNOWN)
-    return not (was_away or alloc.is_unhealthy or alloc.preempted_by_allocation)
-
-
-def latest_crash(alloc: Allocation) -> Crash | None:
-    """For clients, which have an allocation with its task states, from servers of any version."""
-    return alloc.condition.crash if alloc.condition is not None else crash_of(alloc.task_states)
-
-
 def crash_of(tasks: Mapping[str, TaskState], group: TaskGroup | None = None) -> Crash | None:
     """The crash that settles last. Without the `group`, only a task that has failed is out of restarts."""
     crashes = [
         _crash(name, task, group)
         for name, task in sorted(tasks.items())
-        if task.failed or (task.restarts and _restart_request(task) is None)
+        if task.failed or (task.restarts and not _is_restart_requested(task))
     ]
     return max(crashes, key=lambda crash: crash.settled_at_ns, default=None)
 
@@ -130,9 +108,7 @@ def _cause(
         return Cause.CRASH
     if alloc.client_status is ClientStatus.FAILED:
         return Cause.EARLY_EXIT if alloc.began else Cause.NONE
-    last_events = (event for task in alloc.task_states.values() for event in task.events[-1:])
-    lacks_input = any(event.message.startswith(_MISSING_INPUT) for event in last_events)
-    return Cause.MISSING_INPUT if lacks_input else Cause.LAUNCH
+    return Cause.LAUNCH
 
 
 def _cause_in_services(alloc: Allocation, group: TaskGroup, services: Sequence[ServiceInstance]) -> Cause:
@@ -163,37 +139,18 @@ def _cause_of_service(group: TaskGroup, instance: ServiceInstance) -> Cause:
     return Cause.UNROUTED_CHECK if is_unrouted else Cause.CHECK
 
 
-def _is_stopping(task: TaskState) -> bool:
-    if task.state is not TaskStateName.RUNNING:
-        return False
-    turns = (event.type for event in reversed(task.events) if event.type in {*_STOPS, EventType.STARTED})
-    return next(turns, EventType.STARTED) != EventType.STARTED
-
-
-def _stop_of(tasks: list[TaskState], group: TaskGroup) -> StopRecord | None:
-    requests = filter(None, map(_restart_request, tasks))
-    request = max(requests, key=lambda event: event.time_ns, default=None)
-    if request is None:
-        return None
-    was_failing = any(task.last_check_event == EventType.CHECK_FAILING for task in tasks)
-    return StopRecord(
-        reason=stop_reason_of(request.message) or StopReason.RESTART,
-        until_ns=0 if was_failing else request.time_ns + absence_limit_ns(group),
-    )
-
-
-def _restart_request(task: TaskState) -> TaskEvent | None:
-    """The event with which a user or a template began the task's present stop or its last restart."""
+def _is_restart_requested(task: TaskState) -> bool:
+    """Whether a user or a template began the task's present stop or its last restart."""
     has_ended = False
     for event in reversed(task.events):
         if event.type == EventType.RESTART_SIGNALED:
-            return event if REQUESTED in event.details else None
+            return REQUESTED in event.details
         if event.type == EventType.SHUTDOWN_DELAY and not has_ended:
-            return event
+            return True
         if event.type in START_FAILURES or (event.type == EventType.STARTED and has_ended):
-            return None
+            return False
         has_ended |= event.type in (EventType.TERMINATED, EventType.RESTARTING)
-    return None
+    return False
 
 
 def _verdict_message(alloc: Allocation) -> str:

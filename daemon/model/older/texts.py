@@ -4,14 +4,22 @@ The sentences are those of released versions, and so never follow a change of to
 """
 
 import re
+from collections.abc import Iterable
 from typing import Any
 
 from daemon.model.enums import NodeEventKind
+from daemon.model.stops import StopReason
 
 _UNKNOWN_METHOD = re.compile(r"no such RPC method: '([^']*)'")
 _NODE_LOST = re.compile("node .* is unreachable")
 _OOM_KILL = "one of its processes was killed because the task ran out of memory (OOM)"
 _OOM_KILL_BYTES = _OOM_KILL.encode()
+#: only those are listed whose reason decides something.
+_STOP_REASONS = {
+    "its node is down or gone": StopReason.NODE_LOST,
+    "alloc was stopped for a move, restore or backup of a volume": StopReason.VOLUME,
+    "It is paused for a backup, move or restore of its volume": StopReason.VOLUME,
+}
 
 
 def error_details(message: str) -> dict[str, Any]:
@@ -48,3 +56,13 @@ def node_event_kind(message: str) -> NodeEventKind | None:
     if message == "Node heartbeat missed":
         return NodeEventKind.LOSS
     return None
+
+
+def stop_reason_of(description: str) -> StopReason | None:
+    """`description`: that of a stopped allocation, or of a restart on its node."""
+    return _STOP_REASONS.get(description)
+
+
+def names_creator(created_by: str, accessors: Iterable[str]) -> bool:
+    """Whether one of these tokens has created a join token of version 0.4, which has no `creators`."""
+    return created_by.rstrip(")").endswith(tuple(accessor[:8] for accessor in accessors))

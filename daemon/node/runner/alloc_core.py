@@ -17,7 +17,6 @@ import msgspec
 from daemon.model.condition import Cause
 from daemon.model.condition import Phase as ConditionPhase
 from daemon.model.errors import InvariantBroken
-from daemon.model.older.stops import stop_reason_of
 from daemon.model.stops import StopReason, StopRecord
 from daemon.model.tasks import EventType, TaskEvent
 from daemon.node.runner import inputs as i
@@ -310,10 +309,6 @@ class AllocCore:
             return (
                 [SetTimer(timer=Timer.MAX_RUN, at_ns=started_ns + self.spec.max_run_ns)] if started_ns else []
             )
-        if not self.record.begun_ns:
-            # the record of an older version lacks this time, so the earliest start of a task stands in for it
-            started = [task.record.state.started_at_ns for task in self.tasks.values()]
-            self._set(begun_ns=min((at_ns for at_ns in started if at_ns), default=now_ns))
         return [SetTimer(timer=Timer.MAX_RUN, at_ns=self.record.begun_ns + self.spec.max_run_ns)]
 
     def _set_deadlines(self, now_ns: int) -> list[Effect]:
@@ -645,7 +640,7 @@ def tasks_to_restart(tasks: Iterable[TaskCore], wanted: i.RestartTasks) -> tuple
 def take_down(tasks: Iterable[TaskCore], round: Round, now_ns: int) -> tuple[list[Effect], bool]:
     """Stop the next tasks of a restart. Returns the effects, and whether all of the tasks have stopped."""
     effects: list[Effect] = []
-    is_pause = (round.stop_reason or stop_reason_of(round.reason)) is StopReason.VOLUME
+    is_pause = round.stop_reason is StopReason.VOLUME
     for stage in stop_stages(task for task in tasks if task.spec.name in round.tasks):
         for task in stage:
             is_taken_down = task.record.phase == Phase.WAITING or task.record.after == After.AGAIN

@@ -43,7 +43,7 @@ class After(StrEnum):
     NOTHING = ""
     DEAD = "dead"
     BACKOFF = "backoff"
-    #: only in records of older versions.
+    #: only on disk; see daemon/node/migrate.py.
     LAUNCH = "launch"
     #: a user or a reboot restarts it: it waits until it may start, as before its first start.
     AGAIN = "again"
@@ -100,7 +100,7 @@ class Round(Wire, frozen=True, kw_only=True):
 
     tasks: tuple[str, ...]
     reason: str
-    #: None: in the record of an older version.
+    #: None only on disk; see daemon/node/migrate.py.
     stop_reason: StopReason | None = None
     #: when the group's shutdown delay ends; 0: it is over.
     begins_at_ns: int = 0

@@ -119,7 +119,7 @@ class TaskCore:
             self._wait_again()
         elif self.record.phase == Phase.STARTING:
             self._set_phase(Phase.ABORTING, after=After.AGAIN)
-        elif self.record.after in (After.LAUNCH, After.BACKOFF):
+        elif self.record.after == After.BACKOFF:
             self._set(after=After.AGAIN)
 
     def resume(self, *, rebooted: bool = False) -> list[Effect]:
@@ -412,8 +412,6 @@ class TaskCore:
         if self.record.after == After.AGAIN:
             self._wait_again()
             return []
-        if self.record.after == After.LAUNCH:
-            return self._start(now_ns)
         self._set_phase(Phase.BACKOFF, after=After.NOTHING)
         return [SetTimer(task=self.spec.name, timer=Timer.RESTART, at_ns=self.record.restart_at_ns)]
 

@@ -34,7 +34,6 @@ from daemon.model.job_kinds import is_parent, is_system
 from daemon.model.kept_data import choices
 from daemon.model.metrics import AllocMetric
 from daemon.model.migrations import was_stopped
-from daemon.model.older.conditions import latest_crash
 from daemon.model.suggestions import in_namespace
 from daemon.model.tasks import REQUESTED, EventType, TaskState
 from daemon.model.wording import many
@@ -468,7 +467,7 @@ def _waits_out_delay(alloc: Allocation, due: dict[str, str]) -> bool:
         return alloc.id in due and not alloc.server_terminal
     if alloc.terminal or alloc.client_status == ClientStatus.UNKNOWN:
         return False
-    crash = latest_crash(alloc)
+    crash = alloc.crash
     return crash is not None and not crash.restarted_at_ns
 
 

@@ -18,6 +18,7 @@ from daemon.state.commands.cluster import (
     ServersForget,
     ServerUpsert,
 )
+from daemon.state.migrate import migrate
 from daemon.state.volumes import Volumes
 
 
@@ -39,8 +40,7 @@ def apply_cluster_init(draft: Draft, command: ClusterInit) -> None:
         draft.tables.restored_index = draft.index
         draft.is_reset = True
     if command.servers:
-        readable = min(server.feature_level for server in command.servers)
-        draft.set_feature_level(max(readable, draft.tables.feature_level))
+        migrate(draft, min(server.feature_level for server in command.servers))
 
 
 @applies(MembersSet)
@@ -64,8 +64,8 @@ def apply_servers_forget(draft: Draft, command: ServersForget) -> None:
 
 @applies(FeatureLevelSet)
 def apply_feature_level(draft: Draft, command: FeatureLevelSet) -> None:
-    """Allow newer log entries from here on."""
-    draft.set_feature_level(max(command.level, draft.tables.feature_level))
+    """Allow newer log entries from here on, and convert the data."""
+    migrate(draft, command.level)
 
 
 @applies(AutopilotConfigSet)

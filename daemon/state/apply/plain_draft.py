@@ -18,7 +18,6 @@ from daemon.state import since
 from daemon.state.changes import Changes
 from daemon.state.table import Table
 from daemon.state.tables import Membership, Tables
-from daemon.state.volumes import Volumes
 
 #: the tables whose rows are in `Changes.pairs`, besides services.
 _WITH_EVENTS = frozenset(
@@ -114,7 +113,7 @@ class PlainDraft:
 
     def put_volume(self, volume: DynamicVolume) -> None:
         """Insert or replace a record that a command brings, which may lack its kind and its owner."""
-        if self.tables.feature_level >= since.VOLUME_KINDS:
+        if self.tables.feature_level >= since.CONVERTED_DATA:
             volume = with_kind_and_owner(volume)
         self.upsert(self.tables.volumes, volume)
 
@@ -129,9 +128,6 @@ class PlainDraft:
 
     def set_feature_level(self, level: int) -> None:
         """Store the newest schema that all servers can read."""
-        if self.tables.feature_level < since.BINDINGS <= level:
-            for row in Volumes(self.tables).earlier_bindings():
-                self.put(self.tables.bindings, row)
         self.tables.feature_level = level
         self.written.add("cluster")
 

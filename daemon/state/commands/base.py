@@ -27,7 +27,6 @@ class Command(Strict, frozen=True, kw_only=True, tag_field="Kind", tag=True):
     since: ClassVar[int] = 1
     #: its parts were decoded from a worker's answer, so a second decoding before the log would find nothing.
     is_decoded: ClassVar[bool] = False
-    newer: ClassVar[dict[str, int]] = {"write_id": 2}
 
     time_ns: int
     #: identity of the client's write that led to this command.

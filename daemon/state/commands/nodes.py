@@ -1,7 +1,5 @@
 """Commands about nodes. Pure."""
 
-from typing import ClassVar
-
 from daemon.model.enums import Eligibility, NodeStatus
 from daemon.model.evaluation import Evaluation
 from daemon.model.node import DrainStrategy, Node, NodeEvent, NodeQuarantine, RemovedNode
@@ -17,8 +15,6 @@ class NodeRegister(Command, frozen=True, kw_only=True):
 
 class NodeStatusUpdate(Command, frozen=True, kw_only=True):
     """Change the status of nodes, e.g. after missed heartbeats. `held`: those whose work is replaced later."""
-
-    newer: ClassVar[dict[str, int]] = {"held": 2}
 
     node_ids: tuple[str, ...]
     status: NodeStatus
@@ -48,8 +44,6 @@ class NodesRelease(Command, frozen=True, kw_only=True):
 class NodePurge(Command, frozen=True, kw_only=True):
     """Remove a node, whatever it runs."""
 
-    newer: ClassVar[dict[str, int]] = {"removed": 5}
-
     node_id: str
     evaluations: tuple[Evaluation, ...] = ()
     #: with this, its key is revoked, and it cannot register again.
@@ -77,8 +71,6 @@ class NodeDrain(Command, frozen=True, kw_only=True):
     `mark_eligible` matters only at the end; without it, the node stays ineligible. `staying`: allocations that the
     drain had marked to move, and that may stay now.
     """
-
-    newer: ClassVar[dict[str, int]] = {"staying": 2}
 
     node_id: str
     drain: DrainStrategy | None = None

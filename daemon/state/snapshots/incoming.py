@@ -15,16 +15,17 @@ from daemon.model.authority import HTTPS
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.variable import RootKey
 from daemon.state import since
+from daemon.state.apply.draft import Draft
 from daemon.state.commands.base import LEAP
 from daemon.state.commands.cluster import RestoreEnd
 from daemon.state.job_logs import keep_log_owners, note_recovery
 from daemon.state.key_table import KeyTable
+from daemon.state.migrate import migrate
 from daemon.state.routes import Routes
 from daemon.state.snapshots.kept import keep_present
 from daemon.state.snapshots.reader import SnapshotReader
 from daemon.state.snapshots.snapshot import FRAME
 from daemon.state.tables import TOPICS, Tables
-from daemon.state.volumes import Volumes
 
 
 class Incoming:
@@ -87,9 +88,7 @@ class Incoming:
         new.time_ns = max(new.time_ns, time_ns)
         new.calendar = new.calendar.since(time_ns, old.calendar.ahead_ns(time_ns))
         new.table_indexes = dict.fromkeys(TOPICS, new.index)
-        if new.feature_level < since.BINDINGS <= old.feature_level:
-            for each in Volumes(new).earlier_bindings():
-                new.bindings.put(new.bindings.key_of(each), each)
+        migrate(Draft(new, new.index, new.time_ns), old.feature_level)
         if old.feature_level >= since.PAUSES:
             keep_present(old, new, command)
         if new.cluster_id == old.cluster_id and old.feature_level >= since.HTTPS:

@@ -4,7 +4,6 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.health.availability import Purpose, group_availability
-from daemon.health.regressions import unavailable_allocs
 from daemon.model.alloc import AllocHealth
 from daemon.model.disruption import Grant
 from daemon.model.enums import ClientStatus, NodeStatus, TaskStateName
@@ -20,8 +19,6 @@ from daemon.state.allocs.task_packing import pack_states
 from daemon.state.state import State
 from plugins.driver import ExitResult
 from tests.support.state_factory import World, alloc, job
-
-PAUSE_REASON = "It is paused for a backup, move or restore of its volume"
 
 
 class OneInstance(World):
@@ -115,34 +112,6 @@ def test_what_the_job_file_tolerates(settings, check, available_for):
     world = healthy(**settings)
     world.reports(140, check)
     assert {purpose for purpose in Purpose if world.at(200, purpose) == "available"} == available_for
-
-
-def test_a_requested_restart_from_its_grant_to_its_end():
-    world = healthy()
-    world.apply(world.grant_of(1000))
-    assert [world.at(1000), world.at(1060)] == ["stopping", "available"]
-    events = [task_events.started(100 * SECOND), task_events.restart_requested(1001 * SECOND, "by a user")]
-    world.reports(1001, "passing", events=tuple(events))
-    assert world.at(1060) == "stopping"
-    events += [
-        task_events.terminated(1002 * SECOND, ExitResult(signal=2), "", 0),
-        task_events.started(1003 * SECOND),
-    ]
-    world.reports(1003, "pending", events=tuple(events), restarts=1, started_at_ns=1003 * SECOND)
-    world.reports(1004, "failing")
-    assert world.at(1004) == "starting"
-    world.reports(1020, "passing")
-    world.reports(1025, "failing")
-    assert world.at(1025) == "failing"
-
-
-@pytest.mark.parametrize(("reason", "count"), [(PAUSE_REASON, 0), ("by a user", 1)])
-def test_a_stopped_task_holds_back_a_deployment_unless_its_volume_needs_the_pause(reason, count):
-    world = healthy()
-    events = (task_events.started(100 * SECOND), task_events.restart_requested(200 * SECOND, reason))
-    world.reports(201, "pending", state=TaskStateName.PENDING, restarts=1, events=events)
-    allocs = list(world.state.alloc_outlines("default", "web"))
-    assert len(unavailable_allocs(world.state, world.spec, world.group, allocs, 900 * SECOND)) == count
 
 
 def test_a_task_that_has_crashed_is_not_starting():

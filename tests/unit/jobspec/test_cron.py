@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from daemon.jobspec.cron import changed_meanings, next_launch_ns, spec_doubt, spec_problem, zone_problem
+from daemon.jobspec.cron import next_launch_ns, spec_doubt, spec_problem, zone_problem
 from daemon.model.base import NS_PER_S
 from daemon.model.policies import PeriodicConfig
 
@@ -115,9 +115,3 @@ def test_what_is_hardly_meant_is_said(spec: str, words: str) -> None:
 def test_a_stored_spec_that_is_valid_only_with_seconds_first_keeps_its_schedule() -> None:
     assert spec_problem("0 30 2 * * *")
     assert launches("0 30 2 * * *", "UTC", "2026-01-01T00:00", 2) == ["01-01 02:30:00", "01-02 02:30:00"]
-
-
-def test_only_specs_with_two_readings_have_a_changed_meaning() -> None:
-    specs = ("0 30 2 * * *", "0 0 1 * * 2030", "0 0 1 * * MON", "* * * * *", "* * * * * * *", "0 0 12 * * *")
-    [warning] = changed_meanings(PeriodicConfig(specs=specs))
-    assert '"0 0 12 * * * *"' in warning and '"0 0 0 12 * * *"' in warning

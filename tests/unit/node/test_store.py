@@ -15,7 +15,7 @@ from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import Unavailable
 from daemon.model.policies import SECOND, DisconnectStrategy, Lifecycle, RestartPolicy
-from daemon.model.tasks import EventType
+from daemon.model.tasks import EventType, TaskState
 from daemon.node import allocations
 from daemon.node.client_stop import passed_s
 from daemon.node.drivers.host import DriverHost
@@ -24,7 +24,7 @@ from daemon.node.gc import DiskUse, Ended, collectable, reason
 from daemon.node.runner import task_runner
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.inputs import Exited, ForTask, Prepared
-from daemon.node.runner.records import AllocPhase, AllocRecord
+from daemon.node.runner.records import After, AllocPhase, AllocRecord, Phase, Round, TaskRecord
 from daemon.node.store import Contact, NodeStore
 from plugins.driver import ExitResult, TaskNotFound
 from tests.support.nodekit import Server, make_agent, make_job, make_task, running, until
@@ -489,3 +489,18 @@ async def test_a_driver_host_that_was_never_started_closes_its_loop():
     host = DriverHost()
     await host.stop()
     assert host.loop.is_closed()
+
+
+async def test_the_record_of_an_old_agent_is_read_in_todays_form(tmp_path):
+    paused = Round(tasks=("a",), reason="It is paused for a backup, move or restore of its volume")
+    tasks = {
+        "a": TaskRecord(phase=Phase.ENDING, after=After.LAUNCH, state=TaskState(started_at_ns=7)),
+        "b": TaskRecord(),
+    }
+    store = NodeStore(tmp_path / "state.db")
+    store.open()
+    await store.put_alloc(alloc(), JOB, AllocRecord(tasks=tasks, restart=paused))
+    [stored] = await store.load()
+    store.close()
+    assert (stored.record.begun_ns, stored.record.restart.stop_reason) == (7, "volume")
+    assert [task.after for task in stored.record.tasks.values()] == ["backoff", ""]

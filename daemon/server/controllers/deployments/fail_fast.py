@@ -8,11 +8,11 @@ several have failed in the same way, because what the tasks wait for may still b
 from collections import Counter
 from collections.abc import Iterable, Iterator
 
+from daemon.health.conditions import condition_in
 from daemon.model.alloc import Allocation
-from daemon.model.condition import Cause, Condition
+from daemon.model.condition import Cause
 from daemon.model.enums import ClientStatus, JobType
-from daemon.model.job import Job, TaskGroup
-from daemon.model.older import conditions as older
+from daemon.model.job import Job
 
 #: how many allocations of an instance must fail in the same way: with a version to revert to, and without one.
 SAME_BEFORE_REVERT, SAME = 2, 3
@@ -58,13 +58,6 @@ def _failure(job: Job, alloc: Allocation) -> tuple[object, ...]:
     crash = condition.crash if condition.cause is Cause.CRASH else None
     ending = (crash.task, crash.exit_code, crash.signal) if crash is not None else ()
     return alloc.name, condition.cause, ending
-
-
-def condition_in(job: Job | None, alloc: Allocation) -> Condition:
-    if alloc.condition is not None:
-        return alloc.condition
-    group = job.group(alloc.task_group) if job is not None else None
-    return older.condition_of(alloc, group or TaskGroup(name=alloc.task_group), services=())
 
 
 def cause_of(job: Job | None, alloc: Allocation) -> str:

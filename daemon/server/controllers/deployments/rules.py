@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
+from daemon.health.conditions import condition_in
 from daemon.health.regressions import Regression
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
@@ -26,7 +27,7 @@ from daemon.model.enums import ClientStatus, DeploymentStatus, JobType
 from daemon.model.job import Job
 from daemon.model.route_changes import successor_groups
 from daemon.scheduler.reconcile.reschedule import due_at_ns
-from daemon.server.controllers.deployments.fail_fast import condition_in, hopeless_allocs, why_unhealthy
+from daemon.server.controllers.deployments.fail_fast import hopeless_allocs, why_unhealthy
 from daemon.server.controllers.deployments.migrations import stopped_migration
 
 

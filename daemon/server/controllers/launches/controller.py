@@ -9,13 +9,11 @@ import asyncio
 import heapq
 import logging
 
-from daemon.jobspec.cron import changed_meanings
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, EncampError, InvariantBroken, NotFound
 from daemon.model.fault import Subject
 from daemon.model.job import Job
-from daemon.model.policies import PeriodicConfig
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.launches.periodic import (
@@ -74,12 +72,9 @@ class LaunchController(Controller):
         for job in self._context.state.jobs():
             if job.periodic is not None:
                 self._plan(job)
-                self._isolate(Subject.job(*job.key), self._take_over, job, job.periodic)
+                self._isolate(Subject.job(*job.key), self._take_over, job)
 
-    def _take_over(self, job: Job, periodic: PeriodicConfig) -> None:
-        if is_launched(job):
-            for warning in changed_meanings(periodic):
-                log.warning("job %s/%s: %s", *job.key, warning)
+    def _take_over(self, job: Job) -> None:
         if self._may_be_wrong(job):
             self._to_replan.append(job.key)
 

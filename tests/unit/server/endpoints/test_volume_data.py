@@ -54,7 +54,7 @@ class Site:
     def __init__(self, kit):
         self.kit, self.state, self.nodes, self.lost = kit, kit.server.context.state, {}, set()
         #: what restic would list, by the name of the volume.
-        self.stored = defaultdict(list)
+        self.listed = defaultdict(list)
 
     async def call(self, operation, **fields):
         if operation.kind is Kind.WRITE:
@@ -112,12 +112,12 @@ class Site:
             for member in members:
                 snapshot = Snapshot(
                     id=uuid.uuid4().hex[:8],
-                    time_ns=5 + len(self.stored[member.name]),
+                    time_ns=5 + len(self.listed[member.name]),
                     cluster=self.state.volumes.writer.id,
                     backup_id=record.operation.id[:8],
                 )
-                self.stored[member.name].append(snapshot)
-        return {each.storage_id: tuple(self.stored[each.copy_of or each.name]) for each in members}
+                self.listed[member.name].append(snapshot)
+        return {each.storage_id: tuple(self.listed[each.copy_of or each.name]) for each in members}
 
     async def lose(self, name):
         self.lost.add(name)
@@ -477,7 +477,7 @@ async def test_snapshots_that_have_vanished_from_the_target_are_reported(site):
     await site.call(api.TARGET_PUT, target=BackupTarget(name="offsite", repository="/elsewhere"))
     assert "new location" in (await site.call(api.VOLUME_GET, id="pg")).repository.error
     await site.call(api.VOLUME_BACKUP, id="pg")
-    site.stored.clear()
+    site.listed.clear()
     await site.perform()
     assert (await site.call(api.VOLUME_GET, id="pg")).repository.lost_ns == 5
 

@@ -17,7 +17,6 @@ from daemon.model.payload import PAYLOAD_BYTES_MAX, unpack_payload
 from daemon.model.policies import ParameterizedConfig, PeriodicConfig, ReschedulePolicy
 from daemon.server.clock import Clock
 from daemon.server.config import ServerConfig
-from daemon.server.controllers.launches.controller import LaunchController
 from daemon.server.controllers.launches.periodic import due, next_ns
 from tests.support.launchkit import children, cron
 from tests.support.serverkit import Kit, make_job
@@ -333,11 +332,3 @@ async def test_a_tag_stays_with_the_version_that_has_it(timed: Kit) -> None:
     await timed.call(api.JOB_DISPATCH, api.JobDispatchRequest(job_id="encode", meta={"format": "x"}))
     [child] = children(timed, "encode")
     assert child.version_tag is None
-
-
-async def test_a_new_leader_warns_of_a_spec_with_two_readings(
-    timed: Kit, caplog: pytest.LogCaptureFixture
-) -> None:
-    await timed.run(cron(spec="*/30 * * * * *"))
-    LaunchController(timed.server.context).reset()
-    assert "job default/cron: the cron spec '*/30 * * * * *' has six fields" in caplog.text

@@ -1,4 +1,4 @@
-"""The table of mounts for a job that has none: one of an older version, or one from a job file. Pure."""
+"""The table of a job's mounts, derived from its tasks if it has no stored one. Pure."""
 
 import os
 from collections.abc import Iterator
