@@ -18,6 +18,7 @@ from pathlib import Path
 
 from plugins.common import DriverError
 from plugins.folder import Folder
+from plugins.older_agents import is_open_to_all
 
 SHARED = "nobody"
 #: the ids of such users, unless the agent's configuration names others.
@@ -61,7 +62,7 @@ def own_user(root: Path, uids: list[range]) -> int | None:
         fcntl.flock(allocs.fd, fcntl.LOCK_EX)
         if (known := recorded(folder)) is not None:
             return known or None
-        if os.fstat(folder.fd).st_mode & 0o001 or not uids:
+        if is_open_to_all(os.fstat(folder.fd).st_mode) or not uids:
             return None
         found = _free(allocs, root.name, uids)
         try:

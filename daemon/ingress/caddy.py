@@ -11,6 +11,7 @@ from pathlib import Path
 
 from daemon.config.settings import IngressNodeSettings
 from daemon.ingress.site import Json, Version, version_in
+from plugins.older_agents import CADDY_ADMIN_SOCKET
 from plugins.private import private_directory, replace_private_file
 from plugins.syscalls import become_listener, die_with_parent
 
@@ -32,9 +33,9 @@ def _admin_socket(ingress_pid: int) -> Path:
 
 
 def admin_socket_of(predecessor_pid: int) -> Path:
-    """The admin socket of a predecessor's Caddy. In version 0.4, the name has no pid."""
+    """The admin socket of a predecessor's Caddy."""
     path = _admin_socket(predecessor_pid)
-    return path if path.exists() else HOME / "admin.sock"
+    return path if path.exists() else HOME / CADDY_ADMIN_SOCKET
 
 
 def _encoded(config: Json) -> bytes:

@@ -17,6 +17,7 @@ from daemon.proxy.table import LOCK, LOG, QUERY, RELOAD, SOCKET, STATS, STATUS, 
 from plugins.helpers.kinds import Helper, Upgrade
 from plugins.helpers.spawn import spawn_detached
 from plugins.helpers.watchdog import Watchdog, peer_pid
+from plugins.older_agents import keeps_stored_table
 from plugins.private import private_directory, replace_private_file
 from plugins.syscalls import P_PIDFD, memfd_create, pidfd_open, pidfd_send_signal
 
@@ -149,7 +150,7 @@ class DetachedProcess[T: _Table, R]:
                     self._watch(self._spawn())
                 await asyncio.sleep(_POLL_S)
                 continue
-            if not (self.is_stored or getattr(report, "takes_table", True)):
+            if not self.is_stored and keeps_stored_table(report):
                 log.warning(
                     "replacing the proxy of an older version, which would keep using the stored table"
                 )

@@ -11,6 +11,7 @@ Source: cgroups(7), the kernel's admin-guide/cgroup-v2.
 import os
 
 from plugins.cgroups.delegation import own_subtree
+from plugins.older_agents import DELEGATED
 
 #: v1 controllers in which a task gets a group, if they are mounted. freezer is first: a task joins it first, so that
 #: every process that it forks can be found there.
@@ -23,8 +24,6 @@ V2_CONTROLLERS = ("cpu", "memory", "pids", "cpuset")
 
 #: the slice that `operator install-service` installs. Container engines that use systemd accept only a slice as parent.
 SLICE = "encamp.slice"
-#: the group that systemd delegates to encamp where older units, without the slice, are installed.
-DELEGATED = "system.slice/encamp-tasks.service"
 ENABLE_MEMORY = (
     "add cgroup_enable=memory to the kernel's command line "
     "(Raspberry Pi OS: /boot/firmware/cmdline.txt), and reboot"

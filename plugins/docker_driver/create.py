@@ -60,18 +60,9 @@ def container_name(task_id: str) -> str:
 
     A Nomad client on the same machine removes containers with our mounts whose names have `-` and then a UUID.
     """
-    return _name(task_id, "_")
-
-
-def former_container_name(task_id: str) -> str:
-    """The name that versions up to 0.5 gave it."""
-    return _name(task_id, "-")
-
-
-def _name(task_id: str, separator: str) -> str:
     alloc, _, rest = task_id.partition("/")
     name, _, attempt = rest.rpartition("/")
-    plain = _ODD.sub("-", f"{name}{separator}{alloc}-{attempt}").lstrip("_.-")[:100]
+    plain = _ODD.sub("-", f"{name}_{alloc}-{attempt}").lstrip("_.-")[:100]
     digest = hashlib.sha256(task_id.encode()).hexdigest()[:8]
     return f"{plain}-{digest}" if plain else f"task-{digest}"
 

@@ -31,7 +31,6 @@ from plugins.docker_driver.create import (
     LABEL_ALLOC,
     LABEL_TASK,
     container_name,
-    former_container_name,
     joins_allocation,
 )
 from plugins.docker_driver.dangling import Dangling, own_tasks
@@ -84,6 +83,7 @@ from plugins.driver import (
 )
 from plugins.image_names import split_image
 from plugins.images import ImageOwner
+from plugins.older_agents import former_container_name
 
 #: how long a container may take to end after it was killed.
 KILL_TIMEOUT_S: Final = 30.0

@@ -11,8 +11,9 @@ import time
 lazy import glob
 
 from plugins.cgroups import group
-from plugins.cgroups.detect import DELEGATED, SLICE, find_machine
+from plugins.cgroups.detect import SLICE, find_machine
 from plugins.cgroups.layout import parent_name
+from plugins.older_agents import DELEGATED
 from plugins.supervisor.kernel import Stat, all_stats, open_process, send_signal
 from plugins.supervisor.loop import log
 

@@ -17,9 +17,10 @@ from contextlib import suppress
 from pathlib import Path
 
 from daemon.node.network import programs
-from daemon.node.network.plan import LEGACY_PORT_PATTERN, PORT_PREFIX, Bridge
+from daemon.node.network.plan import PORT_PREFIX, Bridge
 from daemon.node.network.programs import NetworkProblem
 from plugins.fingerprint.files import text_of
+from plugins.older_agents import LEGACY_PORT_PATTERN
 
 log = logging.getLogger("encamp.node")
 

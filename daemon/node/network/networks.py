@@ -37,7 +37,6 @@ from daemon.node.network.plan import (
     conflict,
     conflict_ipv6,
     free_address,
-    legacy_port_name,
     mappings,
     mark_of,
     namespace_name,
@@ -49,6 +48,7 @@ from daemon.node.network.repair import repair_links
 from daemon.node.network.rules import fewer_ports, more_ports, no_rules, ruleset
 from daemon.node.network.seals import seal_rules
 from daemon.node.network.segments import segment_rules, segment_tables, table_name
+from plugins.older_agents import legacy_port_name
 from plugins.private import private_directory, replace_private_file
 
 log = logging.getLogger("encamp.node")

@@ -20,6 +20,7 @@ from daemon.model.alloc import Allocation
 from daemon.model.job import TaskGroup
 from daemon.model.resources import AllocatedPort
 from plugins.fingerprint.network import OWN_LINK_PREFIX
+from plugins.older_agents import legacy_port_name
 
 #: the interface of an allocation inside its own network.
 INSIDE = "eth0"
@@ -27,9 +28,6 @@ INSIDE = "eth0"
 PRIVATE_INSIDE = "eth1"
 #: begins the name of its interface on the node. Network managers claim `e*`, and leave `veth*` alone.
 PORT_PREFIX = OWN_LINK_PREFIX
-#: the names that agents before 0.6 have given. A running allocation keeps its name.
-LEGACY_PORT_PREFIX = "enc"
-LEGACY_PORT_PATTERN = LEGACY_PORT_PREFIX + 12 * "[0-9a-f]"
 #: most characters of a bridge's mark; the kernel keeps 255 bytes.
 MARK_MAX = 250
 #: routes with a shorter prefix are default routes: a VPN splits 0.0.0.0/0 into 0.0.0.0/1 and 128.0.0.0/1.
@@ -259,10 +257,6 @@ def port_name(alloc_id: str) -> str:
     """The name of the allocation's interface on the node; the kernel allows 15 characters."""
     digest = hashlib.sha256(alloc_id.encode()).digest()
     return PORT_PREFIX + base64.b32encode(digest).decode().lower()[:10]
-
-
-def legacy_port_name(alloc_id: str) -> str:
-    return LEGACY_PORT_PREFIX + hashlib.sha256(alloc_id.encode()).hexdigest()[:12]
 
 
 def port_names(alloc_id: str) -> tuple[str, str]:

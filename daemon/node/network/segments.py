@@ -10,7 +10,8 @@ Source: nft(8).
 from collections import defaultdict
 from collections.abc import Iterable
 
-from daemon.node.network.plan import LEGACY_PORT_PREFIX, PORT_PREFIX, Bridge, Lease, mac_of
+from daemon.node.network.plan import PORT_PREFIX, Bridge, Lease, mac_of
+from plugins.older_agents import LEGACY_PORT_PREFIX
 
 #: one bit of the packet mark. The kernel clears the mark of a packet that leaves an allocation.
 _BIT = "0x40"

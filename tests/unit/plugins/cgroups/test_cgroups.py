@@ -6,7 +6,6 @@ import pytest
 
 from plugins.cgroups import delegation, group
 from plugins.cgroups.detect import (
-    DELEGATED,
     SLICE,
     Machine,
     find_machine,
@@ -17,6 +16,7 @@ from plugins.cgroups.detect import (
 from plugins.cgroups.layout import Limits, plan, plan_for_runtime, weight_of
 from plugins.cgroups.shared import protect_reservations
 from plugins.cgroups.usage import read_usage
+from plugins.older_agents import DELEGATED
 
 V1 = """\
 tmpfs /sys/fs/cgroup tmpfs rw,relatime,mode=755 0 0
