@@ -60,8 +60,12 @@ def test_projects_keep_running_and_their_next_run_keeps_their_data(cluster: Loca
     assert [copy.read_text() for copy in kept_copies.glob("*/data")] == ["copied"]
     # the manual of 0.6 has shown these lines
     settings = {"second": {"edition": 2}, "third": {"edition": 3}}
+    # edition 1 has kept no anonymous volumes, so its containers take theirs along
+    refused = cluster.run("job", "run", write_project(cluster, "first", 2))
+    assert refused.returncode == 1 and "-discard" in refused.stderr
     for project in PROJECTS:
-        said(cluster, "job", "run", write_project(cluster, project, 2, **settings.get(project, {})))
+        options = ["-discard"] if project == "first" else []
+        said(cluster, "job", "run", *options, write_project(cluster, project, 2, **settings.get(project, {})))
         check_container(cluster, project, version=2)
 
     volumes = cluster.read("volume", "status", "-json")
