@@ -3,7 +3,6 @@
 import re
 import subprocess
 import sys
-from functools import partial
 
 import pytest
 
@@ -420,20 +419,3 @@ def test_a_failed_update_is_rolled_back(encamp):
     encamp.up("app", ENTRY="env", NODE=node["Name"])
     encamp.up("app", ENTRY="false", NODE=node["Name"], fails=True)
     encamp.expect("good", encamp.get, 8000)
-
-
-def test_an_existing_project_keeps_its_edition_until_it_opts_in(encamp):
-    agent, before, text = encamp.agent, open_ports(encamp), BASE + BLOG
-    encamp.up("blog", text + "x-encamp: {edition: 1}")
-    file = encamp.write("blog", text)
-    for words in (("job", "plan", file), ("apply", "-check", str(encamp.folder)), ("job", "run", file)):
-        assert "x-encamp: {edition: 2}" in agent.run(*words).stderr
-    assert len(open_ports(encamp) - before) == len(agent.allocs("blog")) == 1
-    apply = partial(agent.run, "apply", "-yes", str(encamp.folder), check=False)
-    encamp.write("blog", text + "x-encamp: {edition: 2}")
-    assert "would empty the anonymous volumes" in apply().stderr
-    assert "Traefik must run on this node" in agent.run("job", "run", "-discard", file, limit_s=120).stderr
-    assert open_ports(encamp) == before
-    assert "warning" not in agent.run("job", "plan", encamp.write("blog", text)).stderr
-    encamp.write("blog", text, BUSYBOX="127.0.0.1:1/absent")
-    assert "was not updated" in apply().stderr

@@ -1,4 +1,4 @@
-"""Releases with the `update` block of Compose's edition 3, on a whole cluster: their order, failure and rollback."""
+"""Releases with the `update` block of a Compose project, on a whole cluster: their order, failure and rollback."""
 
 import asyncio
 import dataclasses

@@ -5,13 +5,10 @@ import os
 import random
 import re
 import shutil
-import subprocess
-import sys
 from contextlib import closing
 
 import pytest
 
-from tests.released.sources import unpack
 from tests.support.banks import bank
 from tests.support.engine import api
 from tests.support.harness import wait_for
@@ -118,20 +115,14 @@ class Project:
         else:
             self.run()
 
-    def _try(self, **settings):
-        self.settings = settings
+    def set_directory(self):
+        self.settings = {"directory": "/srv/elsewhere"}
         refused = self.run(check=False)
         assert refused.returncode == 1 and "-discard" in refused.stderr
         self.settings = {}
 
-    def set_directory(self):
-        self._try(directory="/srv/elsewhere")
 
-    def change_edition(self):
-        self._try(edition=1)
-
-
-ACTIONS = ["update", "restart", "purge", "edit", "run_elsewhere", "rename", "set_directory", "change_edition"]
+ACTIONS = ["update", "restart", "purge", "edit", "run_elsewhere", "rename", "set_directory"]
 
 
 @pytest.mark.parametrize("seed", bank([0], range(1, 6)))
@@ -162,37 +153,6 @@ def test_a_file_that_both_sides_have_changed_needs_a_choice(agent, private_engin
         project.run("-prefer", winner)
         assert project.shell("cat /app.db").startswith(winner)
     assert [each.read_text() for each in agent.data_dir.glob("host_volumes/*/previous/*/data")] == ["service"]
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("action", ["update", "rename", "collect"])
-def test_a_project_of_the_last_release_keeps_its_containers_and_then_its_files(
-    agent, private_engine, tmp_path, action
-):
-    released = unpack(tmp_path / "released", 4) or pytest.skip("this clone has no history")
-    project = Project(agent, private_engine, tmp_path / "stacks/shop", list(MOUNTS)[:4])
-    project.others = {"other": IDLE | {"volumes": ["./settings:/shared"]}}
-    words = [
-        sys.executable,
-        "-m",
-        "daemon.cli.main",
-        "job",
-        "run",
-        "-address",
-        f"ipc://{agent.data_dir}/agent.sock",
-    ]
-    subprocess.run([*words, project.file()], cwd=released, check=True, timeout=120)
-    project.check_and_write("old")
-    project.shell("echo -n other >/shared/app.conf", "other")
-    project.run()
-    assert len(agent.allocs("shop")) == 2
-    agent.run("job", "restart", "-yes", "-reschedule", "shop", limit_s=120)
-    project.check_and_write("moved")
-    getattr(project, action)()
-    if action != "collect":
-        assert "without its data" in agent.run("job", "revert", "shop", "0", check=False).stderr
-    project.check_and_write("new")
-    assert project.shell("cat /shared/log /shared/app.conf", "other") == "old,moved,new,other"
 
 
 @pytest.mark.long

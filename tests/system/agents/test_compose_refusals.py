@@ -32,7 +32,6 @@ def project(agent, private_engine, tmp_path):
     service = IDLE | {"volumes": ["data:/data"], "secrets": ["password"], "env_file": ".env"}
     whole = {
         "name": "shop-blog",
-        "x-encamp": {"edition": 3},
         "services": {"app": service},
         "volumes": {"data": {}},
         "secrets": {"password": {"file": "password"}},

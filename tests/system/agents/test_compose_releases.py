@@ -46,13 +46,12 @@ class Shop:
         self.agent = agent
         self._submissions = 0
 
-    def run(self, services, *options, edition=2):
+    def run(self, services, *options):
         self._submissions += 1
         folder = self.agent.directory / f"checkout{self._submissions}"
         folder.mkdir()
         whole = {
             "name": "shop",
-            "x-encamp": {"edition": edition},
             "services": services,
             "volumes": {"data": {}},
         }
@@ -146,7 +145,7 @@ def test_a_failed_migration_runs_again_and_a_running_one_is_awaited(shop):
     assert (data / "log").read_text().splitlines() == ["begin 1", "end 1", "begin 2", "end 2"]
 
 
-def test_edition_2_rolls_back_a_failing_healthcheck_and_a_crash_after_the_deployment(shop):
+def test_a_failing_healthcheck_and_a_crash_after_the_deployment_are_rolled_back(shop):
     shop.serve_routes()
     deploy = {"update_config": {"failure_action": "rollback"}}
     healthcheck = {"test": "grep -q good /w/index.html", "interval": "2s", "retries": 2, "start_period": "3s"}
@@ -166,8 +165,8 @@ def test_a_release_fails_when_the_engine_gives_up_on_the_healthcheck_of_its_imag
         check = "HEALTHCHECK --interval=1s --retries=2 CMD false"
         import_image(client, "shop:unhealthy", busybox_tar(), [check])
     app = service("exec sleep 9999", restart="always")
-    assert shop.run({"app": app}, edition=3)[0] == 0
-    exit_code, output = shop.run({"app": app | {"image": "shop:unhealthy"}}, "-timeout", "90s", edition=3)
+    assert shop.run({"app": app})[0] == 0
+    exit_code, output = shop.run({"app": app | {"image": "shop:unhealthy"}}, "-timeout", "90s")
     assert exit_code == 1 and "HEALTHCHECK is unhealthy" in output
 
 
@@ -179,11 +178,11 @@ def test_a_release_fails_when_the_engine_gives_up_on_the_healthcheck_of_its_imag
         pytest.param(1, ["data:/media"], marks=pytest.mark.long),
     ],
 )
-def test_edition_3_fails_no_request_in_an_update_or_a_broken_release(shop, replicas, volumes):
+def test_no_request_fails_in_an_update_or_a_broken_release(shop, replicas, volumes):
     def release(word, *program):
         deploy = {"replicas": replicas, "update_config": {"order": "start-first"} if volumes else {}}
         app = web(word, *program, deploy=deploy, volumes=volumes, depends_on=AFTER_MIGRATION)
-        return shop.run({"migrate": service(f"echo {word}"), "web": app}, edition=3)
+        return shop.run({"migrate": service(f"echo {word}"), "web": app})
 
     shop.serve_routes()
     assert release("one")[0] == 0
@@ -211,7 +210,7 @@ def test_a_new_image_on_a_shared_volume_is_rolled_back_only_if_a_service_says_so
             "web": service(program, **shared, **web_keys),
             "worker": service("exec sleep 9999", **shared),
         }
-        return shop.run(services, edition=3)
+        return shop.run(services)
 
     assert release(BUSYBOX, "exec sleep 9999")[0] == 0
     exit_code, output = release("shop:2", "exit 3")

@@ -1,64 +1,93 @@
-"""This version's command gives servers of the last release only Compose jobs that they understand."""
+"""Compose projects that the last release has deployed with their private values in plain text."""
 
+import json
 import subprocess
 import sys
 
 import pytest
 
-from daemon.model.levels import LEVEL
 from tests.released.sources import unpack
-from tests.support.compose_projects import one
+from tests.support.banks import bank
 from tests.support.harness import environment, wait_for
+from tests.system.agents.test_compose_mounts import IDLE, Project
+from tests.system.docs.test_compose_page import agent, make_agent, private_engine, private_runtime_directory
+
+__all__ = ["agent", "make_agent", "private_engine", "private_runtime_directory"]
+
+COMMANDS = {"job run": ("job", "run"), "deploy": ("deploy",), "apply": ("apply", "-yes")}
 
 
-@pytest.mark.parametrize(("level", "edition"), [(3, None), (4, "2"), (5, "2"), (6, "2")])
-def test_the_edition_follows_the_servers_even_if_the_token_may_only_submit(
-    make_agent, real_executable, tmp_path, level, edition
+@pytest.fixture(scope="module")
+def released(tmp_path_factory):
+    return unpack(tmp_path_factory.mktemp("released"), 6) or pytest.skip("this clone has no history")
+
+
+def run_released(released, agent, *words):
+    subprocess.run(
+        [sys.executable, "-m", "daemon.cli.main", *words],
+        env=environment() | {"PYTHONPATH": str(released), "ENCAMP_ADDR": f"ipc://{agent.socket}"},
+        cwd=released,
+        check=True,
+        timeout=120,
+    )
+
+
+def test_servers_of_the_last_release_take_new_projects_and_replace_no_old_one(
+    make_agent, real_executable, released
 ):
     # without a node, no container starts
     agent = make_agent("server { enabled = true }\nacl { enabled = true }", dev=False)
-    if level < LEVEL:
-        released = unpack(tmp_path / "released", level) or pytest.skip("this clone has no history")
-        agent.prefix = ("env", f"PYTHONPATH={released}")
+    agent.prefix = ("env", f"PYTHONPATH={released}")
     agent.start(wait=False)
     wait_for("a leader", lambda: not agent.run("job", "status", check=False).returncode, detail=agent.tail)
     wait_for("ACLs", lambda: not agent.run("acl", "bootstrap", check=False).returncode, detail=agent.tail)
-    agent.run(
-        "acl", "policy", "apply", "deploy", agent.job('namespace "default" { capabilities = ["submit-job"] }')
-    )
+    policy = agent.job('namespace "default" { capabilities = ["submit-job"] }')
+    agent.run("acl", "policy", "apply", "deploy", policy)
     token = agent.json("acl", "token", "create", "-policy", "deploy", "-json")["SecretID"]
-    assert agent.run("server", "members", "-token", token, check=False).returncode
-    for version in (0, 1):
-        file = agent.job(one(f"user: '{version}'\nports: [80]\nrestart: on-failure"), "compose.yaml")
-        agent.run("job", "run", "-detach", "-token", token, "-name", "app", file)
-        job = agent.json("job", "inspect", "app")["Job"]
-        assert (job["Version"], (job["Meta"] or {}).get("compose_edition")) == (version, edition)
+    file = agent.job("services: {app: {image: app, environment: [A=$A]}}", "compose.yaml")
+    run = ("job", "run", "-detach", "-var", "A=hunter2")
+    agent.run(*run, "-token", token, "-name", "new", file)
+    assert "hunter2" not in agent.run("job", "inspect", "new").stdout
+    run_released(released, agent, *run, "-name", "old", file)
+    refused = agent.run(*run, "-token", token, "-name", "old", file, check=False)
+    assert refused.returncode == 1 and "finish their upgrade first" in refused.stderr
 
 
-def test_the_released_command_cannot_take_a_project_out_of_edition_3(make_agent, real_executable, tmp_path):
-    released = unpack(tmp_path / "released", 5) or pytest.skip("this clone has no history")
-    agent = make_agent("server { enabled = true }", dev=False)
-    agent.start(wait=False)
-    wait_for("a leader", lambda: not agent.run("job", "status", check=False).returncode, detail=agent.tail)
-    run = ("job", "run", "-detach", "-name", "app")
+@pytest.mark.root
+@pytest.mark.docker
+@pytest.mark.timeout(400)
+@pytest.mark.parametrize("command", bank(["apply"], ["job run", "deploy"]))
+def test_the_next_submission_encrypts_the_values_and_replaces_nothing(
+    agent, private_engine, tmp_path, released, command
+):
+    project = Project(agent, private_engine, tmp_path / "shop", ["named:/named", "./settings:/settings"])
+    (project.folder / ".env").write_text("PASSWORD='hunter2 ${x}'\n")
+    migration = {
+        "command": ["sh", "-c", "echo -n ran, >>/n/migrations"],
+        "restart": "no",
+        "volumes": ["named:/n"],
+    }
+    after = {"migration": {"condition": "service_completed_successfully", "restart": True}}
+    project.others = {
+        "migration": IDLE | migration | {"env_file": ".env"},
+        "web": IDLE | {"env_file": ".env", "depends_on": after},
+    }
+    run_released(released, agent, "job", "run", project.file())
+    project.check_and_write("old")
+    assert "hunter2" in agent.run("job", "inspect", "shop").stdout
+    allocs = {alloc["ID"] for alloc in agent.allocs("shop")}
+    started = project.shell("cat /proc/1/stat", "web").split()[21]
 
-    def edition():
-        return agent.json("job", "inspect", "app")["Job"]["Meta"]["compose_edition"]
+    planned = agent.run("job", "plan", str(project.folder), check=False)
+    assert "hunter2" not in planned.stdout and "create/destroy" not in planned.stdout
+    agent.run(*COMMANDS[command], str(project.folder), limit_s=120)
+    job = agent.run("job", "inspect", "shop").stdout
+    assert "hunter2" not in job and json.loads(job)["Job"]["Version"] == 1
+    assert {alloc["ID"] for alloc in agent.allocs("shop")} == allocs
+    assert project.shell("cat /proc/1/stat", "web").split()[21] == started
+    assert project.shell("cat /named/migrations") == "ran,"
+    project.check_and_write("new")
 
-    third = agent.job(one("user: a", "x-encamp: {edition: 3}"), "compose.yaml")
-    wait_for("the feature level", lambda: not agent.run(*run, third, check=False).returncode)
-    unnamed = agent.job(one("user: b"), "compose.yaml")
-    refused = subprocess.run(
-        [sys.executable, "-m", "daemon.cli.main", *run, unnamed],
-        env=environment() | {"PYTHONPATH": str(released), "ENCAMP_ADDR": f"ipc://{agent.socket}"},
-        cwd=tmp_path,
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=False,
-    )
-    assert refused.returncode == 1 and "upgrade the command" in refused.stderr
-    agent.run(*run, unnamed)
-    assert edition() == "3"
-    agent.run(*run, agent.job(one("user: b", "x-encamp: {edition: 2}"), "compose.yaml"))
-    assert edition() == "2"
+    agent.run("job", "restart", "-yes", "-group", "web", "shop", limit_s=120)
+    assert project.shell('echo -n "$PASSWORD"', "web") == "hunter2 ${x}"
+    agent.run("apply", "-check", str(project.folder))

@@ -47,7 +47,6 @@ SECONDS = {
 }
 PROJECT = f"""
 name: project
-x-encamp: {{edition: 2}}
 services:
   first: &service
     image: {BUSYBOX}

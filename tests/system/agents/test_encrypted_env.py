@@ -23,7 +23,6 @@ def test_values_are_delivered_and_never_written_or_shown(agent, private_engine, 
     agent.config.write_text(agent.config.read_text() + 'log_level = "debug"\naudit { enabled = true }\n')
     agent.start()
     project = Project(agent, private_engine, tmp_path / "shop", ())
-    project.settings = {"edition": 3}
     project.others["web"] = IDLE | {"env_file": "web.env", "environment": {"ODD": "$ODD"}}
     file, odd = project.file(), ("-var", f"ODD={ODD}")
     (project.folder / ".env").write_text("ODD='" + ODD.replace("'", "\\'") + "'\n")

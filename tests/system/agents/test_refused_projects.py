@@ -56,5 +56,5 @@ def test_nothing_is_created_before_the_job_is_admitted(make_agent):
     # the check needs no right that the submission does not need
     only_submits = 'namespace "default" { capabilities = ["register-job"] }'
     agent.run("acl", "policy", "apply", "shop", agent.job(only_submits))
-    file = agent.job("services: {app: {image: app}}\nx-encamp: {edition: 2}", "compose.yaml")
+    file = agent.job("services: {app: {image: app}}", "compose.yaml")
     agent.run("job", "run", "-token", token, "-name", "plain", "-detach", "-check-index", "0", file)

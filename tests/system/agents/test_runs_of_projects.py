@@ -90,16 +90,6 @@ def test_following_shows_the_next_runs_from_their_first_line(agent, private_engi
 
 
 @pytest.mark.long
-def test_a_run_resolves_the_names_of_a_project_that_is_spread_by_ports(agent, private_engine):
-    ensure_busybox(api(private_engine.endpoint))
-    db = service("echo row >/row; exec httpd -f -p 5432 -h /", expose=["5432"])
-    deploy(
-        agent, {"db": db, "tool": service("true", scale=0)}, **{"x-encamp": {"spread": True, "edition": 2}}
-    )
-    assert agent.run("once", "shop/tool", "wget", "-qO-", "db:5432/row").stdout == "row\n"
-
-
-@pytest.mark.long
 def test_a_project_may_consist_of_a_schedule_alone(agent, private_engine):
     ensure_busybox(api(private_engine.endpoint))
     (agent.directory / "shop").mkdir()

@@ -212,7 +212,7 @@ def test_deploy_builds_the_image_of_a_job_file_and_uploads_its_folder(make_site)
     assert site.engines["n1"].docker("exec", container, "cat", "/content", "/local/page") == "onepage one"
 
 
-def test_apply_keeps_the_pins_and_the_edition_of_a_deployed_project(make_site):
+def test_apply_keeps_the_pins_of_a_deployed_project(make_site):
     site = make_site()
     name = f"{REGISTRY}/cache:latest"
     site.publish(name, "old")
@@ -333,3 +333,16 @@ def test_pull_does_not_take_the_build_of_another_project(make_site):
     assert site.contents() == {"web": "good"}
     tags = site.project.parent / "registry/docker/registry/v2/repositories/app/_manifests/tags"
     assert len(list(tags.glob("encamp-*"))) == 2
+
+
+def test_only_deploy_begins_to_push_an_image_that_no_node_needs_from_a_registry(make_site):
+    site = make_site()
+    node = site.engines["n1"]
+    site.write("one", {"web": BUILT | {"image": f"{REGISTRY}/app"}})
+    for words in (("job", "run", "-yes"), ("apply", "-yes")):
+        refused = site.run(*words, ".", engine=node, code=1)
+        assert "for the first time" in refused and "Pushing" not in refused
+    assert "Pushing" in site.run("deploy", engine=node)
+    site.write("two", {"web": BUILT | {"image": f"{REGISTRY}/app:2"}})
+    assert "Pushing" in site.run("job", "run", ".", engine=node)
+    assert site.contents() == {"web": "two"}

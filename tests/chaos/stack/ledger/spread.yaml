@@ -1,1 +1,1 @@
-x-encamp: {edition: 3, spread: true}
+x-encamp: {spread: true}

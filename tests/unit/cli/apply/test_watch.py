@@ -1,54 +1,16 @@
 """`apply -watch`, poll by poll, with real git."""
 
 import json
-import subprocess
 
 import pytest
 
-from daemon.cli.apply.changes import Prune
 from daemon.cli.apply.folder import Folder
-from daemon.cli.apply.sets import ApplySet
-from daemon.cli.apply.watch import Watch
-from daemon.cli.console import Console
-from daemon.cli.settings import Settings
+from tests.support.cli.repository import repository
 from tests.support.cli.two_regions import in_regions, job_text, regions
 
-__all__ = ["regions"]
+__all__ = ["regions", "repository"]
 
 SERVICE = "services:\n  app:\n    image: busybox:1\n"
-
-
-class Repository:
-    def __init__(self, path, capfd):
-        self.path, self._capfd = path, capfd
-        path.mkdir()
-        self.git("init", "-q")
-
-    def git(self, *words):
-        line = ["git", "-C", self.path, "-c", "user.name=a", "-c", "user.email=a@example.test", *words]
-        subprocess.run(line, capture_output=True, check=True)
-
-    def commit(self, files):
-        for name, text in files.items():
-            (self.path / name).parent.mkdir(exist_ok=True)
-            (self.path / name).unlink() if text is None else (self.path / name).write_text(text)
-        self.git("add", "-A")
-        self.git("commit", "-qm", "change")
-
-    def watcher(self, path="a", heals=False):
-        of = ApplySet.of(f"{self.path} {path}", "", path)
-        watch = Watch(Settings(), Console(), str(self.path), "HEAD", path, of, Prune.LAST, (), heals)
-
-        def poll():
-            watch.poll(self.path.with_name(f"checkout-{path}"))
-            return "".join(self._capfd.readouterr())
-
-        return poll
-
-
-@pytest.fixture
-def repository(tmp_path, capfd, regions):
-    return Repository(tmp_path / "ops", capfd)
 
 
 def test_a_later_poll_prunes_when_the_jobs_are_healthy_also_after_a_restart(repository, regions):
