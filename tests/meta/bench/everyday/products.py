@@ -91,7 +91,7 @@ class _WithJobFiles(_Product):
 class Encamp(_WithJobFiles):
     program = Path(sys.executable).with_name("encamp")
     workloads = (*_Product.workloads, "compose", "change", "upload", "reach", "private_network")
-    project_commands = (("encamp", "deploy compose.yaml"), ("encamp job run", "job run compose.yaml"))
+    project_commands = (("encamp", "deploy compose.yaml"),)
 
     def __init__(self, machines, spare_machine):
         super().__init__(machines, partial(self._invited, spare_machine))
