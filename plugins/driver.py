@@ -415,24 +415,13 @@ class Driver(ABC):
                 found[task_id] = await self.stats(task_id)
         return found
 
-    async def pull_image(
-        self, task_id: str, image: str, policy: str, namespace: str, auth: dict[str, str] | None = None
-    ) -> tuple[bool, bool]:
-        """Get an image before an update needs it. Raises: DriverError.
-
-        Returns whether the pull has replaced an image of that name, and whether this task runs another one.
-        `policy`: `always`, `missing` or `never`. `namespace`: the job's if it is restricted, else "". `auth`: a
-        `username` and a `password`; only built-in drivers get it.
-        """
-        raise DriverError(f"the driver {self.name!r} has no images")
-
     async def preflight(  # noqa: B027 - optional
         self, config: dict[str, Any], namespace: str, digests: Sequence[str] = ()
     ) -> None:
         """Before a task's volume moves here: get its image, and raise DriverError if it could not start.
 
-        `config` is not interpolated. `namespace`: as in `pull_image`. `digests`: from `image_digests` on its
-        present node. Only built-in drivers can override it.
+        `config` is not interpolated. `namespace`: the job's if it is restricted, else "". `digests`: from
+        `image_digests` on its present node. Only built-in drivers can override it.
         """
 
     async def confirm_running(self, task_id: str) -> bool:

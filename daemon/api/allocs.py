@@ -8,7 +8,6 @@ from daemon.model.alloc import Allocation
 from daemon.model.base import Wire
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
-from daemon.model.registry_login import RegistryCredentials
 
 
 class EvalListRequest(Query, frozen=True, kw_only=True):
@@ -75,29 +74,6 @@ class AllocRestartRequest(Write, frozen=True, kw_only=True):
     id: str
     task: str = ""
     all_tasks: bool = False
-
-
-PULL_SINCE = 4
-
-
-class AllocPullRequest(Write, frozen=True, kw_only=True):
-    """Get an image onto an allocation's node, for the next version of its job. The stream has one frame: `Pulled`."""
-
-    id: str
-    #: the task that will run it, which may be in another group.
-    task: str = ""
-    image: str = ""
-    #: the docker driver's `pull_policy`.
-    policy: str = ""
-    #: set by the server that passes the request on.
-    credentials: RegistryCredentials | None = None
-
-
-class Pulled(Wire, frozen=True, kw_only=True):
-    """`problem`: why the node has no such image. `is_new`: the allocation's task runs another one."""
-
-    problem: str = ""
-    is_new: bool = False
 
 
 class AllocSignalRequest(Write, frozen=True, kw_only=True):
@@ -173,9 +149,6 @@ ALLOC_RESTART = Operation(
 ALLOC_SIGNAL = Operation(
     "Allocations.Signal", AllocSignalRequest, Empty, Kind.AT_MOST_ONCE, served_by="node",
     needs=InNamespace("alloc-lifecycle", of=Target("allocation")), http="PUT /v1/client/allocation/{id}/signal")
-ALLOC_PULL = Operation(
-    "Allocations.PullImage", AllocPullRequest, Empty, Kind.IDEMPOTENT, served_by="node", is_stream=True,
-    needs=InNamespace("register-job", of=Target("allocation")), http=None)
 ALLOC_CHECKS = Operation(
     "Allocations.Checks", IdQuery, AllocChecksResponse, Kind.READ, served_by="node",
     needs=InNamespace("read-job", of=Target("allocation")), http="GET /v1/client/allocation/{id}/checks")

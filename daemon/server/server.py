@@ -73,7 +73,6 @@ from daemon.server.routing.to_node import NodeRouter
 from daemon.server.routing.to_region import RegionRouter
 from daemon.server.uploads.on_demand import Blobs
 from daemon.server.variables.encrypter import Encrypter
-from daemon.server.variables.registry_logins import RegistryLogins
 from daemon.server.variables.sealing import WrappingKeys
 from daemon.server.views.watching import Views
 from daemon.state.changes import Changes
@@ -211,8 +210,7 @@ class Server:
 
     def _register_endpoints(self, dispatcher: Dispatcher, log_: Log) -> None:
         context, leader = self.context, self.get_leader
-        logins = RegistryLogins(context.state, self.encrypter)
-        self.to_node = NodeRouter(context.state, self.connections, self.directory.leader, logins)
+        self.to_node = NodeRouter(context.state, self.connections, self.directory.leader)
         for each in (dispatcher, self.back):
             each.find_and_authorize = partial(find_and_authorize, context.state)
             self.to_node.serve_on(each)

@@ -595,21 +595,6 @@ class DockerDriver(Driver):
                     found[task_id] = msgspec.structs.replace(stats, memory_max_usage_bytes=0, oom_kills=kills)
         return found
 
-    async def pull_image(
-        self, task_id: str, image: str, policy: str, namespace: str, auth: dict[str, str] | None = None
-    ) -> tuple[bool, bool]:
-        """The task's events show the progress."""
-        wanted = {"image": image, "pull_policy": policy} | ({"auth": auth} if auth else {})
-        config, user = decode(DockerConfig, wanted), f"update of {task_id}"
-        before = await self.images.local_id(image)
-        image_id = await self.launcher.pull(
-            task_id, config, namespace, restricted=bool(namespace), force=policy == "always", user=user
-        )
-        self.images.release(image_id, user, AHEAD_S)
-        return before not in ("", image_id), task_id in self._tasks and self._tasks[
-            task_id
-        ].state.image_id != image_id
-
     async def preflight(self, config: dict[str, Any], namespace: str, digests: Sequence[str] = ()) -> None:
         """What depends on the allocation is left to the start."""
         task = preflight.task_of(config)

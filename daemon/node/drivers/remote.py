@@ -114,16 +114,6 @@ class RemoteDriver:
         """Resource usage of many tasks."""
         return await self._host.call(self._driver.sample(task_ids), timeout_s=_SHORT_S)
 
-    async def pull_image(
-        self, task_id: str, image: str, policy: str, namespace: str, auth: dict[str, str] | None = None
-    ) -> tuple[bool, bool]:
-        """Get an image before an update needs it."""
-        # a released driver of somebody else does not take `auth`
-        more = {"auth": auth} if auth else {}
-        return await self._host.call(
-            self._driver.pull_image(task_id, image, policy, namespace, **more), timeout_s=START_S
-        )
-
     async def preflight(self, config: dict[str, Any], namespace: str, digests: Sequence[str]) -> None:
         """Check that a task could start here."""
         await self._host.call(self._driver.preflight(config, namespace, digests), timeout_s=START_S)

@@ -17,7 +17,6 @@ from daemon.api.rehearsals import ActionProgress
 from daemon.model.alloc import Allocation
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.fault import Subject
-from daemon.model.registry_login import CONTAINER_DRIVERS, RegistryCredentials
 from daemon.model.service import ServiceInstance
 from daemon.model.task_paths import CHROOT_DRIVERS
 from daemon.model.tasks import EventType
@@ -498,28 +497,6 @@ class AllocRunner:
     def _driver_of(self, task: str) -> tuple[RemoteDriver, str]:
         runner, id_ = self.running(task)
         return runner.driver(), id_
-
-    async def pull_image(
-        self, task: str, image: str, policy: str, credentials: RegistryCredentials | None = None
-    ) -> bool:
-        """Get an image with the job's rights. Returns whether it is new for `task`. Raises NotFound, DriverError."""
-        job = self.placed.job
-        containers = [each.name for each in self.placed.group.tasks if "image" in each.config]
-        # if `task` has no container here, the driver of any other container can pull
-        puller = task if task in containers else next(iter(containers), "")
-        runner = self._task_runners.get(puller)
-        if runner is None or self.done.is_set():
-            raise NotFound(f"allocation {self.alloc_id} has no container")
-        # a call to an engine that hangs would take a minute to fail
-        if problem := self._deps.drivers.problem(runner.context.task.driver):
-            raise DriverError(problem)
-        id_ = runner.id_of(self.core.tasks[puller].record.attempt)
-        takes_credentials = runner.context.task.driver in CONTAINER_DRIVERS
-        auth = credentials.auth_block() if credentials is not None and takes_credentials else None
-        has_replaced_image, runs_other_image = await runner.driver().pull_image(
-            id_, image, policy, job.namespace if job.restricted else "", auth
-        )
-        return runs_other_image if puller == task else has_replaced_image
 
     async def images(self) -> dict[str, tuple[str, ...]]:
         """The digests of its running containers' images, by their names in the job. Raises: DriverError."""

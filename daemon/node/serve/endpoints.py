@@ -14,7 +14,7 @@ import msgspec
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
 from daemon.api.allocs import CheckResult
-from daemon.model.base import NS_PER_S, encode
+from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.model.service import Health
 from daemon.node.devices.manager import DeviceManager
@@ -29,7 +29,6 @@ from daemon.node.serve.logs import LogReader, stream_logs
 from daemon.node.serve.stats import host_usage, task_usage, with_devices
 from daemon.node.services.checks import Checks
 from daemon.rpc.dispatch import Call, handles
-from plugins.driver import ConfigError, DriverError
 lazy from daemon.node.serve.attach import attach
 
 #: how long the client of a run waits for the node to get its allocation.
@@ -99,17 +98,6 @@ class NodeEndpoints:
         name = name if name.startswith("SIG") else f"SIG{name}"
         await self._runner(request.id).signal(request.task, name, "A user requested the signal")
         return api.Empty()
-
-    @handles(api.ALLOC_PULL)
-    async def pull_image(self, request: api.AllocPullRequest, call: Call) -> None:
-        """Allocations.PullImage. It is a stream, because a pull may take longer than any call."""
-        runner = self._runner(request.id)
-        try:
-            is_new = await runner.pull_image(request.task, request.image, request.policy, request.credentials)
-            found = api.Pulled(is_new=is_new)
-        except (DriverError, ConfigError) as error:
-            found = api.Pulled(problem=str(error))
-        await call.stream.send(encode(found))
 
     @handles(api.ALLOC_STATS)
     async def alloc_stats(self, request: api.IdQuery, call: Call) -> api.AllocStatsResponse:

@@ -88,7 +88,6 @@ NAMED = {
     "Allocations.Exec": "id | task action",
     "Allocations.Forward": "id | task port is_probe",
     "Allocations.Copy": "id | task path is_upload name",
-    "Allocations.PullImage": "id | task image",
     "Image.Prepare": "job.id | group node_id",
     "Job.Restart": "job_id | group task all_tasks reschedule batch_size",
     "Allocations.Restart": "id | task all_tasks",

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from daemon.api.access import Caller, Role
 from daemon.api.catalog import (
-    ALLOC_PULL,
     OPERATIONS,
 )
 from daemon.api.operation import Operation
@@ -22,17 +21,13 @@ from daemon.rpc.dispatch import Call, Connection, Dispatcher, Handler, handlers_
 from daemon.rpc.timeouts import TO_NODE_CALL_S
 from daemon.server.cluster.peers import ToLeader
 from daemon.server.nodes.connections import NodeConnections
-from daemon.server.variables.registry_logins import RegistryLogins
 from daemon.state.state import State
 
 
 class NodeRouter:
     """On a server, the handler of every operation that nodes serve."""
 
-    def __init__(
-        self, state: State, connections: NodeConnections, leader: ToLeader, logins: RegistryLogins
-    ) -> None:
-        self._logins = logins
+    def __init__(self, state: State, connections: NodeConnections, leader: ToLeader) -> None:
         self._state = state
         self._connections = connections
         self._leader = leader
@@ -58,10 +53,6 @@ class NodeRouter:
         node_id = target.id if isinstance(target, Node) else target.node_id
         if self._state.node(node_id) is None:
             raise NotFound(f"node {node_id} of allocation {target.id} is gone, and its files with it")
-        if call.operation is ALLOC_PULL:
-            request = replace(
-                request, credentials=self._logins.credentials_for(target.namespace, request.image)
-            )
         request = replace(request, id=target.id, token="")
         if call.bearer is not None or call.caller.role is Role.HTTP:
             # only this server has judged the request, so the next agent is asked in the server's name

@@ -68,7 +68,6 @@ Allocations.Copy                    alloc-exec                   operator
 Allocations.Exec                    alloc-exec                   operator
 Allocations.Forward                 alloc-forward                operator
 Allocations.GarbageCollectAll       node:write                   operator
-Allocations.PullImage               register-job                 operator
 Allocations.ReadDisk                -
 Allocations.Restart                 alloc-lifecycle              operator
 Allocations.Signal                  alloc-lifecycle              operator

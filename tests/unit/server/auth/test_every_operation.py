@@ -72,7 +72,7 @@ LEAST = {
     "read-fs": "Batch.ReadResult FileSystem.List FileSystem.Stat FileSystem.Stream",
     "plan-job": "Job.Plan",
     "read-job revert-job": "Job.PlanRollback",
-    "register-job": """Allocations.PullImage HostVolume.Release Job.Register Rollout.Stage Route.Retry
+    "register-job": """HostVolume.Release Job.Register Rollout.Stage Route.Retry
         Registry.List Registry.Login Registry.Logout Env.Change Env.Reveal Batch.JobFile
         Image.Hosts Image.Prepare Upload.Delete Upload.Put Upload.Survey Upload.Write""",
     "unblock-deployment": "Deployment.Unblock Rollout.Unblock",

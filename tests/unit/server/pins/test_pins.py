@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, InvalidInput
-from daemon.model.job import COMPOSE_META, IMAGE_REVISION
+from daemon.model.job import COMPOSE_META
 from daemon.model.node import DriverInfo
 from daemon.model.pins import ImagePin
 from daemon.model.policies import Constraint, UpdateStrategy
@@ -28,8 +28,6 @@ def pin(text, image="app:latest", **more):
 
 def app(image_pin=None, *, image="app:latest", meta=PROJECT, count=1, **task):
     task |= {"driver": "docker", "config": {"image": image}, "image_pin": image_pin}
-    if "revision" in task:
-        task["meta"] = {IMAGE_REVISION: task.pop("revision")}
     return make_job(count=count, meta=meta, task=task, group={"update": UpdateStrategy(max_parallel=0)})
 
 
