@@ -50,11 +50,7 @@ class History:
 
     def ship(self, *options, **contents):
         command = ("job", "run", "-build") if self.builds_on_node else ("deploy",)
-        # as under Compose, `job run` takes a database that somebody has pulled on the node
-        pulled = self.builder.content_of(DATABASE) if self.builds_on_node else None
-        self.submit(
-            *command, *options, ".", **({"db": pulled} if pulled else {}) | {"web": self.edit()} | contents
-        )
+        self.submit(*command, *options, ".", web=self.edit(), **contents)
 
     def ship_and_pull(self):
         self.ship("-pull", db=self.published)
@@ -83,8 +79,7 @@ class History:
         self.site.run("job", "stop", "shop")
         self.expected[self.site.version()] = self.now
         self.site.run("system", "gc")
-        if not self.builds_on_node:
-            self.prune()
+        self.prune()
         self.submit("job", "start", "shop")
 
     def revert(self):
@@ -100,12 +95,8 @@ class History:
             self._go_back(("rollback", "-yes", "shop"), others[-1])
 
     def _go_back(self, words, contents):
-        output = self.site.run(*words, code=None)
-        if self.site.code:
-            # an image that only the node had is gone after a prune
-            assert self.builds_on_node and "was not updated" in output and "lacks the image" in output, output
-        else:
-            self.expected[self.site.version()] = contents
+        self.site.run(*words)
+        self.expected[self.site.version()] = contents
 
     def move(self):
         if not self.builds_on_node:

@@ -231,7 +231,7 @@ def test_a_project_that_is_built_on_its_node_changes_only_with_its_content(make_
     site = make_site()
     node = site.engines["n1"]
     site.write("one", {"web": BUILT})
-    assert "Upload" not in site.run("job", "run", "-build", ".", engine=node)
+    assert "Uploaded" in site.run("job", "run", "-build", ".", engine=node)
     before = site.version(), alloc_ids(site)
     site.run("job", "run", "-build", ".", engine=node)
     assert (site.version(), alloc_ids(site)) == before
