@@ -16,6 +16,7 @@ from daemon.cli.text import render
 from daemon.cli.views import allocs, jobs
 from daemon.cli.views.plan import plan
 from daemon.jobspec.diff import diff_jobs
+from daemon.model.base import encode
 from daemon.model.errors import Unavailable
 from daemon.model.job import JobSource
 from daemon.model.policies import PeriodicConfig
@@ -115,7 +116,7 @@ def serve_logs(agent, is_connected):
     async def logs(request, stream):
         if not is_connected(request):
             raise Unavailable("the node is not connected", retry_after_s=3)
-        await stream.send(b"hello\n")
+        await stream.send(encode(api.FileFrame(data=b"hello\n")))
 
     serve_job(agent, make_job(), (running(), running(id=ALLOC_3)))
     agent.on_stream(api.FS_LOGS, logs)

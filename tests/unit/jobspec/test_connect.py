@@ -8,7 +8,6 @@ from daemon.jobspec.parse import parse_job
 from daemon.jobspec.updates import is_destructive
 from daemon.model.base import to_json
 from daemon.model.defaults import canonicalize
-from daemon.model.levels import newest
 from daemon.nomad_json.write import to_nomad
 
 TASK = 'task "t" {\ndriver = "mock_driver"\n}'
@@ -65,7 +64,7 @@ def test_a_block_gets_its_port_and_survives_both_kinds_of_json(name):
     job = job_of(GOOD[name])
     added = [name] if name.startswith("connect-") else []
     assert [port.label for port in job.task_groups[0].networks[0].dynamic_ports] == ["metrics", *added]
-    assert canonicalize(job) == job and newest(job).level == 3
+    assert canonicalize(job) == job
     for written in (to_json(job).decode(), json.dumps(to_nomad(job))):
         again = parse_job(written, filename="j.json")
         assert again.job is not None, again.diagnostics

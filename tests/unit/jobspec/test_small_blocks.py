@@ -12,7 +12,6 @@ from daemon.jobspec.render import render_diff
 from daemon.jobspec.updates import is_destructive
 from daemon.model.base import to_json
 from daemon.model.job import Task
-from daemon.model.levels import newest
 from daemon.model.resources import AllocatedPort
 from daemon.node.env.interpolate import Interpolator, NodeFacts
 from daemon.node.services.registrations import port_in_task
@@ -59,12 +58,11 @@ CHECK = (
         ({"group": "ephemeral_disk { migrate = true }"}, "Migrate", True),
     ],
 )
-def test_a_block_survives_inspect_shows_in_a_plan_and_waits_for_the_upgrade(parts, shown, replaces):
+def test_a_block_survives_inspect_and_shows_in_a_plan(parts, shown, replaces):
     job = accepted(**parts)
     assert parse_job(to_json({"Job": job})).job == job
     assert shown in render_diff(diff_jobs(accepted(), job))
     assert is_destructive(accepted(), job, "g") == replaces
-    assert newest(job).level == 2
 
 
 def test_a_plan_shows_the_policy_of_a_group_with_its_numbers_and_blocks():
@@ -109,7 +107,7 @@ def test_a_hostname_with_raw_exec_or_in_host_mode_is_refused_at_submission():
 
 def test_an_unknown_mode_is_refused_and_a_network_that_no_node_has_is_waited_for():
     assert 'no network mode "foo"' in refusal(group='network { mode = "foo" }')
-    node = make_node("a", attributes={"encamp.feature_level": "6", "driver.exec": "1"})
+    node = make_node("a", attributes={"driver.exec": "1"})
     failed = MiniWorld([node]).run(accepted(group=CNI % "x")).evaluation.failed_tg_allocs["g"]
     assert failed.constraint_filtered == {'network mode "cni/x" missing': 1}
 

@@ -9,7 +9,6 @@ from daemon.config.load import ConfigErrors, load_config
 from daemon.jobspec.diagnostics import render
 from daemon.jobspec.parse import parse_job
 from daemon.jobspec.updates import is_destructive
-from daemon.model.levels import newest
 from daemon.model.vault import DefaultIdentity, Vault, VaultSettings
 from daemon.nomad_json import jobs  # noqa: F401
 from daemon.nomad_json.write import to_nomad
@@ -33,9 +32,9 @@ def test_the_innermost_block_counts_as_a_whole():
         layers = dict(list(layers.items())[:-1])
 
 
-def test_the_block_replaces_allocations_and_needs_a_new_agent():
+def test_the_block_replaces_allocations():
     old, new = read().job, read(task="vault {}").job
-    assert is_destructive(old, new, "g") and newest(new).level == 3
+    assert is_destructive(old, new, "g")
 
 
 def test_a_stored_job_comes_back_from_its_json_without_the_constraint_of_the_servers():

@@ -47,18 +47,18 @@ def test_any_text_is_a_token_or_an_error(text):
 @pytest.mark.parametrize(
     ("role", "level", "ahead_s", "words"),
     [
-        ("server", 5, 59, ""),
-        ("node", 4, 0, ""),
-        ("server", 4, 0, "the cluster has 0.5.0"),
-        ("node", 6, 0, "upgrade the servers first"),
-        ("node", 5, 61, "ahead of"),
-        ("server", 5, -61, "behind"),
+        ("server", 7, 59, ""),
+        ("node", 6, 0, ""),
+        ("server", 6, 0, "the cluster has 0.7.0"),
+        ("node", 8, 0, "upgrade the servers first"),
+        ("node", 7, 61, "ahead of"),
+        ("server", 7, -61, "behind"),
     ],
 )
 def test_a_machine_needs_a_fitting_version_and_clock(role, level, ahead_s, words):
-    servers = (ServerPortList(server=ServerRecord(id="s", version="0.5.0", feature_level=5)),)
+    servers = (ServerPortList(server=ServerRecord(id="s", version="0.7.0", feature_level=7)),)
     offer = JoinOffer(
-        role=role, node_pool="", region="", datacenter="", feature_level=5, wall_ns=0, servers=servers
+        role=role, node_pool="", region="", datacenter="", feature_level=7, wall_ns=0, servers=servers
     )
     found = join_obstacles(offer, level, "x", ahead_s * 10**9)
     assert len(found) == bool(words) and words in "".join(found)
@@ -66,11 +66,11 @@ def test_a_machine_needs_a_fitting_version_and_clock(role, level, ahead_s, words
 
 @pytest.mark.parametrize("role", ["node", "server"])
 def test_a_server_record_from_before_the_upgrade_refuses_nobody(role):
-    servers = (ServerPortList(server=ServerRecord(id="s", version="0.3.0", feature_level=3)),)
+    servers = (ServerPortList(server=ServerRecord(id="s", version="0.6.0", feature_level=6)),)
     offer = JoinOffer(
-        role=role, node_pool="", region="", datacenter="", feature_level=4, wall_ns=0, servers=servers
+        role=role, node_pool="", region="", datacenter="", feature_level=7, wall_ns=0, servers=servers
     )
-    assert not join_obstacles(offer, 4, "0.4.0", 0)
+    assert not join_obstacles(offer, 7, "0.7.0", 0)
 
 
 def write(machine, given=SECURE):

@@ -12,7 +12,7 @@ from daemon.api import catalog as api
 from daemon.model.annotation import GroupAnnotation
 from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import DeploymentStatus
-from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
+from daemon.model.errors import Conflict, InvalidInput, Unavailable
 from daemon.model.job import JobSource, Task
 from daemon.model.launch import Launches, Run
 from daemon.model.metrics import AllocMetric
@@ -460,10 +460,6 @@ def test_stop_never_guesses(agent: ScriptedAgent, encamp: Encamp) -> None:
     assert agent.called(api.JOB_DEREGISTER) == []
 
 
-def unknown_method(_request):
-    raise NotFound("no such RPC method: 'Job.Restart'")  # as version 0.5 sends it
-
-
 @pytest.mark.parametrize(
     ("step", "message"),
     [
@@ -590,11 +586,6 @@ def test_status_of_a_periodic_job_shows_its_launches(agent: ScriptedAgent, encam
     assert "nightly/periodic-2" in out and "the last launch still runs" in out
     assert max(len(line) for line in out.splitlines()) <= 100
 
-    agent.on(api.JOB_LAUNCHES, unknown_method)
-    agent.on(api.SERVER_MEMBERS, api.MembersResponse())
-    done = encamp("job", "status", "nightly")
-    assert done.code == 0 and "4 dead" in done.out and "Outcomes" not in done.out
-
 
 def test_status_lists_all_pages_of_launches(agent: ScriptedAgent, encamp: Encamp) -> None:
     def page(request):
@@ -647,16 +638,16 @@ def test_a_block_that_the_servers_do_not_know_is_not_sent(
 ) -> None:
     """An older server would drop it and run the rest."""
     serve_run(agent, allocs=[running(healthy=True)])
-    agent.on(api.SERVER_MEMBERS, api.MembersResponse(feature_level=1))
+    agent.on(api.SERVER_MEMBERS, api.MembersResponse(feature_level=6))
     path = tmp_path / "web.hcl"
     path.write_text(
         (JOB_FILE % "service").replace('driver = "raw_exec"', 'driver = "raw_exec"\n kill_signal = "SIGINT"')
     )
-    with newer(Task, "kill_signal", 2):
+    with newer(Task, "kill_signal", 7):
         refused = encamp("job", "run", "-detach", str(path))
         assert refused.code == 1 and "kill_signal was not sent" in refused.err, refused
         assert not agent.called(api.JOB_REGISTER)
-        agent.on(api.SERVER_MEMBERS, api.MembersResponse(feature_level=2))
+        agent.on(api.SERVER_MEMBERS, api.MembersResponse(feature_level=7))
         assert encamp("job", "run", "-detach", str(path)).code == 0
         [sent] = agent.called(api.JOB_REGISTER)
         assert sent.job.task_groups[0].tasks[0].kill_signal == "SIGINT"

@@ -19,7 +19,6 @@ WEB = Namespace(name="web", description="old", restricted=True)
 @pytest.fixture(autouse=True)
 def in_folder(tmp_path, monkeypatch, agent):
     monkeypatch.chdir(tmp_path)
-    agent.on(api.SERVER_MEMBERS, api.SERVER_MEMBERS.response(feature_level=3))
     agent.on(api.NAMESPACE_PUT, api.NamespacePutResponse())
 
 

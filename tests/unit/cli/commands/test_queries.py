@@ -46,7 +46,8 @@ def serve_text(agent: ScriptedAgent, stdout: bytes, stderr: bytes = b"", piece: 
         data = stderr if getattr(request, "type", "stdout") == "stderr" else stdout
         start = max(0, len(data) - request.offset) if request.origin == "end" else request.offset
         for at in range(start, len(data), piece):
-            await stream.send(data[at : at + piece])
+            part = data[at : at + piece]
+            await stream.send(encode(api.FileFrame(data=part)) if request.framed else part)
 
     agent.on_stream(api.FS_LOGS, serve)
     agent.on_stream(api.FS_STREAM, serve)

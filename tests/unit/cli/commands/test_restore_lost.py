@@ -66,7 +66,6 @@ def test_a_copy_that_is_newer_than_the_backup_holds_back_the_whole_set(
     agent.on(api.REPOSITORY_LIST, lambda request: api.RepositoryListResponse(writer=BackupWriter(id="ours")))
     restored = replace(VOLUME, operation=VolumeOperation(id="1", kind=RESTORE))
     agent.on(api.VOLUME_GET, lambda request: api.VolumeResponse(volume=restored, backed_up_with=("wal",)))
-    agent.on(api.SERVER_MEMBERS, api.MembersResponse(feature_level=5))
     agent.on(api.VOLUME_RESTORE, lambda request: api.Empty())
     result = encamp("volume", "restore", "-lost", "-force", "-detach")
     assert bool(agent.called(api.VOLUME_RESTORE)) == restores, result.err
@@ -97,7 +96,6 @@ def test_only_an_unused_volume_without_a_snapshot_is_left_out(agent, encamp, wor
     agent.on(api.VOLUME_SUMMARIES, lambda request: api.VolumeSummariesResponse(summaries=(used, old)))
     agent.on(api.REPOSITORY_LIST, lambda request: api.RepositoryListResponse(writer=BackupWriter(id="ours")))
     agent.on(api.VOLUME_GET, lambda request: api.VolumeResponse(volume=restored))
-    agent.on(api.SERVER_MEMBERS, api.MembersResponse(feature_level=5))
     agent.on(api.VOLUME_RESTORE, restore)
     result = encamp("volume", "restore", "-detach", *words)
     assert result.code == (0 if is_left_out else 1), result.err

@@ -25,7 +25,6 @@ def cluster(agent: ScriptedAgent) -> ScriptedAgent:
         lambda request: api.VariableGetResponse(variable=HELD if request.path == HELD.path else None),
     )
     agent.on(api.VARIABLE_PUT, api.Empty(index=8))
-    agent.on(api.SERVER_MEMBERS, api.MembersResponse(feature_level=2))
     for method in (api.VARIABLE_ACQUIRE, api.VARIABLE_RELEASE, api.VARIABLE_RENEW):
         agent.on(method, api.Empty(index=9))
     return agent

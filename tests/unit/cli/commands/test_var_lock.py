@@ -35,7 +35,6 @@ class Holder:
 
     def __init__(self, agent, folder, script, caller=(), **options):
         self.folder, self.steps, self.at_release = folder, [], None
-        agent.on(api.SERVER_MEMBERS, api.MembersResponse(feature_level=2))
         agent.on(api.VARIABLE_ACQUIRE, api.Empty(index=1))
         agent.on(api.VARIABLE_RENEW, api.Empty(index=1))
         agent.on(api.VARIABLE_RELEASE, self._release)
