@@ -54,6 +54,9 @@ def _files(path: Path, recursive: bool) -> list[Path]:
 
 
 def _formatted(data: bytes, name: str) -> bytes:
+    """Changes only spaces and line breaks, as single bytes. So it decodes nothing, and would damage UTF-16."""
+    if b"\0" in data:
+        raise InvalidInput(f"{name} was not formatted: it is UTF-16, UTF-32 or binary; save it as UTF-8")
     try:
         return laid_out(data.decode(errors="surrogateescape")).encode(errors="surrogateescape")
     except InvalidInput as error:

@@ -69,6 +69,14 @@ def test_fmt_changes_all_files_or_none(encamp, tmp_path):
     assert encamp("fmt", "-check", str(good)).code == 0
 
 
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-32"])
+def test_fmt_does_not_damage_a_file_of_wide_characters(encamp, tmp_path, encoding):
+    data = "a {\n  b=1\n}\n".encode(encoding)
+    (file := tmp_path / "a.hcl").write_bytes(data)
+    assert "save it as UTF-8" in encamp("fmt", str(file)).err
+    assert file.read_bytes() == data
+
+
 def test_a_wrong_template_is_refused_before_any_write(agent, encamp):
     result = encamp("acl", "token", "create", "-type", "management", "-t", "{{.SecretID")
     assert result.code == 1 and result.err.startswith("Error: -t: ") and not agent.called(api.TOKEN_PUT)
