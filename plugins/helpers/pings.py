@@ -41,9 +41,7 @@ class Pings:
 
 
 def answer_pings(on_ping: Callable[[], None] = lambda: None) -> None:
-    """In the helper: respond for as long as its event loop runs. An older agent sends no pings."""
-    if _VARIABLE not in os.environ:
-        return
+    """In the helper: respond for as long as its event loop runs."""
     fd = int(os.environ.pop(_VARIABLE))
     os.set_blocking(fd, False)
     os.set_inheritable(fd, False)

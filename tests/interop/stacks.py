@@ -13,7 +13,6 @@ from pathlib import Path
 import pytest
 
 from tests.interop.conftest import installed
-from tests.released import sources
 from tests.support import images
 from tests.support.agent_fixtures import BOTH_ROLES
 from tests.support.compose_projects import write
@@ -200,19 +199,13 @@ def compose(engine, tmp_path):
 
 
 @pytest.fixture
-def encamp(request, engine, tmp_path, make_agent):
-    """With a feature level as its indirect parameter, the agent is that release."""
+def encamp(engine, tmp_path, make_agent):
     site = Encamp(engine, tmp_path / "encamp")
     settings = f'endpoint = "{engine.endpoint}"\nextra_labels = ["*"]\nvolumes {{ enabled = true }}'
     # outside the ranges that the engine gives to Compose's networks
     client = 'client {\nnetwork_interface = "cable0"\nbridge_network_subnet = "10.97.0.0/24"'
     config = BOTH_ROLES.replace("client {", client) + f'plugin "docker" {{\nconfig {{\n{settings}\n}}\n}}'
     site.agent = make_agent(config, dev=False)
-    if level := getattr(request, "param", None):
-        released = sources.unpack(tmp_path / "released", level)
-        if released is None:
-            pytest.skip("needs the history of the repository")
-        site.agent.prefix = ("env", f"PYTHONPATH={released}")
     site.agent.start()
     yield site
     try:

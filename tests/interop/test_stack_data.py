@@ -159,13 +159,6 @@ def test_an_image_from_another_engine_is_uploaded_or_pushed(encamp, another_engi
     deploy_through_a_registry(encamp, tmp_path)
 
 
-@pytest.mark.parametrize("encamp", [5], indirect=True)
-def test_without_uploads_an_image_from_another_engine_is_pushed_or_refused(encamp, another_engine, tmp_path):
-    encamp.up("app", BUILT, WORD="one", POLICY="build", fails=True)
-    assert "uses a different Docker engine" in encamp.said
-    deploy_through_a_registry(encamp, tmp_path)
-
-
 def test_a_project_is_adopted_written_to_and_taken_back(compose, encamp, tmp_path):
     host, run = tmp_path / "host", encamp.agent.run
     compose.up("shop", SHOP, HOST=host)

@@ -168,7 +168,7 @@ def test_a_login_replaces_the_dead_token_of_a_context(machines):
 
 def test_a_released_cluster_that_was_set_up_by_hand_is_upgraded_and_joined(machines, tmp_path):
     first, server, node, _ = machines
-    released = unpack(tmp_path / "released", 3) or pytest.skip("this clone has no history")
+    released = unpack(tmp_path / "released", 6) or pytest.skip("this clone has no history")
     first.run("operator", "keygen", "keys")
     first.add_settings(
         f'name = "m1"\nregion = "west"\ndata_dir = "{first.dir}/data"\nbind_addr = "{first.ip}"\n'
@@ -184,7 +184,6 @@ def test_a_released_cluster_that_was_set_up_by_hand_is_upgraded_and_joined(machi
 
     old = start(PYTHONPATH=str(released))
     first.as_root("job", "run", "-detach", "-", stdin=BATCH)
-    assert "finish the upgrade" in first.as_root("cluster", "token", code=1)
     old.terminate()
     old.wait(60)
     start()
