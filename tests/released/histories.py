@@ -107,7 +107,7 @@ def allow_stacks(cluster: LocalCluster) -> None:
     config.write_text(config.read_text().replace("endpoint =", allowed))
 
 
-def _upgrade(cluster: LocalCluster, level: int, *, with_node: bool = True) -> None:
+def start_release(cluster: LocalCluster, level: int, *, with_node: bool = True) -> None:
     """Stop all agents, and start them with the release of this level."""
     stop_agents(cluster)
     released = unpack(cluster.directory.with_name(f"released{level}"), level)
@@ -126,7 +126,7 @@ def _upgrade(cluster: LocalCluster, level: int, *, with_node: bool = True) -> No
         wait_for("the level", lambda: feature_level(cluster) == level, 60, lambda: logs(cluster))
 
 
-def _deploy(cluster: LocalCluster, project: str, **settings: Any) -> None:
+def deploy(cluster: LocalCluster, project: str, **settings: Any) -> None:
     """Run two versions of a project, and write its rows."""
     for version in (0, 1):
         said(cluster, "job", "run", write_project(cluster, project, version, **settings))
@@ -134,15 +134,15 @@ def _deploy(cluster: LocalCluster, project: str, **settings: Any) -> None:
 
 
 def _compose(cluster: LocalCluster) -> None:
-    _upgrade(cluster, 3)
-    _deploy(cluster, "first")
-    _upgrade(cluster, 4)
-    _deploy(cluster, "copied")
+    start_release(cluster, 3)
+    deploy(cluster, "first")
+    start_release(cluster, 4)
+    deploy(cluster, "copied")
     allow_stacks(cluster)
-    _upgrade(cluster, 6)
-    _deploy(cluster, "second")
-    _deploy(cluster, "spread", spread=True)
-    _deploy(cluster, "third", edition=3)
+    start_release(cluster, 6)
+    deploy(cluster, "second")
+    deploy(cluster, "spread", spread=True)
+    deploy(cluster, "third", edition=3)
     said(cluster, "job", "stop", "copied")
     kept = cluster.nodes["node1"].place / "data/kept-copies"
     wait_for("the kept copy", lambda: list(kept.glob("*/data")), 60, lambda: logs(cluster))
@@ -181,21 +181,21 @@ def _servers(cluster: LocalCluster) -> None:
         file.write_text(CLOCK.replace("clock", name).replace("0 3 1 1 *", cron))
         said(cluster, "job", "run", str(file))
 
-    _upgrade(cluster, 1, with_node=False)
+    start_release(cluster, 1, with_node=False)
     submit("clock", "0 3 1 1 *")
     _take_snapshot(cluster, cluster.servers["server1"])
     submit("nightly", NIGHTLY)
 
-    _upgrade(cluster, 4)
+    start_release(cluster, 4)
     _take_snapshot(cluster, cluster.servers["server2"])
     (cluster.directory / "backups").mkdir()
     said(cluster, "backup-target", "apply", backup_target(cluster))
 
     allow_stacks(cluster)
-    _upgrade(cluster, 5)
-    _deploy(cluster, "second")
+    start_release(cluster, 5)
+    deploy(cluster, "second")
     _take_snapshot(cluster, cluster.servers["server3"])
-    _deploy(cluster, "third")
+    deploy(cluster, "third")
     said(cluster, "var", "put", "app/word", "word=last")
 
 

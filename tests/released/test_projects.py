@@ -6,8 +6,19 @@ from pathlib import Path
 import pytest
 
 from contrib.cluster.local import LocalCluster
-from tests.released.archives import opened, said
-from tests.released.histories import PROJECTS, ROWS, allow_stacks, beside_engine, shell, write_project
+from daemon.model.levels import LEVEL
+from tests.released.archives import feature_level, opened, said, stop_agents
+from tests.released.histories import (
+    PROJECTS,
+    ROWS,
+    allow_stacks,
+    beside_engine,
+    deploy,
+    shell,
+    start_release,
+    write_project,
+)
+from tests.released.sources import unpack
 from tests.support.engine import Dockerd, private_engine
 from tests.support.faults import faults_of_agents
 from tests.support.forkserver import fork_server
@@ -76,3 +87,24 @@ def test_projects_keep_running_and_their_next_run_keeps_their_data(cluster: Loca
     for project in PROJECTS:
         assert f"password-of-{project}" not in said(cluster, "job", "inspect", project)
         assert f"password-of-{project}" in said(cluster, "env", "list", "-values", project)
+
+
+@pytest.mark.long
+def test_a_cluster_of_0_5_is_stopped_and_upgraded_while_its_container_runs(
+    private_engine: Dockerd, tmp_path: Path
+) -> None:
+    if unpack(tmp_path / "released5", 5) is None:
+        pytest.skip("this clone has no history")
+    with beside_engine(tmp_path / "cluster", private_engine, servers=3) as cluster:
+        start_release(cluster, 5)
+        deploy(cluster, "third")
+        shell(cluster, "third", "echo -n same >/tmp/container")
+        stop_agents(cluster)
+        for member in cluster.members.values():
+            member.environment = {}
+            member.start()
+        wait_for("this level", lambda: feature_level(cluster) == LEVEL, 60, lambda: logs(cluster))
+        check_container(cluster, "third", version=1)
+        assert shell(cluster, "third", "cat /tmp/container") == "same"
+        said(cluster, "job", "run", write_project(cluster, "third", 2))
+        check_container(cluster, "third", version=2)
