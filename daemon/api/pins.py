@@ -50,7 +50,7 @@ class TaskImage(Wire, frozen=True, kw_only=True):
 
 
 class ImageHostsResponse(Answer, frozen=True, kw_only=True):
-    """`can_pin`: the job is not multiregion. `tasks`: those whose image can be pinned."""
+    """`can_pin`: for commands of 0.6; the job is not multiregion. `tasks`: those whose image can be pinned."""
 
     can_pin: bool = False
     tasks: tuple[TaskImage, ...] = ()

@@ -75,7 +75,7 @@ class SharedResponse(Answer, frozen=True, kw_only=True):
     """By table name."""
 
     tables: dict[str, SharedTable] = {}
-    #: the cluster id of the responding region; empty if its version does not send one.
+    #: the cluster id of the responding region.
     cluster_id: str = ""
     #: its state comes from an earlier cluster, by a restore or a recovery.
     is_continued: bool = False

@@ -1,6 +1,5 @@
 """Keeps a job unchanged when a client of the HTTP API reads it and sends it back. Pure."""
 
-from collections.abc import Callable
 from typing import Any
 
 from msgspec.structs import replace
@@ -95,19 +94,14 @@ def _with_stored_defaults(group: TaskGroup, stored: TaskGroup) -> TaskGroup:
     return replace(group, tasks=tasks, migrate=stored.migrate if is_default else group.migrate)
 
 
-def without_nomad_only(job: Job) -> Job:
-    """The job as servers before level 3 would store it."""
-    return _with_services(job, lambda service: replace(service, nomad_only=False))
-
-
 def with_nomad_only(job: Job) -> Job:
     """For a job that Nomad has stored. Its default provider is `consul`, so the file has named any other."""
-    return _with_services(job, lambda service: replace(service, nomad_only=service.provider == "nomad"))
 
+    def marked(services: tuple[Service, ...]) -> tuple[Service, ...]:
+        return tuple(replace(service, nomad_only=service.provider == "nomad") for service in services)
 
-def _with_services(job: Job, change: Callable[[Service], Service]) -> Job:
     def changed(group: TaskGroup) -> TaskGroup:
-        tasks = tuple(replace(task, services=tuple(map(change, task.services))) for task in group.tasks)
-        return replace(group, services=tuple(map(change, group.services)), tasks=tasks)
+        tasks = tuple(replace(task, services=marked(task.services)) for task in group.tasks)
+        return replace(group, services=marked(group.services), tasks=tasks)
 
     return replace(job, task_groups=tuple(map(changed, job.task_groups)))

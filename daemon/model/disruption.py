@@ -5,7 +5,6 @@ from enum import StrEnum
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S, Wire
 
-BUDGET_SINCE = 5
 #: how long a grant counts while nothing is heard of its restart.
 GRANT_NS = 60 * NS_PER_S
 

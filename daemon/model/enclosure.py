@@ -3,8 +3,6 @@
 from daemon.model.base import Wire
 from daemon.model.project_files import ProjectFiles
 
-ENCRYPTED_ENV_SINCE = 6
-
 
 class TaskValues(Wire, frozen=True, kw_only=True):
     """The values of the names in a task's `encrypted_env`, in clear."""

@@ -448,9 +448,6 @@ def _by_name(key: _Groups) -> dict[str, TaskGroup]:
     return {group.name: group for group in reversed(key.groups)}
 
 
-SUBMITTER_SINCE = 3
-
-
 class EnvOverride(Wire, frozen=True, kw_only=True):
     """A value of `encamp env set`; see daemon/model/env_overrides.py."""
 

@@ -4,6 +4,7 @@ Theory: during an upgrade, servers and nodes of two versions work together. The 
 oldest server; the level of a node is that of its agent. A struct lists in `newer` the fields that were added later,
 with the level of the version that added them. So a server can compare a value with what the receiver understands before
 it writes, sends or places it. Only fields that are set count: a field with its default value is not written (base.py).
+What every agent of OLDEST_LEVEL understands has no mark.
 """
 
 from collections.abc import Callable, Iterator

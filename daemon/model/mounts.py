@@ -4,8 +4,6 @@ from enum import StrEnum
 
 from daemon.model.base import Wire
 
-MOUNTS_SINCE = 6
-
 
 class MountKind(StrEnum):
     VOLUME = "volume"

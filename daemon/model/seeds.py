@@ -12,8 +12,6 @@ lazy import hashlib
 
 from daemon.model.job import Job, Task, TaskGroup
 
-#: the feature level of seeds and subpaths.
-SEEDS_SINCE = 5
 #: the file or folder in a seeded volume that tasks mount. The volume's other entries are the node's.
 DATA = "data"
 #: in place of a digest.

@@ -15,7 +15,7 @@ from daemon.model.base import decode
 from daemon.model.errors import DeadlineExceeded
 from daemon.nomad_json.write import to_nomad
 
-#: a server sends a frame every 5 s; one of a released version less often while it serves many watchers.
+#: a server sends a frame every 5 s.
 SILENCE_S = 60.0
 
 

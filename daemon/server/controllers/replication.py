@@ -21,7 +21,7 @@ from daemon.api import catalog as api
 from daemon.api.resource import Resource
 from daemon.model.acl import ParsedPolicy, as_kind
 from daemon.model.base import NS_PER_S, decode, encode
-from daemon.model.errors import Conflict, InvalidInput, Unavailable
+from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.quota import QuotaSpec
 from daemon.model.server import AuthorityRecord
 from daemon.rpc.dispatch import Call
@@ -196,13 +196,9 @@ class Replication(Controller):
             self._copied_index = answer.index
 
     async def _check_authority(self, region: str, answer: api.SharedResponse) -> None:
-        """Remember who has answered. Raises: Conflict, when that is a new and empty cluster; Unavailable."""
+        """Remember who has answered. Raises: Conflict, when that is a new and empty cluster."""
         state = self._context.state
-        responder = AuthorityRecord(
-            region=region, cluster_id=answer.cluster_id or self._regions.cluster_id(region)
-        )
-        if not responder.cluster_id:
-            raise Unavailable(f"region {region!r} has not reported its cluster id yet")
+        responder = AuthorityRecord(region=region, cluster_id=answer.cluster_id)
         known = state.table("copied_from").get("")
         if known is not None and known != responder:
             self.reset()

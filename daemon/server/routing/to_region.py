@@ -71,11 +71,6 @@ class RegionRouter:
     def others(self) -> list[str]:
         return sorted({each.region for each in self.servers()})
 
-    def cluster_id(self, region: str) -> str:
-        """The cluster of the region's server that has answered last, as far as gossip knows it."""
-        last = self._last_used.get(region)
-        return next((each.cluster_id for each in self.servers() if each.record.id == last), "")
-
     def counted(self) -> tuple[api.Region, ...]:
         """All regions with the numbers of their servers. This server is one of them; those that have left are not."""
         known = self._wan.others if self._wan is not None else ()
