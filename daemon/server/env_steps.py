@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from daemon.model.encrypted_env import has_encrypted_env, value_keys, value_problems, with_values_of
 from daemon.model.enums import DeploymentStatus
 from daemon.model.env_overrides import hidden_names, with_overrides, without_overrides
+from daemon.model.errors import Conflict
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.job_kinds import is_parent
 from daemon.model.projects import ENCRYPTS_IN_PLACE_SINCE, HIDDEN, encrypts_values, has_plain_values
@@ -65,7 +66,7 @@ def record_plain_versions(submission: Submission) -> Job:
     job, state = submission.job, submission.state
     may_record = encrypts_values(job) and state.feature_level >= ENCRYPTS_IN_PLACE_SINCE
     plain = list(filter(has_plain_values, state.job_versions(*job.key))) if may_record else []
-    if not plain:
+    if not plain or _has_older_nodes(submission, plain):
         return job if job.plain_versions is None else replace(job, plain_versions=None)
     may_compare = _may_compare(submission)
 
@@ -85,6 +86,23 @@ def record_plain_versions(submission: Submission) -> Job:
                     if has_value(version.task(given.group, given.task), name, given.values[name])
                 )
     return replace(job, plain_versions=versions)
+
+
+def _has_older_nodes(submission: Submission, plain: list[Job]) -> bool:
+    """Whether a node of 0.6 runs a plain version, and would restart its tasks without their values after an update in
+    place. Raises Conflict if that node is up, because it can be upgraded first."""
+    state, versions = submission.state, {version.version for version in plain}
+    allocs = state.alloc_outlines(*submission.job.key)
+    nodes = (
+        state.node(alloc.node_id) for alloc in allocs if not alloc.terminal and alloc.job_version in versions
+    )
+    older = [node for node in nodes if node is not None and node.feature_level < ENCRYPTS_IN_PLACE_SINCE]
+    if names := sorted({node.name for node in older if not node.lost}):
+        raise Conflict(
+            f'this would encrypt the private values of "{submission.job.id}", for which nodes of 0.6 would have to '
+            f"replace its containers; upgrade {some_names(names)} first"
+        )
+    return bool(older)
 
 
 def inherit_overrides(submission: Submission) -> Job:

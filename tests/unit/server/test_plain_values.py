@@ -11,9 +11,9 @@ from daemon.api.access import Capable
 from daemon.model.base import encode
 from daemon.model.enclosure import Enclosure, TaskValues
 from daemon.model.enums import ClientStatus
-from daemon.model.errors import EncampError, InvalidInput
+from daemon.model.errors import Conflict, EncampError, InvalidInput
 from daemon.model.job import JobSource
-from daemon.model.levels import LEVEL
+from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.policies import UpdateStrategy
 from tests.support.aclkit import GUEST, ask, request_about, token_for
 from tests.support.serverkit import make_job
@@ -176,6 +176,14 @@ async def test_the_encryption_alone_replaces_no_container(cluster, before, after
         api.JOB_PLAN, api.JobPlanRequest(job=project(after, mark="3"), only_diff=True)
     )
     assert again.diff is None
+
+
+async def test_a_node_of_the_last_release_is_upgraded_first(guarded):
+    await guarded.until("the feature level", lambda: guarded.server.context.state.feature_level == LEVEL)
+    cluster = Cluster(guarded, await guarded.node(attributes={"kernel.name": "linux", ATTRIBUTE: "6"}))
+    await cluster.release(project({"A": "a"}, mark="2"))
+    with pytest.raises(Conflict, match="upgrade n1 first"):
+        await guarded.run(project({"A": "a"}, mark="3"))
 
 
 async def test_a_value_of_env_set_stays_through_the_encryption_and_a_later_one_takes_effect(cluster):

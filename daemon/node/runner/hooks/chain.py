@@ -18,15 +18,19 @@ log = logging.getLogger("encamp.node")
 
 
 class HookChain:
-    """The hooks that a task uses. They are chosen once, because a change to their blocks replaces the allocation."""
+    """The hooks that a task uses."""
 
     def __init__(self, context: TaskContext, scope: Scope) -> None:
         self._context = context
         self._scope = scope
-        self._entries = [entry for entry in TASK_HOOKS if entry.applies(context)]
         self._poststarts: list[asyncio.Task[None]] = []
-        self._gets_secrets = any(entry.provides_secrets for entry in self._entries)
+        self._choose_hooks()
         self._restore_last_start()
+
+    def _choose_hooks(self) -> None:
+        """Again for each start: an update in place may have encrypted values that were in the task's `env`."""
+        self._entries = [entry for entry in TASK_HOOKS if entry.applies(self._context)]
+        self._gets_secrets = any(entry.provides_secrets for entry in self._entries)
 
     def _restore_last_start(self) -> None:
         """Load the environment, tokens and secrets of the task's last start, if an earlier agent saved them."""
@@ -51,6 +55,7 @@ class HookChain:
 
     async def prestart(self, capabilities: Capabilities) -> Start:
         """Prepare an attempt. The context keeps the values of the last start until all hooks have succeeded."""
+        self._choose_hooks()
         context = self._context
         last = context.delivered
         start = Start(capabilities, delivered.Delivered(seed=last.seed, keys=last.keys))
