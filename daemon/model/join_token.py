@@ -7,7 +7,6 @@ import msgspec
 
 from daemon.model.base import Wire
 
-SINCE = 4
 PREFIX = "encamp-token-"
 SECRET_BYTES = 20
 #: of a server's token: a region has no more servers.
