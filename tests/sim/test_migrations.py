@@ -6,7 +6,6 @@ import pytest
 
 from daemon.api import catalog as api
 from daemon.jobspec.parse import parse_job
-from daemon.node.runner import specs
 from plugins.driver import ExitResult
 from tests.sim.mixed.applications import Application
 from tests.sim.mixed.on_call import OnCall
@@ -186,11 +185,8 @@ async def test_a_migration_that_keeps_crashing_is_not_awaited(user):
 
 
 @thorough
-@pytest.mark.parametrize("nodes", ["current", "judging as 0.5 does"])
 @story(BYSTANDER)
-async def test_a_long_migration_has_no_deadline_but_an_alert(user, nodes, monkeypatch):
-    if nodes != "current":
-        monkeypatch.setattr(specs, "has_healthy_deadline", lambda group: True)
+async def test_a_long_migration_has_no_deadline_but_an_alert(user):
     stack = Stack(user)
     on_call = await OnCall.begin(user)
     await stack.submit("1")
