@@ -162,10 +162,14 @@ def apply(
             )
         run.check()
         if check:
-            changes = run.plan()
-            console.lines(run.lines(changes))
-            return DRIFT if changes or run.left_over.removable else 0
+            return _show_drift(run)
         return _finish(run, _apply(run, of, commit, is_confirmed=yes), None if detach else timeout_s)
+
+
+def _show_drift(run: Run) -> int:
+    changes = run.plan()
+    run.session.console.lines(run.lines(changes))
+    return DRIFT if changes or run.left_over.removable else 0
 
 
 def _finish(run: Run, mark: str, limit_s: float | None) -> int:

@@ -38,7 +38,7 @@ def test_the_first_volume_of_a_running_project_is_created_on_its_node(agent, enc
     agent.on(api.ACL_CHECK, api.CheckResponse())
     agent.on(api.JOB_VALIDATE, api.JobValidateResponse())
     agent.on(api.FEATURES, api.Features())
-    agent.on(api.JOB_GET, api.JobResponse(job=make_job()))
+    agent.on(api.JOB_GET, api.JobResponse(job=make_job(meta={"compose_edition": "3"})))
     agent.on(api.JOB_PLAN, api.JobPlanResponse())
     agent.on(api.JOB_REGISTER, api.JobRegisterResponse())
     (file := tmp_path / "compose.yaml").write_text(
