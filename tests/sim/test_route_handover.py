@@ -122,7 +122,7 @@ async def test_the_plan_says_that_a_new_group_has_no_canaries(user):
 @story(SHOP)
 async def test_the_plan_says_that_a_service_without_a_route_is_not_handed_over(user):
     plan = await user.call(api.JOB_PLAN, api.JobPlanRequest(job=job_of(unrouted(group="renamed"))))
-    assert 'service "shop" will be unavailable until group "renamed" has started' in plan.warnings[0]
+    assert 'service "shop" will be unavailable until group "renamed" has started' in plan.warnings[-1]
 
 
 @story(SHOP)

@@ -1,11 +1,11 @@
 """ReleaseOptions: all that a command decides about a release."""
 
 import sys
-from dataclasses import dataclass
+
+import msgspec
 
 
-@dataclass(frozen=True, kw_only=True)
-class ReleaseOptions:
+class ReleaseOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The defaults are those of `job run`."""
 
     #: build even what the user's engine has.
