@@ -27,7 +27,8 @@ def stored_fields() -> dict[str, list[str]]:
             if struct.__name__ not in names:
                 fields = msgspec.structs.fields(struct)
                 names[struct.__name__] = [field.encode_name for field in fields]
-                pending += [field.type for field in fields]
+                # admission takes the enclosure out of every job
+                pending += [field.type for field in fields if field.name != "enclosure"]
     return names
 
 
