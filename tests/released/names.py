@@ -1,6 +1,7 @@
 """What encamp offers to drivers and programs, as data: modules, their public names, and how these are called.
 
-`python tests/released/names.py` prints it for the version on the PYTHONPATH. names.json is that of 0.6.
+`python tests/released/names.py` prints it for the version on the PYTHONPATH. names.json is that of 0.6,
+without the members that no manual has shown and that have gone since.
 """
 
 import importlib
