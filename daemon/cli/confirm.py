@@ -21,8 +21,13 @@ def confirm_plan(console: Console, what: str, steps: Iterable[str], *, yes: bool
     return True
 
 
-def confirm() -> None:
-    """Raises: InvalidInput without a terminal; click.Abort."""
+def confirm(
+    question: str = "Continue?",
+    refusal: str = "nothing was changed; without a terminal, add -yes to go on",
+    *,
+    to_stderr: bool = True,
+) -> None:
+    """Raises: InvalidInput with `refusal` without a terminal; click.Abort."""
     if not sys.stdin.isatty():
-        raise InvalidInput("nothing was changed; without a terminal, add -yes to go on")
-    click.confirm("Continue?", default=False, abort=True, err=True)
+        raise InvalidInput(refusal)
+    click.confirm(question, default=False, abort=True, err=to_stderr)

@@ -6,6 +6,7 @@ suggestion. Every group and command accepts the global flags. A group reads its 
 a command only when it is called.
 """
 
+import os
 import sys
 from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import cache
@@ -195,6 +196,18 @@ def settings_of(ctx: click.Context) -> Settings:
     return ctx.find_root().ensure_object(Settings)
 
 
+def current_settings() -> Settings:
+    """The settings of the running command, completed from the environment and the context."""
+    settings = settings_of(click.get_current_context())
+    settings.merge_environment(os.environ)
+    return settings
+
+
+def current_console() -> Console:
+    """A console for the running command, if that has no session."""
+    return Console(settings_of(click.get_current_context()).color)
+
+
 class _Common(click.Command):
     """The common part of commands and groups: global flags, and precise errors for wrong options."""
 
@@ -314,16 +327,16 @@ class Command(_Common):
             shaping.check_template()
             return super().invoke(ctx)
         except EncampError as error:
-            console = Console(settings_of(ctx).color)
+            console = current_console()
             console.repeated = settings_of(ctx).repeated
             complain.explain(error, console)
         except BrokenPipeError as error:
             # otherwise click handles this error itself, with exit code 1
             raise PipeClosed from error
         except UnicodeEncodeError as error:
-            complain.no_text(error, Console(settings_of(ctx).color))
+            complain.no_text(error, current_console())
         except OSError as error:
-            complain.os_error(error, Console(settings_of(ctx).color))
+            complain.os_error(error, current_console())
         return self.error_code
 
     def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:

@@ -15,6 +15,7 @@ lazy import termios
 lazy import tty
 
 from daemon.api.alloc_files import ExecInput, ExecOutput
+from daemon.cli import signals
 from daemon.cli.console import write_raw
 from daemon.cli.session import Session, StreamPort
 from daemon.cli.tail import Escape
@@ -152,19 +153,14 @@ def _raw(fd: int) -> Iterator[None]:
     """Set the terminal to raw mode, and restore it afterwards, also on SIGTERM and SIGHUP."""
     before = termios.tcgetattr(fd)
 
-    def leave(number: int, _: Any) -> None:
-        raise SystemExit(128 + number)
-
-    handlers = {number: signal.signal(number, leave) for number in (signal.SIGTERM, signal.SIGHUP)}
-    try:
-        tty.setraw(fd)
-        yield
-    finally:
-        # the terminal may have been closed
-        with suppress(termios.error):
-            termios.tcsetattr(fd, termios.TCSADRAIN, before)
-        for number, handler in handlers.items():
-            signal.signal(number, handler)
+    with signals.handling(signals.ENDING, signals.leave):
+        try:
+            tty.setraw(fd)
+            yield
+        finally:
+            # the terminal may have been closed
+            with suppress(termios.error):
+                termios.tcsetattr(fd, termios.TCSADRAIN, before)
 
 
 @contextmanager
@@ -179,10 +175,9 @@ def _resizes() -> Iterator[int]:
         except BlockingIOError:
             return
 
-    before = signal.signal(signal.SIGWINCH, wake)
     try:
-        yield reader
+        with signals.handling([signal.SIGWINCH], wake):
+            yield reader
     finally:
-        signal.signal(signal.SIGWINCH, before)
         os.close(reader)
         os.close(writer)

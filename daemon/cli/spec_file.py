@@ -6,7 +6,7 @@ from pathlib import Path
 import click
 
 from daemon.cli.console import Console
-from daemon.cli.framework import option, settings_of
+from daemon.cli.framework import current_console, option
 from daemon.model.errors import Conflict, InvalidInput
 lazy from daemon.api.resource import PlainResource
 lazy from daemon.cli.job_file import read_file
@@ -57,13 +57,12 @@ def _read_checked[T](
     return row, warnings
 
 
-def write_example(file: str, text: str, group: str, *, quiet: bool) -> None:
-    """Write a new file for `encamp GROUP apply`. Raises: Conflict, OSError."""
+def write_example(file: str, text: str, submit: str, *, quiet: bool) -> None:
+    """Write a new file. `submit`: the command that takes it, with `{}` for the file. Raises: Conflict, OSError."""
     try:
         with Path(file).open("x") as opened:
             opened.write(text)
     except FileExistsError:
         raise Conflict(f"{file} already exists; choose another name") from None
     if not quiet:
-        console = Console(settings_of(click.get_current_context()).color)
-        console.line(f"Wrote {file}. Submit it with `encamp {group} apply {file}`.")
+        current_console().line(f"Wrote {file}. Submit it with `encamp {submit.format(file)}`.")

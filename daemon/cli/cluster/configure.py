@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from daemon.cli.cluster.machine import Machine, has_files
+from daemon.cli.cluster.machine import Machine, has_files, replace_config_file
 from daemon.config.generated import WILDCARD, render
 from daemon.config.interfaces import machine_interfaces
 from daemon.config.settings import AgentConfig
@@ -17,7 +17,7 @@ from daemon.model.addresses import host_port, is_loopback, is_public, parse_ip
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.template.sources import Interface
 from plugins.fingerprint.network import ordered
-from plugins.private import private_directory, replace_private_file
+from plugins.private import private_directory
 
 _BRIDGE_IPV6 = "fd00:a110:c8::/80"
 
@@ -174,8 +174,7 @@ def add_servers(machine: Machine, config: AgentConfig, servers: Sequence[str]) -
     changed = re.sub(r"(?m)^ *servers *= *\[", lambda start: start[0] + added, text, count=1)
     if changed == text:
         return False
-    replace_private_file(machine.config_file, changed.encode(), sync=True)
-    machine.config_file.chmod(0o644)
+    replace_config_file(machine.config_file, changed.encode())
     return True
 
 

@@ -13,10 +13,14 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from daemon.agent.socket_claim import WellKnownName, socket_path
+from daemon.cli import connect
+from daemon.cli.console import Console
+from daemon.cli.session import Session
+from daemon.cli.settings import Settings
 from daemon.config.load import load_config
 from daemon.config.settings import AgentConfig
 from daemon.model.errors import Conflict, DeadlineExceeded, NotFound, NotLeader, PermissionDenied, Unavailable
@@ -24,6 +28,7 @@ from daemon.rpc.keys import write_private
 from daemon.rpc.local_agents import answers
 from plugins import mounts
 from plugins.folder import Folder
+from plugins.private import replace_private_file
 from plugins.python_command import python_command
 
 #: for the start of an agent, which may wait for a slow container engine.
@@ -206,6 +211,13 @@ class Machine:
     def socket(self, config: AgentConfig) -> Path:
         return socket_path(Path(config.data_dir), WellKnownName(Path()).path)
 
+    @contextmanager
+    def session(self, config: AgentConfig, console: Console) -> Iterator[Session]:
+        """A session on the agent's socket. Raises: Unavailable."""
+        settings = Settings(f"ipc://{self.socket(config)}")
+        with closing(connect.open_to(settings.address, settings)) as connection:
+            yield Session(connection, settings, console)
+
     def start(self, config: AgentConfig) -> None:
         """Return when the agent listens. Raises: StartFailed with the end of its log; DeadlineExceeded."""
         if self._folder is not None:
@@ -286,6 +298,12 @@ class Machine:
             f"The agent runs in the background, as process {pid}. After a reboot, start it with:",
             f"    {command}",
         ]
+
+
+def replace_config_file(path: Path, content: bytes) -> None:
+    """Everybody may read it, because the agent may not run as root."""
+    replace_private_file(path, content, sync=True)
+    path.chmod(0o644)
 
 
 def has_files(folder: Path) -> bool:

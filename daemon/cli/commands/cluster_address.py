@@ -12,7 +12,7 @@ from daemon.cli import contexts
 from daemon.cli.cluster import configure
 from daemon.cli.cluster.machine import Machine
 from daemon.cli.console import Console
-from daemon.cli.framework import command, option, settings_of
+from daemon.cli.framework import command, current_console, option
 from daemon.cli.settings import contexts_path
 from daemon.config.interfaces import machine_interfaces
 from daemon.config.settings import AgentConfig
@@ -41,14 +41,13 @@ from plugins.private import replace_private_file
     metavar="DIR",
     help="The -dir of `cluster init` or `join`.",
 )
-@click.pass_context
-def set_address(ctx: click.Context, /, address: str, old: str, folder: Path | None) -> None:
+def set_address(address: str, old: str, folder: Path | None) -> None:
     """Replace a server's address in this machine's configuration and in your contexts, and restart the agent.
 
     On the server, IP is its new address or interface. The default is the interface of its tasks. The other machines
     learn the address by themselves, unless they reach no other server: then run this on them too, with the new IP.
     """
-    console = Console(settings_of(ctx).color)
+    console = current_console()
     machine = Machine(folder)
     with machine.locked():
         config = machine.config()

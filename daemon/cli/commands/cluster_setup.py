@@ -15,15 +15,15 @@ from daemon.agent.keys import OWN_KEY
 from daemon.agent.roles import node_config
 from daemon.api import catalog as api
 from daemon.api.diagnosis import HostNote
-from daemon.cli import connect, contexts
+from daemon.cli import contexts
 from daemon.cli.cluster import configure, private_network
 from daemon.cli.cluster.configure import Choices
 from daemon.cli.cluster.joiner import Joiner, address_warning, read_ticket
-from daemon.cli.cluster.machine import Machine, StartFailed, has_files, wait_until
+from daemon.cli.cluster.machine import Machine, StartFailed, has_files, replace_config_file, wait_until
 from daemon.cli.console import Console
-from daemon.cli.framework import command, option, settings_of
+from daemon.cli.framework import command, current_console, option, settings_of
 from daemon.cli.session import Session
-from daemon.cli.settings import Settings, contexts_path
+from daemon.cli.settings import contexts_path
 from daemon.config.generated import MARK, SECURE, WILDCARD
 from daemon.config.interfaces import machine_interfaces
 from daemon.config.settings import AgentConfig, Ports
@@ -67,7 +67,7 @@ def init(ctx: click.Context, /, folder: Path | None, no_ingress: bool, **options
     Writes the cluster key, the configuration and the systemd units, starts the agent, and saves a context with a
     management token. An existing cluster.key in the configuration's folder is used. Running it again changes nothing.
     """
-    console = Console(settings_of(ctx).color)
+    console = current_console()
     machine = Machine(folder)
     choices = _choices(options)
     with machine.locked():
@@ -128,8 +128,7 @@ def _prepare_first_server(
 def _disable_bootstrap(machine: Machine) -> None:
     """Keep the server from founding a second cluster if it ever starts without its data."""
     text = machine.config_file.read_text().replace("bootstrap_expect = 1", "bootstrap_expect = 0")
-    replace_private_file(machine.config_file, text.encode(), sync=True)
-    machine.config_file.chmod(0o644)
+    replace_config_file(machine.config_file, text.encode())
 
 
 def _was_configured_by_init(machine: Machine) -> bool:
@@ -185,8 +184,7 @@ def _open_cluster(session: Session, machine: Machine, config: AgentConfig) -> li
 @command("join", example="sudo encamp cluster join encamp-token-...\nsudo encamp cluster join - < token.txt")
 @click.argument("text", metavar="TOKEN")
 @_machine_options
-@click.pass_context
-def join(ctx: click.Context, /, text: str, folder: Path | None, **options: Any) -> None:
+def join(text: str, folder: Path | None, **options: Any) -> None:
     """Add this machine to a cluster, as the node or server that TOKEN is for. `-` reads the token from stdin.
 
     First checks the cluster's identity, the version, the clock and the ports. A join that fails leaves the machine as
@@ -194,7 +192,7 @@ def join(ctx: click.Context, /, text: str, folder: Path | None, **options: Any) 
     replaced all servers that the node was configured with.
     """
     joiner = Joiner(read_ticket(sys.stdin.read(CHARS_MAX) if text == "-" else text))
-    console = Console(settings_of(ctx).color)
+    console = current_console()
     machine = Machine(folder)
     choices = _choices(options)
     network = None
@@ -457,9 +455,6 @@ def _first_start(machine: Machine, config: AgentConfig, joiner: Joiner | None = 
 @contextmanager
 def _ready(console: Console, machine: Machine, config: AgentConfig) -> Iterator[Session]:
     """A session on the agent's socket, once the cluster knows all its roles. Raises: Unavailable."""
-    settings = Settings(f"ipc://{machine.socket(config)}")
-    connection = connect.open_to(settings.address, settings)
-    session = Session(connection, settings, console)
 
     def is_ready() -> bool:
         agent = session.call(api.AGENT_HEALTH)
@@ -474,14 +469,12 @@ def _ready(console: Console, machine: Machine, config: AgentConfig) -> Iterator[
             )
         return node.status == "ready"
 
-    try:
+    with machine.session(config, console) as session:
         if not wait_until(is_ready, _READY_S):
             raise Unavailable(
                 f"the agent runs, but is not ready yet; see {machine.log_hint}, and run this command again to resume"
             )
         yield session
-    finally:
-        connection.close()
 
 
 def _report_existing_setup(

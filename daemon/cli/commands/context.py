@@ -8,7 +8,7 @@ import click
 
 from daemon.cli import contexts
 from daemon.cli.console import Console
-from daemon.cli.framework import command, json_option, option, settings_of
+from daemon.cli.framework import command, current_console, json_option, option, settings_of
 from daemon.cli.settings import CONTEXT_FIELDS, contexts_path
 from daemon.cli.text import Cell, iso, table
 from daemon.model.armor import CHARS_MAX, unarmor
@@ -57,25 +57,24 @@ def import_(ctx: click.Context, text: str, name: str | None) -> None:
     saved = contexts.add(contexts_path(os.environ), name or "encamp", invitation, replace=bool(name))
     ctx.invoke(use, name=saved)
     if 0 < invitation.expires_ns <= time.time_ns():
-        Console(settings_of(ctx).color).warn(
+        current_console().warn(
             f"the token of this invitation has expired at {iso(invitation.expires_ns)}; ask for a new invitation"
         )
     if os.environ.get("ENCAMP_TOKEN") or os.environ.get("NOMAD_TOKEN"):
-        Console(settings_of(ctx).color).warn(
+        current_console().warn(
             "ENCAMP_TOKEN or NOMAD_TOKEN is set in this shell, and overrides the context's token"
         )
 
 
 @command("use", example="encamp context use prod\nencamp context use none")
 @click.argument("name")
-@click.pass_context
-def use(ctx: click.Context, name: str) -> None:
+def use(name: str) -> None:
     """Make a context the current one, which commands use unless they get an address. `none` selects no context."""
     with contexts.editing(contexts_path(os.environ)) as found:
         if name != contexts.NONE:
             found.get(name)
         found.current = "" if name == contexts.NONE else name
-    console = Console(settings_of(ctx).color)
+    console = current_console()
     console.line(f'The current context is "{name}".' if found.current else "No context is current.")
     for variable in ("ENCAMP_CONTEXT", "ENCAMP_ADDR"):
         if found.current and os.environ.get(variable):
@@ -84,10 +83,9 @@ def use(ctx: click.Context, name: str) -> None:
 
 @command("list", example="encamp context list")
 @json_option
-@click.pass_context
-def list_(ctx: click.Context, as_json: bool) -> None:
+def list_(as_json: bool) -> None:
     """List the contexts. Tokens are never printed."""
-    found, console = contexts.read(contexts_path(os.environ)), Console(settings_of(ctx).color)
+    found, console = contexts.read(contexts_path(os.environ)), current_console()
     listed = [
         {
             "Name": name,
@@ -115,11 +113,10 @@ def list_(ctx: click.Context, as_json: bool) -> None:
 
 @command("delete", example="encamp context delete staging")
 @click.argument("name")
-@click.pass_context
-def delete(ctx: click.Context, name: str) -> None:
+def delete(name: str) -> None:
     """Delete a context. Its token and its key stay valid."""
     with contexts.editing(contexts_path(os.environ)) as found:
         found.get(name)
         del found.contexts[name]
         found.current = "" if found.current == name else found.current
-    Console(settings_of(ctx).color).line(f'Deleted context "{name}".')
+    current_console().line(f'Deleted context "{name}".')

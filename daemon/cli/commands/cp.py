@@ -3,15 +3,13 @@
 import os
 import shlex
 import signal
-import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 
 import click
 
 from daemon.api.allocs import ALLOC_GET
 from daemon.api.task_access import ALLOC_COPY
-from daemon.cli import alloc_choice
+from daemon.cli import alloc_choice, signals
 from daemon.cli.access import destination, transfer
 from daemon.cli.access.places import Place, parse_places
 from daemon.cli.framework import command, option
@@ -92,16 +90,7 @@ def _choose(session: Session, remote: Place, task: str) -> tuple[Allocation, str
     return answer.allocation, alloc_choice.choose_task(answer.allocation, answer.job, task)
 
 
-@contextmanager
-def _cleaning_up_at_signals() -> Iterator[None]:
+def _cleaning_up_at_signals() -> AbstractContextManager[None]:
     """Turn SIGTERM and SIGHUP into an exit that removes the unfinished file."""
-    handlers = {
-        number: signal.signal(number, lambda number, _: sys.exit(128 + number))
-        for number in (signal.SIGTERM, signal.SIGHUP)
-        if signal.getsignal(number) is not signal.SIG_IGN
-    }
-    try:
-        yield
-    finally:
-        for number, handler in handlers.items():
-            signal.signal(number, handler)
+    heeded = [number for number in signals.ENDING if signal.getsignal(number) is not signal.SIG_IGN]
+    return signals.handling(heeded, signals.leave)

@@ -7,8 +7,7 @@ from pathlib import Path
 
 import click
 
-from daemon.cli.console import Console
-from daemon.cli.framework import command, settings_of
+from daemon.cli.framework import command, current_console
 from daemon.cli.text import table
 from daemon.model.errors import Conflict, NotFound
 
@@ -24,13 +23,12 @@ def examples() -> dict[str, Path]:
 )
 @click.argument("name", required=False)
 @click.argument("directory", default=".", type=click.Path(file_okay=False, path_type=Path))
-@click.pass_context
-def example(ctx: click.Context, name: str | None, directory: Path) -> None:
+def example(name: str | None, directory: Path) -> None:
     """Write an example into DIRECTORY, by default the current one. Without a name, list the examples.
 
     There are job files, a Compose project, plugins, alerting rules and a dashboard. Never overwrites a file.
     """
-    console, found = Console(settings_of(ctx).color), examples()
+    console, found = current_console(), examples()
     if name is None:
         console.lines(table(("Name", "Topic"), [(each, path.parent.name) for each, path in found.items()]))
         console.lines(["", "`encamp example NAME` writes one into the current directory."])

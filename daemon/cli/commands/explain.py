@@ -6,8 +6,7 @@ import textwrap
 
 import click
 
-from daemon.cli.console import Console
-from daemon.cli.framework import command, settings_of
+from daemon.cli.framework import command, current_console
 from daemon.cli.reference.entries import Entry, Page, Section
 from daemon.cli.reference.pages import index
 from daemon.model.errors import NotFound
@@ -21,8 +20,7 @@ _WIDTH = 100
     "encamp explain NOMAD_SECRETS_DIR\nencamp explain agent.client",
 )
 @click.argument("words", nargs=-1, required=True, metavar="NAME")
-@click.pass_context
-def explain(ctx: click.Context, words: tuple[str, ...]) -> None:
+def explain(words: tuple[str, ...]) -> None:
     """Explain a block or key, an environment variable, a node attribute, a function or a command. Needs no agent.
 
     NAME is a path with dots, or its last parts. Everything that matches is shown.
@@ -40,7 +38,7 @@ def explain(ctx: click.Context, words: tuple[str, ...]) -> None:
         )
         hint = f"did you mean {' or '.join(map(repr, near))}? " if near else ""
         raise NotFound(f"the reference has no entry {wanted!r}; {hint}`encamp help` lists its pages")
-    Console(settings_of(ctx).color).lines([line for lines in found.values() for line in ("", *lines)][1:])
+    current_console().lines([line for lines in found.values() for line in ("", *lines)][1:])
 
 
 def _matches(path: str, wanted: str) -> bool:

@@ -10,7 +10,7 @@ from contextlib import suppress
 
 import click
 
-from daemon.cli import complete, connect
+from daemon.cli import complete, connect, signals
 from daemon.cli.access import destination, port_pairs
 from daemon.cli.access.forward import Forward
 from daemon.cli.console import Console
@@ -92,20 +92,15 @@ def _run(program: Sequence[str], running: Forward, console: Console) -> int:
     except OSError as error:
         console.error(f"cannot run {program[0]}: {error.strerror}")
         return 127 if isinstance(error, FileNotFoundError) else 126
-    handlers = {
-        number: signal.signal(number, lambda number, _: process.send_signal(number))
-        for number in (signal.SIGTERM, signal.SIGHUP)
-    }
-    # the terminal sends Ctrl-C to the program too, and psql then needs a connection to cancel its query
-    handlers[signal.SIGINT] = signal.signal(signal.SIGINT, signal.SIG_IGN)
-    try:
+    with (
+        signals.handling(signals.ENDING, lambda number, _: process.send_signal(number)),
+        # the terminal sends Ctrl-C to the program too, and psql then needs a connection to cancel its query
+        signals.handling([signal.SIGINT], signal.SIG_IGN),
+    ):
         while process.poll() is None and running.failure is None:
             with suppress(subprocess.TimeoutExpired):
                 process.wait(_TICK_S)
         if running.failure is not None:
             console.error(f"the forward has ended: {running.failure.message}")
         code = process.wait()
-    finally:
-        for number, handler in handlers.items():
-            signal.signal(number, handler)
     return code if code >= 0 else 128 - code

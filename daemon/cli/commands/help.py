@@ -6,8 +6,7 @@ import textwrap
 
 import click
 
-from daemon.cli.console import Console
-from daemon.cli.framework import command, settings_of
+from daemon.cli.framework import command, current_console
 from daemon.cli.manual import ALIASES, heading, pages, search, topic_for, without_links
 from daemon.cli.text import table, title
 from daemon.model.errors import NotFound
@@ -20,7 +19,7 @@ _HITS_MAX = 8
 @click.pass_context
 def help_(ctx: click.Context, words: tuple[str, ...]) -> None:
     """Show a page of the manual or the help of a command, or search the manual. Without words, list the pages."""
-    console = Console(settings_of(ctx).color)
+    console = current_console()
     found = pages()
     if not words:
         rows = [(topic, heading(page)) for topic, page in found.items()]

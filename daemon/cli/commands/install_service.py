@@ -17,7 +17,7 @@ import click
 import msgspec
 
 from daemon.cli.console import Console
-from daemon.cli.framework import command, option, settings_of
+from daemon.cli.framework import command, current_console, option
 from daemon.model.errors import Conflict, EncampError, Unavailable
 from plugins.python_command import find_program
 
@@ -115,7 +115,7 @@ def install(
     Writes the units, an environment file and a first configuration in /etc/encamp. Existing configuration is kept. The
     service is neither started nor enabled: the command prints how to do that.
     """
-    console = Console(settings_of(ctx).color)
+    console = current_console()
     if root == Path("/") and not dry_run and (remove or role) and os.geteuid() != 0:
         raise _Failed(
             "changing the services of this machine needs root: run the command with sudo. -dry-run shows the files"

@@ -2,24 +2,20 @@
 
 from typing import Any
 
-import click
-
 from daemon.cli import job_file
-from daemon.cli.console import Console
-from daemon.cli.framework import command, settings_of
+from daemon.cli.framework import command, current_console
 from daemon.cli.text import clean
 
 
 @command("convert", example="encamp job convert compose.yaml > shop.nomad.hcl")
 @job_file.compose_options
-@click.pass_context
-def convert(ctx: click.Context, /, file: str, **given: Any) -> None:
+def convert(file: str, **given: Any) -> None:
     """Print a Compose file as the job file that `job run` would submit. It needs no agent.
 
     `job run` creates the volumes, variables and private values of a Compose file, but not those of a job file. A
     comment lists them.
     """
-    console = Console(settings_of(ctx).color)
+    console = current_console()
     result = job_file.checked(console, file, job_file.parse_compose(*job_file.read_file(file), **given))
     plan = result.plan
     assert result.job is not None and plan is not None

@@ -7,8 +7,7 @@ import click
 
 from daemon.api.node_list import NODE_LIST
 from daemon.cli import connect
-from daemon.cli.console import Console
-from daemon.cli.framework import command, option, settings_of
+from daemon.cli.framework import command, current_console, option, settings_of
 from daemon.cli.settings import Settings
 from daemon.model.errors import Conflict, EncampError
 
@@ -189,6 +188,4 @@ def init(ctx: click.Context, file: str, short: bool, driver: str | None) -> None
             opened.write(text)
     except FileExistsError as error:
         raise Conflict(f"{file} already exists; choose another name") from error
-    Console(settings_of(ctx).color).line(
-        f"Example job file written to {file}; `encamp job run {file}` runs it"
-    )
+    current_console().line(f"Example job file written to {file}; `encamp job run {file}` runs it")

@@ -1,6 +1,5 @@
 """`encamp job rehearse`: begins a rehearsal, which the servers carry out, and follows it."""
 
-import os
 import shlex
 import time
 from contextlib import suppress
@@ -11,9 +10,8 @@ import click
 from daemon.api.jobs import JOB_GET
 from daemon.api.rehearsals import REHEARSAL_CANCEL, REHEARSAL_LIST, REHEARSE
 from daemon.cli import complete, connect, job_file, resolve
-from daemon.cli.console import Console
 from daemon.cli.durations import DURATION
-from daemon.cli.framework import command, json_option, option, settings_of
+from daemon.cli.framework import command, current_console, current_settings, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.cli.views import rehearsals as view
@@ -60,18 +58,14 @@ _DOING = {
 @option("-status", is_flag=True, help="Begin none, but follow or show the job's latest rehearsal.")
 @option("-cancel", is_flag=True, help="End the job's rehearsal, and delete its copy.")
 @json_option
-@click.pass_context
-def rehearse(
-    ctx: click.Context, /, job_id: str, file: str, status: bool, cancel: bool, as_json: bool, **wishes: Any
-) -> int:
+def rehearse(job_id: str, file: str, status: bool, cancel: bool, as_json: bool, **wishes: Any) -> int:
     """Restore the newest backup into an isolated copy of the job, wait for its migrations and checks, and delete it.
 
     Exits 0 if the rehearsal has passed, and 1 if not. Ctrl-C cancels it. If the command dies, the servers finish the
     rehearsal.
     """
-    settings = settings_of(ctx)
-    settings.merge_environment(os.environ)
-    console = Console(settings.color)
+    settings = current_settings()
+    console = current_console()
     console.progress_to_stderr = as_json
     given = {name: wishes.pop(name, False) for name in job_file.OPTIONS}
     if (status or cancel) and (file or wishes["action"] or wishes["node"] or status == cancel):

@@ -1,6 +1,5 @@
 """`encamp job stop`."""
 
-import sys
 from contextlib import suppress
 from typing import Any
 
@@ -10,6 +9,7 @@ from daemon.api.allocs import ALLOC_LIST
 from daemon.api.job_list import JOB_LIST, JobChildren, JobStub
 from daemon.api.jobs import JOB_DEREGISTER, JOB_GET
 from daemon.cli import complete, resolve
+from daemon.cli.confirm import confirm
 from daemon.cli.following import follow
 from daemon.cli.framework import command, eval_priority_option, option, verbose_option
 from daemon.cli.session import Session
@@ -89,7 +89,8 @@ def _stop(
     if stub is None:
         return 0
     if stub.id != job and not yes:
-        _confirm(job, stub.id)
+        refusal = f'"{job}" is only a prefix of job "{stub.id}": specify the full id, or -yes'
+        confirm(f'Stop job "{stub.id}"?', refusal, to_stderr=False)
     at: dict[str, Any] = {"namespace": stub.namespace}
     found = session.call(JOB_GET, id=stub.id, **at)
     _warn_of_volumes(session, found.job)
@@ -246,10 +247,3 @@ def _warn_of_volumes(session: Session, job: Job) -> None:
                     f'the job runs the CSI plugin "{plugin_id}", which has {many(len(used), "volume")} in use, such as '
                     f'"{used[0]}". Volumes can be neither mounted nor released until the plugin runs again'
                 )
-
-
-def _confirm(typed: str, found: str) -> None:
-    if not sys.stdin.isatty():
-        raise InvalidInput(f'"{typed}" is only a prefix of job "{found}": specify the full id, or -yes')
-    if not click.confirm(f'Stop job "{found}"?', default=False):
-        raise click.Abort

@@ -1,13 +1,9 @@
 """`encamp job validate`: checks a job file without an agent."""
 
-import os
 from typing import Any
 
-import click
-
 from daemon.cli import job_file
-from daemon.cli.console import Console
-from daemon.cli.framework import command, option, settings_of
+from daemon.cli.framework import command, current_console, current_settings, option
 lazy from daemon.cli.text import many
 lazy from daemon.jobspec.diagnostics import to_json as findings
 
@@ -15,15 +11,13 @@ lazy from daemon.jobspec.diagnostics import to_json as findings
 @command("validate", example="encamp job validate -var count=3 web.hcl")
 @job_file.file_options
 @option("-json-output", is_flag=True, help="Print the errors and warnings as JSON.")
-@click.pass_context
-def validate(ctx: click.Context, /, file: str, json_output: bool, **given: Any) -> int:
+def validate(file: str, json_output: bool, **given: Any) -> int:
     """Check a job file or a Compose file, and show all errors and warnings with line and column.
 
     It needs no agent. FILE may be `-` for stdin. Exits 0 when the file is valid, otherwise 1.
     """
-    settings = settings_of(ctx)
-    settings.merge_environment(os.environ)
-    console = Console(settings.color)
+    settings = current_settings()
+    console = current_console()
     result = job_file.parse(file, **given)
     job_file.warn_of_overrides(console, settings, result)
     good = result.job is not None and not any(each.is_error for each in result.diagnostics)

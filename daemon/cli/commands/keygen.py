@@ -4,8 +4,7 @@ from pathlib import Path
 
 import click
 
-from daemon.cli.console import Console
-from daemon.cli.framework import command, json_option, option, settings_of
+from daemon.cli.framework import command, current_console, json_option, option
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.scopes import BUILT_IN_POOLS, POOL_NAME
 from daemon.rpc.keys import Kind, key_text, read_keys, write_private
@@ -43,7 +42,7 @@ def keygen(
     Writes cluster.key, node.key and operator.key to DIR (by default the current directory). Only you can read them.
     Existing files are never overwritten. With -json, it prints the contents and writes no files.
     """
-    console = Console(settings_of(ctx).color)
+    console = current_console()
     if add and not source:
         raise click.UsageError("-add needs -from FILE: the cluster key that is in use", ctx=ctx)
     if pool is not None and (add or not source):

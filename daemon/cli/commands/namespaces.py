@@ -131,5 +131,5 @@ delete = resources.delete_command(
 def init(file: str, out: str, quiet: bool) -> None:
     """Write an example namespace specification, namespace.hcl by default."""
     spec_file.write_example(
-        file or f"namespace.{out}", _HCL if out == "hcl" else _JSON, "namespace", quiet=quiet
+        file or f"namespace.{out}", _HCL if out == "hcl" else _JSON, "namespace apply {}", quiet=quiet
     )

@@ -1,7 +1,6 @@
 """`encamp node allow`: adds what jobs need to the configuration of this machine's agent."""
 
 import os
-from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -15,12 +14,11 @@ from daemon.api.nodes import NODE_GET
 from daemon.api.volumes import VOLUME_LIST
 from daemon.cli import complete, connect, job_file, resolve
 from daemon.cli.cluster import allowances
-from daemon.cli.cluster.machine import Machine, wait_until
+from daemon.cli.cluster.machine import Machine, replace_config_file, wait_until
 from daemon.cli.confirm import confirm
 from daemon.cli.console import Console
-from daemon.cli.framework import command, option, settings_of
+from daemon.cli.framework import command, current_console, current_settings, option
 from daemon.cli.session import Session
-from daemon.cli.settings import Settings
 from daemon.cli.text import clean
 from daemon.compose.facts import ClusterFacts
 from daemon.config.allowed import ALLOWED_FILE, HEAD, dotted, united
@@ -33,7 +31,6 @@ from daemon.model.job import Job
 from daemon.model.volume import DynamicVolume
 from daemon.rpc.local_agents import answers
 from plugins.docker_driver.grants import GRANTS_ATTRIBUTE, grants_of
-from plugins.private import replace_private_file
 
 _KNOWN_S = 30.0
 #: what a setting allows beyond the job's own needs.
@@ -75,10 +72,7 @@ class _Wish(NamedTuple):
     metavar="DIR",
     help="The -dir of `cluster init` or `join`.",
 )
-@click.pass_context
 def allow(
-    ctx: click.Context,
-    /,
     file: str | None,
     job_name: str,
     in_place: bool,
@@ -97,9 +91,8 @@ def allow(
         raise InvalidInput("name a file or -job, and not both")
     if not file and (in_place or any(given.values())):
         raise InvalidInput("these options are for a file; name one")
-    settings = settings_of(ctx)
-    settings.merge_environment(os.environ)
-    console = Console(settings.color)
+    settings = current_settings()
+    console = current_console()
     machine = Machine(folder)
     with machine.locked():
         config = _node_config(machine)
@@ -228,14 +221,14 @@ def _add(machine: Machine, additions: dict[str, Any]) -> None:
     path = machine.config_dir / ALLOWED_FILE
     before = path.read_bytes() if path.exists() else None
     settings = dotted(read_layer(path)) if before is not None else {}
-    _write(path, (HEAD + as_hcl(united(settings, additions))).encode())
+    replace_config_file(path, (HEAD + as_hcl(united(settings, additions))).encode())
     try:
         machine.restart(machine.config())
     except BaseException:
         if before is None:
             path.unlink()
         else:
-            _write(path, before)
+            replace_config_file(path, before)
         raise
 
 
@@ -245,9 +238,7 @@ def _await_servers(console: Console, machine: Machine) -> None:
     if not answers(machine.socket(config)):
         return
     grants = grants_of(allowances.docker_settings(config))
-    settings = Settings(f"ipc://{machine.socket(config)}")
-    with closing(connect.open_to(settings.address, settings)) as connection:
-        session = Session(connection, settings, console)
+    with machine.session(config, console) as session:
 
         def is_known() -> bool:
             node = session.call(NODE_GET, id=session.call(AGENT_HEALTH).node_id, allow_stale=False).node
@@ -258,9 +249,3 @@ def _await_servers(console: Console, machine: Machine) -> None:
                 console.warn(
                     "the servers do not have these settings yet; is Docker running? See `encamp node status`"
                 )
-
-
-def _write(path: Path, content: bytes) -> None:
-    replace_private_file(path, content, sync=True)
-    # the agent may not run as root
-    path.chmod(0o644)

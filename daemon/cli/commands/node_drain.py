@@ -1,13 +1,12 @@
 """`encamp node drain`."""
 
-import sys
-
 import click
 
 from daemon.api.node_list import NodeStub
 from daemon.api.nodes import NODE_DRAIN, DrainSpec, NodeDrainResponse
 from daemon.api.removal import DRAIN_PREFLIGHT
 from daemon.cli import complete, resolve
+from daemon.cli.confirm import confirm
 from daemon.cli.durations import DURATION
 from daemon.cli.following import drain_follow
 from daemon.cli.framework import command, json_option, meta_of, option, verbose_option
@@ -166,10 +165,6 @@ def _node(session: Session, typed: str | None, self_: bool, *, ask: bool) -> Nod
         raise InvalidInput("specify a node: its id, a prefix of it, its name, or -self")
     found = resolve.node(session, typed)
     if ask and typed not in (found.id, found.name):
-        if not sys.stdin.isatty():
-            raise InvalidInput(
-                f'"{typed}" is only a prefix of node "{found.id}": specify the full id, its name, or -yes'
-            )
-        if not click.confirm(f'Change the drain of node "{found.id}" ({found.name})?', default=False):
-            raise click.Abort
+        refusal = f'"{typed}" is only a prefix of node "{found.id}": specify the full id, its name, or -yes'
+        confirm(f'Change the drain of node "{found.id}" ({found.name})?', refusal, to_stderr=False)
     return found

@@ -120,5 +120,5 @@ delete = resources.delete_command(
 def init(file: str, out: str, quiet: bool) -> None:
     """Write an example node pool specification, pool.nomad.hcl by default."""
     spec_file.write_example(
-        file or f"pool.nomad.{out}", _HCL if out == "hcl" else _JSON, "node pool", quiet=quiet
+        file or f"pool.nomad.{out}", _HCL if out == "hcl" else _JSON, "node pool apply {}", quiet=quiet
     )

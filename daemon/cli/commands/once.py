@@ -13,7 +13,7 @@ import click
 
 from daemon.api.allocs import ALLOC_GET, ALLOC_LIST, EVAL_GET
 from daemon.api.runs import ALLOC_ATTACH, RUN_ONCE, RUN_WITHDRAW, RunOnceResponse
-from daemon.cli import complete, targets
+from daemon.cli import complete, signals, targets
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, option
 from daemon.cli.relay import Relay, escape_character
@@ -161,22 +161,15 @@ def _wants_terminal(session: Session, tty: bool | None, *, interactive: bool, de
 @contextmanager
 def _withdrawn_if_interrupted(session: Session, run: RunOnceResponse, namespace: str) -> Iterator[None]:
     """A user who ends this command, or stops reading its output, wants the run to end too."""
-
-    def leave(number: int, _: Any) -> None:
-        raise SystemExit(128 + number)
-
-    handlers = {number: signal.signal(number, leave) for number in (signal.SIGTERM, signal.SIGHUP)}
-    try:
-        yield
-    except KeyboardInterrupt, SystemExit, OSError:
-        # a closed terminal causes an error and a signal, in any order
-        for number in handlers:
-            signal.signal(number, signal.SIG_IGN)
-        _withdraw(session, run, namespace)
-        raise
-    finally:
-        for number, handler in handlers.items():
-            signal.signal(number, handler)
+    with signals.handling(signals.ENDING, signals.leave):
+        try:
+            yield
+        except KeyboardInterrupt, SystemExit, OSError:
+            # a closed terminal causes an error and a signal, in any order
+            for number in signals.ENDING:
+                signal.signal(number, signal.SIG_IGN)
+            _withdraw(session, run, namespace)
+            raise
 
 
 def _withdraw(session: Session, run: RunOnceResponse, namespace: str) -> None:

@@ -1,7 +1,6 @@
 """`encamp operator api`: sends one request to the HTTP API."""
 
 import http.client
-import os
 import socket
 import sys
 from contextlib import closing, suppress
@@ -12,7 +11,7 @@ import click
 from daemon.api.agent import AGENT_HEALTH
 from daemon.cli import connect
 from daemon.cli.console import Console
-from daemon.cli.framework import command, option, settings_of
+from daemon.cli.framework import command, current_settings, option
 from daemon.cli.http_url import reachable
 from daemon.cli.settings import Settings
 from daemon.model.errors import EncampError, InvalidInput, Unavailable
@@ -33,8 +32,7 @@ def api(path: str, method: str, headers: tuple[str, ...]) -> None:
 
     Unless the address is an http:// or https:// one, the agent says where its API is. The exit code is 1 for an error.
     """
-    settings = settings_of(click.get_current_context())
-    settings.merge_environment(os.environ)
+    settings = current_settings()
     if not path.startswith("/"):
         raise InvalidInput("give a path such as /v1/jobs")
     if "," in settings.address:

@@ -1,11 +1,10 @@
 """`encamp operator rebalance`."""
 
-import sys
-
 import click
 
 from daemon.api import rebalance as api
 from daemon.api.operator import SCHEDULER_GET_CONFIG
+from daemon.cli.confirm import confirm
 from daemon.cli.following.follow import Follower
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
@@ -66,11 +65,8 @@ def rebalance(session: Session, /, max_moves: int | None, verbose: bool, as_json
         if flags["dry_run"] or not plan.moves:
             return 0
         if not flags["yes"]:
-            if not sys.stdin.isatty():
-                raise InvalidInput(
-                    "nothing was moved: there is no terminal to ask for confirmation; add -yes, or -dry-run"
-                )
-            click.confirm("Move these allocations?", abort=True, err=True)
+            refusal = "nothing was moved: there is no terminal to ask for confirmation; add -yes, or -dry-run"
+            confirm("Move these allocations?", refusal)
         session.call(
             api.REBALANCE_START,
             moves=tuple(Move(alloc_id=each.alloc_id, node_id=each.node_id) for each in plan.moves),

@@ -1,17 +1,14 @@
 """`encamp operator recover`."""
 
-import sys
 import time
 
-import click
-
 from daemon.api.autopilot import OPERATOR_RECOVER, RecoverResponse
+from daemon.cli.confirm import confirm
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.text import age, iso
 from daemon.cli.views import servers as view
 from daemon.cli.with_session import with_session
-from daemon.model.errors import InvalidInput
 
 RECOVER_S = 120.0
 
@@ -49,7 +46,5 @@ def _confirm(session: Session, found: RecoverResponse) -> None:
             "Later writes that only the lost servers stored will be lost. Those servers cannot rejoin with their data.",
         ]
     )
-    if not sys.stdin.isatty():
-        raise InvalidInput("nothing was changed; use -yes to recover with this server alone")
-    if not click.confirm("Recover with this server alone?", default=False):
-        raise click.Abort
+    refusal = "nothing was changed; use -yes to recover with this server alone"
+    confirm("Recover with this server alone?", refusal, to_stderr=False)

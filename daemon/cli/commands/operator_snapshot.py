@@ -1,6 +1,5 @@
 """`encamp operator snapshot save|restore|inspect|fetch`."""
 
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import suppress
@@ -13,8 +12,9 @@ lazy import tempfile
 import click
 
 from daemon.api.snapshots import SNAPSHOT_RESTORE, SNAPSHOT_SAVE, SnapshotRestored
-from daemon.cli.framework import command, json_option, option
-from daemon.cli.session import Session, StreamPort
+from daemon.cli.confirm import confirm
+from daemon.cli.framework import command, current_console, json_option, option
+from daemon.cli.session import Session
 from daemon.cli.text import clean, iso, pairs, size, table
 from daemon.cli.with_session import with_session
 from daemon.consensus.snapshot_archive import read_backup
@@ -51,7 +51,7 @@ def save(session: Session, file: Path | None, stale: bool, as_json: bool) -> Non
     path = file or Path(time.strftime("encamp-%Y%m%d-%H%M%S.snap"))
     contents = Contents()
     with session.stream(SNAPSHOT_SAVE, allow_stale=stale) as stream, FileWriter(path) as writer:
-        for piece in contents.watch(_frames(stream)):
+        for piece in contents.watch(iter(stream.recv, None)):
             writer.add(piece)
         writer.finish()
     message = f"State at index {contents.header.index} written to {path}"
@@ -63,18 +63,12 @@ def save(session: Session, file: Path | None, stale: bool, as_json: bool) -> Non
         )
 
 
-def _frames(stream: StreamPort) -> Iterator[bytes]:
-    while (frame := stream.recv()) is not None:
-        yield frame
-
-
 @command("inspect", example="encamp operator snapshot inspect backup.snap")
 @click.argument("file", type=_FILE)
 @json_option
-@click.pass_context
-def inspect(ctx: click.Context, file: Path, as_json: bool) -> None:
+def inspect(file: Path, as_json: bool) -> None:
     """Verify a snapshot, and show its contents. Needs no agent."""
-    console = Console(settings_of(ctx).color)
+    console = current_console()
     facts = _facts(file, _checked(file))
     if as_json:
         console.json(facts)
@@ -205,10 +199,7 @@ def restore(
     header = _checked(file).header
     if not yes:
         question = f"Replace the state of this cluster with the snapshot {iso(header.day_ns)}?"
-        if not sys.stdin.isatty():
-            raise InvalidInput(f"{question} Confirm with -yes")
-        if not click.confirm(question, default=False):
-            raise click.Abort
+        confirm(question, f"{question} Confirm with -yes", to_stderr=False)
     with session.stream(
         SNAPSHOT_RESTORE, is_rehearsal=rehearsal, jobs=jobs, revives_tokens=revive_tokens
     ) as stream:

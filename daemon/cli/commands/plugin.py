@@ -5,8 +5,7 @@ from typing import Any
 
 import click
 
-from daemon.cli.console import Console
-from daemon.cli.framework import command, json_option, option, settings_of
+from daemon.cli.framework import command, current_console, json_option, option
 from daemon.cli.text import Cell, Spans, Styled, clean, table
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 lazy from daemon.cli import plugin_packages
@@ -21,10 +20,9 @@ _RESTART = "Now restart the agent: `systemctl restart encamp`."
 
 @command("list", example="encamp plugin list")
 @json_option
-@click.pass_context
-def list_(ctx: click.Context, as_json: bool) -> None:
+def list_(as_json: bool) -> None:
     """List the plugins that are installed on this machine, and what they provide. Needs no agent."""
-    console = Console(settings_of(ctx).color)
+    console = current_console()
     manager = PluginManager()
     others = descriptions(manager.foreign())
     for name in BUILT_IN:
@@ -80,8 +78,7 @@ def list_(ctx: click.Context, as_json: bool) -> None:
     metavar="DIR",
     help="Take all packages from this folder, and use no network. Can be repeated.",
 )
-@click.pass_context
-def install(ctx: click.Context, package: str, wheels: tuple[Path, ...]) -> None:
+def install(package: str, wheels: tuple[Path, ...]) -> None:
     """Install or upgrade a plugin on this machine, with libraries of its own.
 
     PACKAGE is a folder, a wheel, or anything else that `pip install` takes.
@@ -89,7 +86,7 @@ def install(ctx: click.Context, package: str, wheels: tuple[Path, ...]) -> None:
     name, manifest = plugin_packages.install(package, wheels)
     advice = _RESTART if plugin_packages.is_current_version() else "Now run this version's installer again."
     text = f"Installed {name} {manifest.version}, with: {', '.join(manifest.points)}. {advice}"
-    console = Console(settings_of(ctx).color)
+    console = current_console()
     console.line(clean(text))
     for command_line in plugin_packages.pip_removals(manifest.points):
         console.warn(f"a copy that was installed with pip is no longer used; remove it with `{command_line}`")
@@ -98,22 +95,20 @@ def install(ctx: click.Context, package: str, wheels: tuple[Path, ...]) -> None:
 @command("remove", example="encamp plugin remove my-driver")
 @click.argument("name")
 @option("-force", is_flag=True, help="Go on although running tasks use its libraries or programs.")
-@click.pass_context
-def remove(ctx: click.Context, name: str, force: bool) -> None:
+def remove(name: str, force: bool) -> None:
     """Remove a plugin's package from this machine, with its libraries. Its tasks keep running, but cannot restart."""
     manifest = plugin_packages.remove(name, force=force)
     if command_lines := plugin_packages.pip_removals(manifest.points):
         raise Conflict(f"a copy that was installed with pip is left; remove it with `{command_lines[0]}`")
-    Console(settings_of(ctx).color).line(clean(f"Removed {', '.join(manifest.points)}. {_RESTART}"))
+    current_console().line(clean(f"Removed {', '.join(manifest.points)}. {_RESTART}"))
 
 
 @command("doctor", example="encamp plugin doctor my-driver")
 @click.argument("names", nargs=-1)
-@click.pass_context
-def doctor(ctx: click.Context, names: tuple[str, ...]) -> None:
+def doctor(names: tuple[str, ...]) -> None:
     """Check plugins as an agent on this machine would load them, by default all third-party plugins. Exits 1 when
     one has a problem, or has damaged encamp's installation."""
-    console = Console(settings_of(ctx).color)
+    console = current_console()
     if problem := damage():
         console.warn(f"{problem}. {REMEDY}")
     values = {name: point.value for name, point in installed_points().items()}
@@ -143,8 +138,7 @@ def doctor(ctx: click.Context, names: tuple[str, ...]) -> None:
 
 @command("new", example="encamp plugin new my-driver")
 @click.argument("name")
-@click.pass_context
-def new(ctx: click.Context, name: str) -> None:
+def new(name: str) -> None:
     """Write a package with a task driver, its tests and a job file into the new directory NAME."""
     if not name.replace("-", "_").isidentifier() or not name.isascii() or name != name.lower():
         raise InvalidInput(f"{name!r} is not a valid driver name: use lower case letters, digits and dashes")
@@ -156,7 +150,7 @@ def new(ctx: click.Context, name: str) -> None:
     for path, text in package(name).items():
         (place / path).parent.mkdir(parents=True, exist_ok=True)
         (place / path).write_text(text)
-    Console(settings_of(ctx).color).lines(
+    current_console().lines(
         [
             f"A driver was written to {place}. Next:",
             f"  encamp plugin install ./{place}",

@@ -49,7 +49,7 @@ def init(file: str, as_json: bool) -> None:
     """Write an example quota specification, spec.hcl by default."""
     path = Path(file or ("spec.json" if as_json else "spec.hcl"))
     text = to_json(read_quota(_HCL, "example"), indent=2).decode() + "\n" if as_json else _HCL
-    spec_file.write_example(str(path), text, "quota", quiet=False)
+    spec_file.write_example(str(path), text, "quota apply {}", quiet=False)
 
 
 @command("apply", example="encamp quota apply spec.hcl\nencamp quota apply - < spec.json")

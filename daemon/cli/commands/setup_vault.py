@@ -4,10 +4,7 @@ import json
 import re
 import shlex
 
-import click
-
-from daemon.cli.console import Console
-from daemon.cli.framework import command, option, settings_of
+from daemon.cli.framework import command, current_console, option
 from daemon.config.vault import is_url
 from daemon.model.errors import InvalidInput
 from daemon.model.vault import DefaultIdentity, VaultSettings
@@ -89,8 +86,7 @@ END
     metavar="MOUNT",
     help="The mount for logins.",
 )
-@click.pass_context
-def setup(ctx: click.Context, /, url: str, ca_file: str, kv: str, auth: str) -> None:
+def setup(url: str, ca_file: str, kv: str, auth: str) -> None:
     """Print a shell script that adds the auth method, the role and the policy that tasks need.
 
     This command changes nothing by itself. `encamp help vault` explains the setup.
@@ -113,4 +109,4 @@ def setup(ctx: click.Context, /, url: str, ca_file: str, kv: str, auth: str) -> 
         role=json.dumps(_ROLE, indent=2),
         path="" if is_usual else f'#     jwt_auth_backend_path = "{auth}"\n',
     )
-    Console(settings_of(ctx).color).write_bytes(script.encode())
+    current_console().write_bytes(script.encode())

@@ -1,6 +1,5 @@
 """`encamp simulate`: shows what would be placed where, what would not fit, and the effect of losing nodes."""
 
-import os
 import sys
 import time
 from pathlib import Path
@@ -9,7 +8,14 @@ import click
 
 from daemon.cli import connect, job_file
 from daemon.cli.console import Console
-from daemon.cli.framework import command, json_option, option, settings_of, verbose_option
+from daemon.cli.framework import (
+    command,
+    current_console,
+    current_settings,
+    json_option,
+    option,
+    verbose_option,
+)
 from daemon.cli.settings import Settings
 from daemon.cli.text import many
 from daemon.model.errors import InvalidInput
@@ -71,10 +77,7 @@ encamp simulate -lose meta.rack=r1"""
 @job_file.var_file_option
 @verbose_option
 @json_option
-@click.pass_context
 def simulate(
-    ctx: click.Context,
-    /,
     files: tuple[str, ...],
     fleet: str | None,
     lose: tuple[str, ...],
@@ -93,9 +96,8 @@ def simulate(
 
     Exits 0 when every allocation has a node (also after the loss), 1 when one has none, 255 on an error.
     """
-    settings = settings_of(ctx)
-    settings.merge_environment(os.environ)
-    console = Console(settings.color)
+    settings = current_settings()
+    console = current_console()
     if not (files or lose or rebalance):
         raise InvalidInput("there is nothing to simulate: specify job files, -lose or -rebalance")
     world, kinds = _from_file(console, fleet, seed) if fleet is not None else _live(console, settings, seed)

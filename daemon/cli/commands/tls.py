@@ -5,8 +5,7 @@ from pathlib import Path
 
 import click
 
-from daemon.cli.console import Console
-from daemon.cli.framework import command, option, settings_of
+from daemon.cli.framework import command, current_console, option, settings_of
 from daemon.model.errors import Conflict, InvalidInput
 lazy from daemon.cli.certificates import Pair, describe, new_ca, new_certificate, read_ca
 lazy from daemon.rpc.keys import write_private
@@ -116,13 +115,9 @@ def info(file: Path) -> None:
         facts = describe(file.read_bytes())
     except ValueError:
         raise InvalidInput(f"{file} has no certificate in PEM") from None
-    width, console = max(map(len, facts)), _console()
+    width, console = max(map(len, facts)), current_console()
     for name, value in facts.items():
         console.line(f"{name:{width}} = {''.join(filter(str.isprintable, value))}")
-
-
-def _console() -> Console:
-    return Console(settings_of(click.get_current_context()).color)
 
 
 def _check_names(*names: str) -> None:
@@ -140,5 +135,5 @@ def _write(stem: str, pair: Pair) -> None:
             )
     for path, text in zip((certificate, key), pair.texts(), strict=True):
         write_private(path, text)
-        _console().line(f"Wrote {path}")
+        current_console().line(f"Wrote {path}")
     certificate.chmod(0o644)

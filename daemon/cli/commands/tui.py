@@ -8,7 +8,7 @@ import threading
 import click
 
 from daemon.cli.console import Console
-from daemon.cli.framework import command, option, settings_of
+from daemon.cli.framework import command, current_settings, option
 from daemon.cli.text import paint
 from daemon.model.errors import InvalidInput
 
@@ -26,8 +26,7 @@ def tui(context: click.Context, read_only: bool) -> None:
         raise InvalidInput(
             "the terminal UI needs a terminal; `encamp job status` and the other commands do not"
         )
-    settings = settings_of(context)
-    settings.merge_environment(os.environ)
+    settings = current_settings()
     # the toolkit takes longer to load than everything else: until then, the title stands where it will stay
     sys.stdout.write(f"{_OTHER_SCREEN} {paint('encamp', 'bold', Console(settings.color).color)}   starting")
     sys.stdout.flush()

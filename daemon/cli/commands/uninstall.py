@@ -5,7 +5,7 @@ import shutil
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 
 import click
@@ -13,16 +13,15 @@ import click
 from daemon.agent.roles import node_config
 from daemon.agent.socket_claim import WellKnownName
 from daemon.api import catalog as api
-from daemon.cli import connect
 from daemon.cli.cluster.joiner import Joiner
 from daemon.cli.cluster.machine import Machine
 from daemon.cli.commands import install_service
 from daemon.cli.confirm import confirm_plan
 from daemon.cli.console import Console
-from daemon.cli.framework import command, option, settings_of
+from daemon.cli.framework import command, current_console, option
 from daemon.cli.installer import command_links
 from daemon.cli.session import Session
-from daemon.cli.settings import Settings, contexts_path
+from daemon.cli.settings import contexts_path
 from daemon.config.settings import AgentConfig
 from daemon.model.errors import Conflict, EncampError
 from daemon.model.join_token import JoinTicket
@@ -58,10 +57,7 @@ _WITH_OWN_MOUNTS = ("alloc", "drivers", "csi", "client")
     metavar="DIR",
     help="For a machine that was set up with -dir. The program stays.",
 )
-@click.pass_context
 def uninstall(
-    ctx: click.Context,
-    /,
     purge: bool,
     keep_program: bool,
     force: bool,
@@ -73,7 +69,7 @@ def uninstall(
 
     Data and keys stay, unless you add -purge. In a cluster of several machines, run `encamp cluster remove` first.
     """
-    console, machine = Console(settings_of(ctx).color), Machine(folder)
+    console, machine = current_console(), Machine(folder)
     is_configured = any(file.suffix in (".hcl", ".json") for file in machine.config_dir.glob("*"))
     config = machine.config() if is_configured else None
     data_dir = Path(config.data_dir) if config else machine.data_dir
@@ -152,20 +148,12 @@ def _steps(kept: list[Path], outside: dict[str, Path], program: Path | None, *, 
         yield f"delete the program and its plugins in {program}"
 
 
-@contextmanager
-def _session(machine: Machine, config: AgentConfig, console: Console) -> Iterator[Session]:
-    """Raises: Unavailable."""
-    settings = Settings(f"ipc://{machine.socket(config)}")
-    with closing(connect.open_to(settings.address, settings)) as connection:
-        yield Session(connection, settings, console)
-
-
 def _require_unneeded(machine: Machine, config: AgentConfig, console: Console) -> bool:
     """Returns whether its cluster has removed this server. Raises: Conflict."""
     if machine.uninstalled_mark.exists() and not answers(machine.socket(config)):
         return machine.was_removed
     try:
-        with _session(machine, config, console) as session:
+        with machine.session(config, console) as session:
             is_former_server = config.server.enabled and not _is_member(session, config)
             if is_former_server:
                 is_needed = config.client.enabled and not _was_own_node_removed(session)
@@ -235,7 +223,7 @@ def _stop(machine: Machine, config: AgentConfig, console: Console, *, is_service
     """Raises: Conflict."""
     console.progress(["Stopping the tasks and the agent ..."])
     # a running agent knows the order of the tasks, and their signals
-    with suppress(EncampError), _session(machine, config, console) as session:
+    with suppress(EncampError), machine.session(config, console) as session:
         while not session.call(api.AGENT_SUSPEND).is_over:
             time.sleep(_POLL_S)
     if is_service:

@@ -6,13 +6,12 @@ from pathlib import Path
 import click
 
 from daemon.api.variables import VARIABLE_DELETE, VARIABLE_GET, VARIABLE_LIST, VARIABLE_PUT
-from daemon.cli import complete, variable_file
-from daemon.cli.console import Console
-from daemon.cli.framework import command, option, settings_of
+from daemon.cli import complete, spec_file, variable_file
+from daemon.cli.framework import command, option
 from daemon.cli.session import Session
 from daemon.cli.views import variables as view
 from daemon.cli.with_session import with_session
-from daemon.model.errors import Conflict, InvalidInput, NotFound
+from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.variable import Variable
 
 _out = option(
@@ -198,15 +197,8 @@ _JSON = """\
 @command("init", example="encamp var init\nencamp var init -out json db.nv.json")
 @click.argument("file", default="")
 @option("-out", type=click.Choice(["hcl", "json"]), default="hcl", help="Format of the file.")
-@option("-quiet", is_flag=True, help="Print nothing.")
-@click.pass_context
-def init(ctx: click.Context, /, file: str, out: str, quiet: bool) -> None:
+@spec_file.quiet_option
+def init(file: str, out: str, quiet: bool) -> None:
     """Write an example variable specification, spec.nv.hcl by default."""
     path = Path(file or f"spec.nv.{out}")
-    try:
-        with path.open("x") as opened:
-            opened.write(_HCL if out == "hcl" else _JSON)
-    except FileExistsError:
-        raise Conflict(f"{path} already exists; choose another name") from None
-    if not quiet:
-        Console(settings_of(ctx).color).line(f"Wrote {path}. Submit it with `encamp var put @{path}`.")
+    spec_file.write_example(str(path), _HCL if out == "hcl" else _JSON, "var put @{}", quiet=quiet)
