@@ -46,19 +46,16 @@ from daemon.server.controllers.alerts.messages import own_ui_url
 from daemon.server.controllers.heartbeats.grace import GracePeriod
 from daemon.server.controllers.ingress.routes import RouteController
 from daemon.server.controllers.replication import is_shared_write
-from daemon.server.endpoints.audit import AuditEndpoints
+from daemon.server.endpoints.base import Parts
 from daemon.server.endpoints.cluster import ClusterEndpoints
 from daemon.server.endpoints.departures import Departures
 from daemon.server.endpoints.diagnosis import DiagnosisEndpoints
 from daemon.server.endpoints.gossip import GossipEndpoints
-from daemon.server.endpoints.joining import JoinEndpoints
-from daemon.server.endpoints.regions import RegionEndpoints
-from daemon.server.endpoints.registry import Parts, endpoints
+from daemon.server.endpoints.registry import endpoints
 from daemon.server.endpoints.rehearsals import ask_action
 from daemon.server.endpoints.removal import RemovalEndpoints
 from daemon.server.endpoints.servers import ServerEndpoints
 from daemon.server.endpoints.snapshots import SnapshotEndpoints
-from daemon.server.endpoints.system import SystemEndpoints
 from daemon.server.events.buffer import ChangeBuffer
 from daemon.server.leader import Leader
 from daemon.server.nodes.connections import NodeConnections
@@ -164,8 +161,8 @@ class Server:
         self.acl = Acl(self.context, requires_token=self.config.acl.require_token)
         self.tokens = TokenStore(self.context, self.encrypter, lambda: self.leader.key_rotation.ensure_key())
         self._attach_consumers(dispatcher, log_)
-        self._register_endpoints(dispatcher, log_)
         self._join_cluster(dispatcher, log_)
+        self._register_endpoints(dispatcher, log_)
         await self.workers.start()
         if log_.is_leader:
             self.encrypter.check()
@@ -209,7 +206,7 @@ class Server:
         log_.attach(self._consumers)
 
     def _register_endpoints(self, dispatcher: Dispatcher, log_: Log) -> None:
-        context, leader = self.context, self.get_leader
+        context = self.context
         self.to_node = NodeRouter(context.state, self.connections, self.directory.leader)
         for each in (dispatcher, self.back):
             each.find_and_authorize = partial(find_and_authorize, context.state)
@@ -218,11 +215,24 @@ class Server:
         self.blobs = Blobs(context, self.config, log_, self.directory, self.peers)
         self.blobs.start()
         parts = Parts(
-            *(context, self.config, leader, self.acl, self.tokens, self.keyring, self.encrypter),
-            *(self.connections, self.to_node, self.watch, self._handover, self._network_maps),
-            self.change_buffer,
-            lambda: self.regions,
-            self.blobs,
+            context=context,
+            config=self.config,
+            leader=self.get_leader,
+            log=log_,
+            directory=self.directory,
+            peers=self.peers,
+            dispatcher=dispatcher,
+            regions=self.regions,
+            acl=self.acl,
+            tokens=self.tokens,
+            keyring=self.keyring,
+            connections=self.connections,
+            to_node=self.to_node,
+            watch=self.watch,
+            handover=self._handover,
+            network_maps=self._network_maps,
+            changes=self.change_buffer,
+            blobs=self.blobs,
         )
         dispatcher.acl = self.acl if self.config.acl.enabled else None
         dispatcher.task_acl, dispatcher.is_http_open = self.acl, context.is_http_open
@@ -230,15 +240,18 @@ class Server:
             dispatcher.audit = self._auditor = Auditor(
                 context, self.config.audit, self.directory.record(log_)
             )
+        self._diagnosis = DiagnosisEndpoints(parts)
+        servers = ServerEndpoints(parts, self._in_pool)
         dispatcher.add(
             *endpoints(parts),
+            self._diagnosis,
+            servers,
+            RemovalEndpoints(parts, servers),
             SnapshotEndpoints(context, log_, self.without_services, self.encrypter.check_backup),
-            SystemEndpoints(context, self.change_buffer, leader, self.directory.leader_address),
         )
 
     def _join_cluster(self, dispatcher: Dispatcher, log_: Log) -> None:
         """Make the parts that deal with other servers."""
-        assert self.blobs is not None
         context, to_leader = self.context, self.directory.leader
         record, region = self.directory.record(log_), self.config.region
         if self.config.cluster is not None:
@@ -262,17 +275,8 @@ class Server:
         self.removal_check = RemovalCheck(log_, self.peers, context.clock)
         relay = Relay(log_, self.peers, dispatcher)
         heartbeats = self._heartbeats = HeartbeatBatcher(dispatcher)
-        me = partial(self.directory.record, log_)
-        self._diagnosis = DiagnosisEndpoints(context, log_.server_id, self.directory, self.peers, dispatcher)
-        servers = ServerEndpoints(context, log_, self.get_leader, me, self.regions.servers, self._in_pool)
         dispatcher.add(
-            AuditEndpoints(context, self.config.audit, self.peers, me),
-            self._diagnosis,
             GossipEndpoints(self.pool, self.wan),
-            JoinEndpoints(context, self.config, self.keyring, self.peers),
-            RegionEndpoints(context, self.regions, self.keyring, dispatcher, self.tokens),
-            servers,
-            RemovalEndpoints(context, log_, self.get_leader, servers, self.blobs),
             Recovery(log_, self.peers, record),
             *(relay, heartbeats, self.departures),
         )

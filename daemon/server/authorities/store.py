@@ -8,7 +8,7 @@ Blocking queries follow an authority with the topic `("authorities", name)`.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -16,8 +16,8 @@ from msgspec.structs import replace
 from daemon.model.authority import ROOTS_MAX, Authority, Root
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, NotFound
+from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext
-from daemon.server.variables.encrypter import Encrypter
 from daemon.state.commands.keys import AuthorityPut
 lazy from daemon.server.authorities import signing
 lazy from daemon.server.authorities.signing import Names, Signed, Signer
@@ -29,12 +29,10 @@ _TABLE = "authorities"
 class Authorities:
     """All authorities of a region. The methods that write raise Unavailable on a server that does not lead."""
 
-    def __init__(
-        self, context: ServerContext, encrypter: Encrypter, ensure_root_key: Callable[[], Awaitable[None]]
-    ) -> None:
+    def __init__(self, context: ServerContext, tokens: TokenStore) -> None:
         self._context = context
-        self._encrypter = encrypter
-        self._ensure_root_key = ensure_root_key
+        self._encrypter = tokens.encrypter
+        self._ensure_root_key = tokens.need_key
 
     def get(self, name: str) -> Authority | None:
         """One authority; None before its first use."""
@@ -80,8 +78,7 @@ class Authorities:
         return root
 
     async def _create(self, name: str, uris: Sequence[str]) -> None:
-        if not self._context.state.variables.root_keys:
-            await self._ensure_root_key()
+        await self._ensure_root_key()
         root, key = self._new_root(name, uris)
         # of simultaneous first uses, one wins
         with suppress(Conflict):

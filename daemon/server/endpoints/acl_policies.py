@@ -120,7 +120,7 @@ class RoleEndpoints(ResourceEndpoints):
         role = request.role
         stored = self._context.state.acl.roles.get(request.role.id)
         listed = {link.name for link in stored.policies} if stored is not None else set()
-        policies = PolicyEndpoints(self._context)
+        policies = PolicyEndpoints(self._parts)
         names = dict.fromkeys(link.name for link in role.policies)
         for name in names:
             if name not in listed:

@@ -14,9 +14,7 @@ from daemon.model.acl import MANAGEMENT, Link, SealedToken, Token, TokenStub, as
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.auth.tokens import TokenStore
-from daemon.server.config import ServerConfig
-from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints, Parts
 from daemon.server.endpoints.resource import ResourceEndpoints
 from daemon.state.token_table import hash_of
 from plugins.durations import format_duration
@@ -42,10 +40,8 @@ class TokenEndpoints(ResourceEndpoints):
 
     resource = api.TOKENS
 
-    def __init__(self, context: ServerContext, config: ServerConfig, tokens: TokenStore) -> None:
-        super().__init__(context)
-        self._config = config
-        self._tokens = tokens
+    def __init__(self, parts: Parts) -> None:
+        super().__init__(parts)
         self._blocks: deque[_Block] = deque(maxlen=_BLOCKS_MAX)
 
     def visible(self, request: api.TokenListRequest, call: Call) -> Iterable[SealedToken]:
@@ -208,12 +204,11 @@ LIFETIME_S = 600
 SECRETS_MAX = 10_000
 
 
-class OneTimeEndpoints:
+class OneTimeEndpoints(Endpoints):
     """Handlers about one-time secrets."""
 
-    def __init__(self, context: ServerContext, tokens: TokenStore) -> None:
-        self._context = context
-        self._tokens = tokens
+    def __init__(self, parts: Parts) -> None:
+        super().__init__(parts)
         #: hash of a secret -> the token's accessor, and the monotonic time at which the secret expires.
         self._secrets: dict[bytes, tuple[str, float]] = {}
         #: accessor -> the hash of its latest secret, oldest first.

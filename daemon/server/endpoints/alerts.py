@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from fnmatch import fnmatchcase
 from typing import Any
 
@@ -26,12 +26,9 @@ from daemon.model.alert import (
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.auth.tokens import TokenStore
-from daemon.server.context import ServerContext
 from daemon.server.controllers.alerts.causes import as_listed
 from daemon.server.controllers.alerts.cluster_conditions import lost_nodes
 from daemon.server.endpoints.resource import ResourceEndpoints
-from daemon.server.leader import Leader
 from daemon.server.queries import check_namespace, listed, namespace_of, page
 from daemon.state.commands import LostNodesDismiss, NotifierPut, SilencePut
 
@@ -43,11 +40,6 @@ class AlertEndpoints(ResourceEndpoints):
     """No response contains a secret of a notifier."""
 
     resource = api.NOTIFIERS
-
-    def __init__(self, context: ServerContext, leader: Callable[[], Leader], tokens: TokenStore) -> None:
-        super().__init__(context)
-        self._leader = leader
-        self._tokens = tokens
 
     @handles(api.ALERT_LIST)
     async def alerts(self, request: api.Query, call: Call) -> api.AlertListResponse:

@@ -1,40 +1,29 @@
 """Reads the audit logs of all servers of the region. Each has only the requests that it has answered itself."""
 
 import asyncio
-from collections.abc import Callable
 from pathlib import Path
 
 from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
-from daemon.config.settings import AuditSettings
 from daemon.model.errors import EncampError, NotFound
 from daemon.model.server import ServerRecord
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.cluster.peers import Peers
-from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints
 lazy from daemon.server.audit.files import read
 
 #: how long another server may take.
 READ_S = 3.0
 
 
-class AuditEndpoints:
+class AuditEndpoints(Endpoints):
     """Handlers about the audit log."""
-
-    def __init__(
-        self, context: ServerContext, settings: AuditSettings, peers: Peers, me: Callable[[], ServerRecord]
-    ) -> None:
-        self._context = context
-        self._settings = settings
-        self._peers = peers
-        self._me = me
 
     @handles(api.AUDIT_READ)
     async def read(self, request: api.AuditRequest, call: Call) -> api.AuditResponse:
         """The lines of each server, or why they are missing."""
-        me = self._me()
+        me = self._parts.directory.record(self._log)
         asked = api.AuditRequest(count=request.count, after=request.after)
 
         async def of(server: ServerRecord) -> api.AuditLines:
@@ -43,7 +32,7 @@ class AuditEndpoints:
                 if server is me:
                     found = await self.own(asked, call)
                 else:
-                    connection = await self._peers.at(server.rpc_address)
+                    connection = await self._parts.peers.at(server.rpc_address)
                     found = await connection.call(api.AUDIT_READ_OWN, asked, timeout_s=READ_S)
             except NotFound:
                 found = api.AuditLines(problem="its version has no audit log")
@@ -58,13 +47,13 @@ class AuditEndpoints:
     @handles(api.AUDIT_READ_OWN)
     async def own(self, request: api.AuditRequest, call: Call) -> api.AuditLines:
         """The lines of this server."""
-        if not self._settings.enabled:
+        if not self._config.audit.enabled:
             return api.AuditLines(
                 problem="its audit log is off; set `audit { enabled = true }`, and restart it"
             )
         try:
             return await in_thread(
-                read, Path(self._settings.path), request.count, request.after.get(self._me().id)
+                read, Path(self._config.audit.path), request.count, request.after.get(self._log.server_id)
             )
         except OSError as error:
-            return api.AuditLines(problem=f"it cannot read {self._settings.path}: {error.strerror}")
+            return api.AuditLines(problem=f"it cannot read {self._config.audit.path}: {error.strerror}")

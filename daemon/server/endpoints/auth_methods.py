@@ -20,9 +20,7 @@ from daemon.model.login import (
     SealedAuthMethod,
 )
 from daemon.rpc.dispatch import Call
-from daemon.server.auth.methods import MethodStore, redacted
-from daemon.server.auth.tokens import TokenStore
-from daemon.server.context import ServerContext
+from daemon.server.auth.methods import redacted
 from daemon.server.endpoints.resource import ResourceEndpoints
 from daemon.state.commands import BindingRulePut
 from plugins.durations import format_duration
@@ -34,11 +32,6 @@ class AuthMethodEndpoints(ResourceEndpoints):
     """Handlers about auth methods. One is deleted with its rules; its tokens stay valid until they expire."""
 
     resource = api.AUTH_METHODS
-
-    def __init__(self, context: ServerContext, config: AclSettings, tokens: TokenStore) -> None:
-        super().__init__(context)
-        self._config = config
-        self._methods = MethodStore(context, tokens)
 
     def visible(self, request: Any, call: Call) -> Iterable[SealedAuthMethod]:
         """Everybody may list the auth methods, in order to log in."""
@@ -58,7 +51,7 @@ class AuthMethodEndpoints(ResourceEndpoints):
         self._context.need_acls()
         method = request.auth_method
         now_ns = self._context.clock.wall_ns()
-        await in_thread(_check_method, method, self._config)
+        await in_thread(_check_method, method, self._config.acl)
         before = self._context.state.acl.auth_methods.get(method.name)
         config = method.config
         if config.oidc_client_secret == REDACTED:
@@ -84,10 +77,6 @@ class BindingRuleEndpoints(ResourceEndpoints):
     """Handlers about binding rules. Tokens keep what a deleted rule has granted."""
 
     resource = api.BINDING_RULES
-
-    def __init__(self, context: ServerContext, tokens: TokenStore) -> None:
-        super().__init__(context)
-        self._methods = MethodStore(context, tokens)
 
     def visible(self, request: Any, call: Call) -> Iterable[BindingRule]:
         """All operations need a management token."""

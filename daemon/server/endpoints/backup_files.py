@@ -13,9 +13,9 @@ from daemon.model.path_mounts import subpath_in
 from daemon.model.snapshots import BackedUpFile, of_one_cluster
 from daemon.model.volume import DynamicVolume
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.context import ServerContext
 from daemon.server.controllers.volumes.placement import find_volume
-from daemon.server.controllers.volumes.repositories import Repositories, choose_snapshot, repositories_of
+from daemon.server.controllers.volumes.repositories import choose_snapshot, repositories_of
+from daemon.server.endpoints.base import Endpoints, Parts
 lazy from daemon.restic.client import Restic
 
 _AT_ONCE = 2
@@ -24,12 +24,11 @@ _SEARCHED_MAX = 30
 _FRAME_BYTES = 256 * 1024
 
 
-class BackupFileEndpoints:
+class BackupFileEndpoints(Endpoints):
     """The handler."""
 
-    def __init__(self, context: ServerContext, repositories: Repositories) -> None:
-        self._context = context
-        self._repositories = repositories
+    def __init__(self, parts: Parts) -> None:
+        super().__init__(parts)
         self._readers = asyncio.Semaphore(_AT_ONCE)
 
     @handles(api.VOLUME_FETCH_FILE)

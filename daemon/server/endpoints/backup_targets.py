@@ -10,8 +10,8 @@ from daemon.api.resource import payload
 from daemon.model.backup import RepositoryAccess, location_of
 from daemon.model.errors import Conflict
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.context import ServerContext
-from daemon.server.controllers.volumes.repositories import Repositories, find_target
+from daemon.server.controllers.volumes.repositories import find_target
+from daemon.server.endpoints.base import Parts
 from daemon.server.endpoints.resource import PlainEndpoints
 from daemon.state.commands import BackupRepositoryUpdate, BackupTargetTakeOver
 lazy from daemon.restic.client import Restic
@@ -24,9 +24,8 @@ _TEST_S = 10.0
 class BackupTargetEndpoints(PlainEndpoints):
     """The handlers."""
 
-    def __init__(self, context: ServerContext, repositories: Repositories) -> None:
-        super().__init__(context, api.BACKUP_TARGETS)
-        self._repositories = repositories
+    def __init__(self, parts: Parts) -> None:
+        super().__init__(parts, api.BACKUP_TARGETS)
 
     async def put(self, request: Any, call: Call) -> Empty:
         """Create or replace a target. If its location changes, its repositories are marked as having no backup yet."""

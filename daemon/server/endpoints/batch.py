@@ -1,7 +1,6 @@
 """Batch.*, Job.Retry, and the results that nodes send."""
 
 import shlex
-from collections.abc import Callable
 
 from msgspec.structs import replace
 
@@ -18,13 +17,9 @@ from daemon.model.job_kinds import is_parent
 from daemon.model.upload import TaskResult
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import own_alloc
-from daemon.server.context import ServerContext
-from daemon.server.endpoints.base import AdmittingEndpoints
-from daemon.server.endpoints.job_admission import JobAdmission
-from daemon.server.leader import Leader
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import namespace_of
 from daemon.server.submission import Purpose
-from daemon.server.uploads.on_demand import Blobs
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobRetry, ResultPut
 lazy from daemon.server.batch import retries
@@ -35,14 +30,8 @@ lazy from daemon.server.batch.status import batch_status
 RETRIED_MAX = 500
 
 
-class BatchEndpoints(AdmittingEndpoints):
+class BatchEndpoints(Endpoints):
     """The handlers."""
-
-    def __init__(
-        self, context: ServerContext, leader: Callable[[], Leader], admission: JobAdmission, blobs: Blobs
-    ) -> None:
-        super().__init__(context, leader, admission)
-        self._blobs = blobs
 
     @handles(api.BATCH_JOB)
     async def job_file(self, request: api.BatchJobRequest, call: Call) -> api.BatchJobResponse:

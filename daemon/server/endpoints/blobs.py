@@ -6,16 +6,11 @@ from daemon.model.errors import InvalidInput, PermissionDenied
 from daemon.model.upload import Upload, short_id, uploads_of
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import own_alloc
-from daemon.server.context import ServerContext
-from daemon.server.uploads.on_demand import Blobs
+from daemon.server.endpoints.base import Endpoints
 
 
-class BlobEndpoints:
+class BlobEndpoints(Endpoints):
     """The handlers."""
-
-    def __init__(self, context: ServerContext, blobs: Blobs) -> None:
-        self._context = context
-        self._blobs = blobs
 
     @handles(api.NODE_GET_UPLOAD)
     async def get_upload(self, request: api.NodeUploadRequest, call: Call) -> api.UploadResponse:

@@ -15,8 +15,7 @@ from daemon.model.route import backend_name
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server import mesh
 from daemon.server.auth.node_secret import authenticate, own_alloc
-from daemon.server.authorities.store import Authorities
-from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import blocking, check_namespace, list_in_namespaces, listed, namespace_of
 from daemon.state.commands.intentions import IntentionDelete, IntentionUpsert
 lazy from daemon.server.authorities.signing import Names
@@ -25,12 +24,8 @@ lazy from daemon.server.authorities.signing import Names
 CERTIFICATE_TTL_NS = 72 * 3600 * NS_PER_S
 
 
-class ConnectEndpoints:
+class ConnectEndpoints(Endpoints):
     """Handlers about the service mesh."""
-
-    def __init__(self, context: ServerContext, authorities: Authorities) -> None:
-        self._context = context
-        self._authorities = authorities
 
     @handles(api.INTENTION_PUT)
     async def put(self, request: api.IntentionPutRequest, call: Call) -> api.Empty:

@@ -8,7 +8,7 @@ The servers decide which variables are public, so that a node's key gives no acc
 import asyncio
 import hashlib
 import logging
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 
 import msgspec
 
@@ -16,8 +16,8 @@ from daemon.api.consul import NODE_CATALOG, CatalogRequest, CatalogResponse, Cat
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints, Parts
 from daemon.server.queries import WAIT_MAX_S
-from daemon.server.variables.encrypter import Encrypter
 from daemon.state.members import members_index, members_of
 
 log = logging.getLogger("encamp.consul")
@@ -71,20 +71,19 @@ class _Listing[T]:
         return None if digest == self.digest else self._rows
 
 
-class ConsulEndpoints:
+class ConsulEndpoints(Endpoints):
     """Handlers for nodes."""
 
-    def __init__(self, context: ServerContext, encrypter: Encrypter, public_prefixes: Sequence[str]) -> None:
-        self._context = context
-        self._encrypter = encrypter
-        self._prefixes = tuple(each.strip("/") + "/" for each in public_prefixes)
+    def __init__(self, parts: Parts) -> None:
+        super().__init__(parts)
+        self._prefixes = tuple(each.strip("/") + "/" for each in parts.config.public_kv_prefixes)
         key_tables = ("variables",) if self._prefixes else ()
         self._topics = ("services", "nodes", *key_tables)
-        state = context.state
+        state = parts.context.state
         self._members = _Listing(
-            context, lambda: (members_index(state), len(state.servers())), lambda: members_of(state)
+            parts.context, lambda: (members_index(state), len(state.servers())), lambda: members_of(state)
         )
-        self._keys = _Listing(context, lambda: [*map(state.table_index, key_tables)], self._public_keys)
+        self._keys = _Listing(parts.context, lambda: [*map(state.table_index, key_tables)], self._public_keys)
 
     @handles(NODE_CATALOG)
     async def read(self, request: CatalogRequest, call: Call) -> CatalogResponse:

@@ -1,6 +1,6 @@
 """CSIVolume.* and CSIPlugin.*: what operators ask of CSI volumes, and what nodes ask and report about them."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import cache, partial
 
@@ -17,23 +17,16 @@ from daemon.model.node import CSIPluginInfo, Node
 from daemon.model.volume import READY, UNAVAILABLE
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.auth.node_secret import authenticate
-from daemon.server.auth.tokens import TokenStore
-from daemon.server.context import ServerContext
 from daemon.server.controllers.csi import results
-from daemon.server.leader import Leader
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import blocking, check_namespace, in_list, listed, namespace_of, page
 from daemon.state.csi import row_key
 
 _TABLE = "csi_volumes"
 
 
-class CSIEndpoints:
+class CSIEndpoints(Endpoints):
     """Handlers about CSI."""
-
-    def __init__(self, context: ServerContext, leader: Callable[[], Leader], tokens: TokenStore) -> None:
-        self._context = context
-        self._leader = leader
-        self._tokens = tokens
 
     # ---- writes ----
 

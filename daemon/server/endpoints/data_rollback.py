@@ -15,7 +15,7 @@ from daemon.model.volume import DynamicVolume, anonymous_name
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.controllers.volumes.moves import backed_up_together
 from daemon.server.controllers.volumes.repositories import stored_repository
-from daemon.server.endpoints.base import AdmittingEndpoints
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.endpoints.versions import revert_entry
 from daemon.state.commands import JobRegister
 from daemon.state.job_versions import same_release
@@ -28,7 +28,7 @@ class _Prepared(NamedTuple):
     entry: JobRegister
 
 
-class DataRollbackEndpoints(AdmittingEndpoints):
+class DataRollbackEndpoints(Endpoints):
     """The handlers."""
 
     @handles(api.JOB_PLAN_DATA_REVERT)

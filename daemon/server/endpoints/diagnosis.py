@@ -9,27 +9,16 @@ from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.model.base import decode, encode
 from daemon.model.errors import NotFound
-from daemon.rpc.dispatch import Call, Dispatcher, handles
+from daemon.rpc.dispatch import Call, handles
 from daemon.rpc.probe import PROBE_S
-from daemon.server.cluster.directory import Directory
-from daemon.server.cluster.peers import Peers
-from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.places import exempt_jobs
 
 _LISTENERS_S = 0.5
 
 
-class DiagnosisEndpoints:
+class DiagnosisEndpoints(Endpoints):
     """The agent of each server has the handler that examines it."""
-
-    def __init__(
-        self, context: ServerContext, own_id: str, directory: Directory, peers: Peers, dispatcher: Dispatcher
-    ) -> None:
-        self._context = context
-        self._own_id = own_id
-        self._directory = directory
-        self._peers = peers
-        self._dispatcher = dispatcher
 
     @handles(api.SERVER_DIAGNOSE)
     async def diagnose(self, request: api.IdQuery, call: Call) -> api.Diagnosis:
@@ -40,8 +29,8 @@ class DiagnosisEndpoints:
         return replace(diagnosis, token_use={}, faults=(), exempt_jobs=exempt)
 
     async def _listeners_besides(self, id_: str) -> tuple[str, ...]:
-        others = await self._peers.listeners(
-            each for each in self._directory.all().values() if each.id != id_
+        others = await self._parts.peers.listeners(
+            each for each in self._parts.directory.all().values() if each.id != id_
         )
         return tuple(address for each in others for address in each.listeners)
 
@@ -53,17 +42,19 @@ class DiagnosisEndpoints:
             with suppress(TimeoutError):
                 listeners = await asyncio.wait_for(self._listeners_besides(id_), _LISTENERS_S)
             return await self._ask(id_, api.DiagnoseRequest(listeners=listeners))
-        body = await self._dispatcher.call(
+        body = await self._parts.dispatcher.call(
             api.NODE_DIAGNOSE.name, encode(api.IdQuery(id=id_)), Caller(Role.LOCAL)
         )
         return decode(body, api.Diagnosis)
 
     async def _ask(self, id_: str, asked: api.DiagnoseRequest) -> api.Diagnosis:
-        servers = self._directory.all()
-        if id_ == self._own_id:
-            body = await self._dispatcher.call(api.AGENT_DIAGNOSE.name, encode(asked), Caller(Role.LOCAL))
+        servers = self._parts.directory.all()
+        if id_ == self._log.server_id:
+            body = await self._parts.dispatcher.call(
+                api.AGENT_DIAGNOSE.name, encode(asked), Caller(Role.LOCAL)
+            )
             return decode(body, api.Diagnosis)
         if id_ not in servers:
             raise NotFound("server not found; `encamp server members -verbose` shows the ids")
-        connection = await self._peers.at(servers[id_].rpc_address)
+        connection = await self._parts.peers.at(servers[id_].rpc_address)
         return await connection.call(api.AGENT_DIAGNOSE, asked, timeout_s=2 * PROBE_S)

@@ -12,16 +12,11 @@ from daemon.model.enums import NodeStatus
 from daemon.model.errors import NotFound, PermissionDenied
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import own_alloc
-from daemon.server.context import ServerContext
-from daemon.server.routing.to_node import NodeRouter
+from daemon.server.endpoints.base import Endpoints
 
 
-class DiskEndpoints:
+class DiskEndpoints(Endpoints):
     """The handler."""
-
-    def __init__(self, context: ServerContext, to_node: NodeRouter) -> None:
-        self._context = context
-        self._to_node = to_node
 
     @handles(NODE_FETCH_DISK)
     async def fetch(self, request: FetchDiskRequest, call: Call) -> DiskPage:

@@ -27,13 +27,10 @@ from daemon.model.job_kinds import is_parent
 from daemon.model.variable import JOBS
 from daemon.model.wording import some_names
 from daemon.rpc.dispatch import Call, handles, require
-from daemon.server.auth.tokens import TokenStore
-from daemon.server.context import ServerContext
-from daemon.server.endpoints.job_admission import JobAdmission
+from daemon.server.endpoints.base import Endpoints, Parts
 from daemon.server.env_steps import new_value_id
 from daemon.server.queries import namespace_of
 from daemon.server.submission import Purpose
-from daemon.server.variables.encrypted_values import EncryptedValues
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobRegister, WaitingEnvPut
 from daemon.state.job_index import JobKey
@@ -42,14 +39,11 @@ from daemon.state.state import State
 _ID_CHARS_MAX = 128
 
 
-class EnvEndpoints:
+class EnvEndpoints(Endpoints):
     """The handlers."""
 
-    def __init__(self, context: ServerContext, admission: JobAdmission, tokens: TokenStore) -> None:
-        self._context = context
-        self._admission = admission
-        self._tokens = tokens
-        self._values = EncryptedValues(context.state, tokens.encrypter)
+    def __init__(self, parts: Parts) -> None:
+        super().__init__(parts)
         #: each change builds on the one before it.
         self._changing = asyncio.Lock()
 

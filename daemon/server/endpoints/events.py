@@ -15,7 +15,7 @@ from daemon.model.job import Job
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.plain_values import visible_job
 from daemon.server.context import ServerContext
-from daemon.server.events.buffer import ChangeBuffer
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.events.catalog import TOPICS, Found
 from daemon.server.events.topics import Topics
 from daemon.server.queries import namespace_of
@@ -31,12 +31,8 @@ TOPICS_MAX = 256
 _FRAME_BYTES = 64 * 1024
 
 
-class EventEndpoints:
+class EventEndpoints(Endpoints):
     """The handler of Event.Subscribe."""
-
-    def __init__(self, context: ServerContext, buffer: ChangeBuffer) -> None:
-        self._context = context
-        self._buffer = buffer
 
     @handles(api.EVENT_SUBSCRIBE)
     async def subscribe(self, request: api.SubscribeRequest, call: Call) -> None:
@@ -51,7 +47,7 @@ class EventEndpoints:
             seen = context.index_signal.value
             if sent_index < self._kept_after():
                 sent_index = await self._skip_to_present(reader, sent_index)
-            for changes in self._buffer.since(sent_index):
+            for changes in self._parts.changes.since(sent_index):
                 await reader.send_entry(changes)
                 sent_index = changes.index
             sent_index = max(sent_index, seen)
@@ -61,7 +57,7 @@ class EventEndpoints:
                 await reader.send(sent_index)
 
     def _kept_after(self) -> int:
-        return self._buffer.complete_after(self._context.state.index)
+        return self._parts.changes.complete_after(self._context.state.index)
 
     async def _begin(self, request: api.SubscribeRequest, reader: _Reader) -> int:
         """Send the first frame. Returns the index after which the reader's events begin."""
@@ -76,7 +72,7 @@ class EventEndpoints:
             asked = min(request.index - 1, self._context.state.index)
             sent_index = max(asked, self._kept_after())
         else:
-            sent_index = max(self._buffer.before_last(RECENT_ENTRIES), self._kept_after())
+            sent_index = max(self._parts.changes.before_last(RECENT_ENTRIES), self._kept_after())
         await reader.send(sent_index)
         return sent_index
 

@@ -1,7 +1,6 @@
 """Node.Register and Node.UpdateStatus: registration, heartbeats, and the return of nodes."""
 
 import logging
-from collections.abc import Callable
 
 import msgspec
 
@@ -18,11 +17,9 @@ from daemon.model.scopes import ALL
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.rpc.timeouts import BEAT_S, beat_interval_s, report_interval_s
 from daemon.server.auth.node_secret import check_secret, identify, runs_on
-from daemon.server.context import ServerContext
 from daemon.server.controllers.heartbeats.liveness import is_starting_too_long, status_of_returning
-from daemon.server.leader import Leader
+from daemon.server.endpoints.base import Endpoints, Parts
 from daemon.server.nodes import evals
-from daemon.server.nodes.connections import NodeConnections
 from daemon.server.nodes.duplicate_agents import takeover_after_s
 from daemon.state.commands import NodeRegister, NodeStatusUpdate
 
@@ -33,15 +30,11 @@ RETURN_S = 0.5
 _REGISTER_AGAIN = api.NodeHeartbeatResponse(heartbeat_ttl_ns=int(BEAT_S * NS_PER_S), register_again=True)
 
 
-class HeartbeatEndpoints:
+class HeartbeatEndpoints(Endpoints):
     """Handlers of what nodes say about themselves."""
 
-    def __init__(
-        self, context: ServerContext, leader: Callable[[], Leader], connections: NodeConnections
-    ) -> None:
-        self._context = context
-        self._leader = leader
-        self._connections = connections
+    def __init__(self, parts: Parts) -> None:
+        super().__init__(parts)
         #: ids of the nodes whose refusal for their age was logged.
         self._refused: set[str] = set()
 
@@ -131,7 +124,7 @@ class HeartbeatEndpoints:
                 node_id=node_id,
                 takeover_after_s=takeover_after_s(leader.nodes.heartbeats.interval_s),
             )
-        self._connections.attach(node_id, caller, request.write_id)
+        self._parts.connections.attach(node_id, caller, request.write_id)
 
     async def _come_back(self, node: Node) -> NodeStatus:
         """The node is back: it is ready, or initializing until it has reported on its unknown allocations."""

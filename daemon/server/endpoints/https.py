@@ -11,18 +11,13 @@ from daemon.model.addresses import parse_ip
 from daemon.model.authority import HTTPS
 from daemon.model.base import NS_PER_S
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.authorities.store import Authorities
-from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import blocking
 lazy from daemon.server.authorities.signing import Names
 
 
-class HttpsEndpoints:
+class HttpsEndpoints(Endpoints):
     """Handlers of HTTPS.*."""
-
-    def __init__(self, context: ServerContext, authorities: Authorities) -> None:
-        self._context = context
-        self._authorities = authorities
 
     @handles(api.HTTPS_SIGN)
     async def sign(self, request: api.HttpsSignRequest, call: Call) -> api.HttpsSignResponse:

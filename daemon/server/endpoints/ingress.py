@@ -1,7 +1,6 @@
 """Route.* and Ingress.*, and the query with which ingress nodes follow the routes."""
 
 import re
-from collections.abc import Callable
 
 from msgspec.structs import replace
 
@@ -14,11 +13,9 @@ from daemon.model.ingress import Attempts, IngressConfig
 from daemon.model.route import ACME, NO_TLS, Route
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
-from daemon.server.config import ServerConfig
-from daemon.server.context import ServerContext
 from daemon.server.controllers.ingress.certificates import AUTHORITY
 from daemon.server.controllers.ingress.status import Status
-from daemon.server.leader import Leader
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import check_namespace, find, listed, namespace_of
 from daemon.state.commands import CertificatesUpdate, Command, IngressAcmePut, IngressApprove, IngressUiPut
 from daemon.state.routes import proof_of
@@ -29,13 +26,8 @@ _RETRIES_MAX = 5
 _UNAPPROVED = "unapproved"
 
 
-class IngressEndpoints:
+class IngressEndpoints(Endpoints):
     """The handlers."""
-
-    def __init__(self, context: ServerContext, config: ServerConfig, leader: Callable[[], Leader]) -> None:
-        self._context = context
-        self._config = config
-        self._leader = leader
 
     def _status(self) -> Status:
         return Status(self._context.state, self._leader().routes, self._context.clock.wall_ns())

@@ -23,9 +23,9 @@ from daemon.model.job_kinds import is_parent
 from daemon.model.launch import RUNS_KEPT, Launches, Run
 from daemon.model.summary import JobSummary
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.context import ServerContext
 from daemon.server.controllers.launches.periodic import next_ns
 from daemon.server.controllers.launches.schedules import planned
+from daemon.server.endpoints.base import Endpoints, Parts
 from daemon.server.queries import (
     PAGE_MAX,
     blocking,
@@ -47,15 +47,15 @@ _TOPICS = ("jobs", "allocs", "evals", "deployments")
 _Row = tuple[JobKey, Job, JobSummary]
 
 
-class JobListEndpoints:
+class JobListEndpoints(Endpoints):
     """Handlers of Job.List and Job.GetJob."""
 
-    def __init__(self, context: ServerContext) -> None:
-        self._context = context
+    def __init__(self, parts: Parts) -> None:
+        super().__init__(parts)
         #: (namespace, id) -> the rows from which a stub was made, and the encoded stub.
         self._stub_cache: dict[JobKey, tuple[Job, JobSummary, Entry, msgspec.Raw]] = {}
         #: the calendar with which the times in these stubs were converted.
-        self._calendar = context.state.calendar
+        self._calendar = parts.context.state.calendar
 
     @handles(api.JOB_LIST)
     async def list(self, request: api.JobListRequest, call: Call) -> api.JobListResponse:

@@ -14,8 +14,7 @@ from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job, JobSource
 from daemon.model.wording import some_names
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.context import ServerContext
-from daemon.server.endpoints.job_admission import JobAdmission
+from daemon.server.endpoints.base import Endpoints, Parts
 lazy from daemon.jobspec.diff import diff_jobs
 lazy from daemon.jobspec.parse import parse_job
 
@@ -25,10 +24,9 @@ _NOT_EVALUATED = (
 )
 
 
-class JobSourceEndpoints:
-    def __init__(self, context: ServerContext, admission: JobAdmission) -> None:
-        self._context = context
-        self._admission = admission
+class JobSourceEndpoints(Endpoints):
+    def __init__(self, parts: Parts) -> None:
+        super().__init__(parts)
         #: a large text takes seconds.
         self._comparing = asyncio.Lock()
 

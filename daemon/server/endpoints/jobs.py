@@ -1,7 +1,6 @@
 """Job.*: register, plan, stop, read."""
 
 import asyncio
-from collections.abc import Callable
 from contextlib import suppress
 from itertools import pairwise
 
@@ -20,22 +19,16 @@ from daemon.model.job_kinds import is_parent
 from daemon.model.rebalance import REPAIR_ADVICE
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.auth.plain_values import is_hidden, visible_diff
-from daemon.server.auth.tokens import TokenStore
-from daemon.server.context import ServerContext
 from daemon.server.controllers.ingress.admission import replaced_jobs
 from daemon.server.controllers.ingress.status import Status
 from daemon.server.controllers.launches.periodic import next_ns
+from daemon.server.endpoints.base import Endpoints, Parts
 from daemon.server.endpoints.dry_run import DryRunner
-from daemon.server.endpoints.job_admission import JobAdmission
 from daemon.server.endpoints.project_files import with_files
 from daemon.server.endpoints.rollouts import RolloutEndpoints
-from daemon.server.leader import Leader
 from daemon.server.places import require_priority
 from daemon.server.queries import namespace_of
-from daemon.server.routing.to_node import NodeRouter
-from daemon.server.routing.to_region import RegionRouter
 from daemon.server.submission import Purpose
-from daemon.server.variables.encrypted_values import EncryptedValues
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import (
     AllocTransition,
@@ -58,27 +51,13 @@ SOURCE_BYTES_MAX = 1_000_000
 PURGE_WAIT_S = 5.0
 
 
-class JobEndpoints:
+class JobEndpoints(Endpoints):
     """Handlers of Job.*."""
 
-    def __init__(
-        self,
-        context: ServerContext,
-        dry_runner: DryRunner,
-        admission: JobAdmission,
-        regions: Callable[[], RegionRouter],
-        to_node: NodeRouter,
-        leader: Callable[[], Leader],
-        tokens: TokenStore,
-    ) -> None:
-        self._tokens = tokens
-        self._values = EncryptedValues(context.state, tokens.encrypter)
-        self._leader = leader
-        self._to_node = to_node
-        self._context = context
-        self._admission = admission
-        self._dry_runner = dry_runner
-        self.rollouts = RolloutEndpoints(context, regions, self._prepare)
+    def __init__(self, parts: Parts) -> None:
+        super().__init__(parts)
+        self._dry_runner = DryRunner(parts.context, parts.leader)
+        self.rollouts = RolloutEndpoints(parts, self._prepare)
 
     # ---- writes ----
 

@@ -22,11 +22,8 @@ from daemon.model.levels import OLDEST_VERSION
 from daemon.rpc import probe
 from daemon.rpc.dispatch import Call, handles
 from daemon.rpc.keys import Kind, key_text
-from daemon.server.auth.keyring import Keyring
 from daemon.server.auth.node_secret import check_secret
-from daemon.server.cluster.peers import Peers
-from daemon.server.config import ServerConfig
-from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.endpoints.keys import checked_key, checked_name
 from daemon.server.queries import blocking
 from daemon.state.apply.join_tokens import refusal
@@ -37,14 +34,8 @@ _LISTENERS_MAX = 4
 _TABLE = "join_tokens"
 
 
-class JoinEndpoints:
+class JoinEndpoints(Endpoints):
     """Handlers of JoinToken.*."""
-
-    def __init__(self, context: ServerContext, config: ServerConfig, keyring: Keyring, peers: Peers) -> None:
-        self._context = context
-        self._config = config
-        self._keyring = keyring
-        self._peers = peers
 
     @handles(api.JOIN_TOKEN_CREATE)
     async def create(self, request: api.JoinTokenCreateRequest, call: Call) -> api.JoinTokenResponse:
@@ -136,7 +127,7 @@ class JoinEndpoints:
                 probe.send_datagrams(request.udp_listener)
             offer = replace(
                 offer,
-                servers=await self._peers.listeners(state.servers()),
+                servers=await self._parts.peers.listeners(state.servers()),
                 unreachable=await probe.unreachable(request.listeners[:_LISTENERS_MAX]),
                 settings=config.inherited,
                 not_copied=config.not_inherited,

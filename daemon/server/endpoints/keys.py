@@ -1,7 +1,6 @@
 """Key.*: nodes enrol their keys; operators add, list and revoke keys."""
 
 import re
-from collections.abc import Callable
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -10,9 +9,7 @@ from daemon.api import catalog as api
 from daemon.model.errors import InvalidInput, NotFound, NotLeader, PermissionDenied
 from daemon.model.key import EnrolledKey, KeyRole
 from daemon.rpc.dispatch import Call, handles, require
-from daemon.server.auth.keyring import Keyring
-from daemon.server.context import ServerContext
-from daemon.server.leader import Leader
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import ID_PREFIX_MIN, blocking
 from daemon.state.commands.keys import KeyEnrol, KeysRevoke
 
@@ -20,13 +17,8 @@ _KEY = re.compile(r"[0-9a-f]{64}")
 _NAME_MAX = 128
 
 
-class KeyEndpoints:
+class KeyEndpoints(Endpoints):
     """Handlers of Key.*."""
-
-    def __init__(self, context: ServerContext, keyring: Keyring, leader: Callable[[], Leader]) -> None:
-        self._leader = leader
-        self._context = context
-        self._keyring = keyring
 
     @handles(api.KEY_ENROL)
     async def enrol(self, request: api.KeyEnrolRequest, call: Call) -> api.Empty:

@@ -10,9 +10,8 @@ from daemon.model.log_archive import AFTER_SNAPSHOT, JobLogs
 from daemon.model.node import Node
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
-from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import namespace_of
-from daemon.server.routing.to_node import NodeRouter
 from daemon.state.state import State
 
 _NODE_S = 5.0
@@ -28,12 +27,8 @@ def with_launches(state: State, namespace: str, job_id: str) -> list[str]:
     return job_ids
 
 
-class LogArchiveEndpoints:
+class LogArchiveEndpoints(Endpoints):
     """The handlers."""
-
-    def __init__(self, context: ServerContext, to_node: NodeRouter) -> None:
-        self._context = context
-        self._to_node = to_node
 
     def _owner(self, namespace: str, job_id: str) -> JobLogs:
         owner = self._context.state.logs_of(namespace_of(namespace), job_id)

@@ -14,9 +14,7 @@ from daemon.api import catalog as api
 from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.login import SealedAuthMethod
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.auth.methods import MethodStore
-from daemon.server.auth.tokens import TokenStore
-from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints, Parts
 lazy from daemon.server.login.bindings import identity_of, token_for
 lazy from daemon.server.login.oidc import Oidc
 lazy from daemon.server.login.providers import Providers
@@ -29,16 +27,14 @@ AT_ONCE = 64
 TOKENS_MAX = 200_000
 
 
-class LoginEndpoints:
+class LoginEndpoints(Endpoints):
     """Handlers that anybody may call."""
 
-    def __init__(self, context: ServerContext, tokens: TokenStore) -> None:
-        self._context = context
-        self._tokens = tokens
-        self._methods = MethodStore(context, tokens)
+    def __init__(self, parts: Parts) -> None:
+        super().__init__(parts)
         self._running: Counter[str] = Counter()
         #: made for the first login.
-        self._parts: tuple[Providers, Oidc] | None = None
+        self._verifiers: tuple[Providers, Oidc] | None = None
 
     @handles(api.LOGIN)
     async def login(self, request: api.LoginRequest, call: Call) -> api.TokenResponse:
@@ -75,7 +71,7 @@ class LoginEndpoints:
             )
         self._running[method.name] += 1
         try:
-            yield self._parts or await self._load()
+            yield self._verifiers or await self._load()
         finally:
             self._running -= Counter([method.name])
 
@@ -83,8 +79,11 @@ class LoginEndpoints:
         # importing the libraries would block the event loop
         await in_thread(import_module, "daemon.server.login.oidc")
         providers = Providers(self._context.clock)
-        self._parts = self._parts or (providers, Oidc(self._context, self._tokens.encrypter, providers))
-        return self._parts
+        self._verifiers = self._verifiers or (
+            providers,
+            Oidc(self._context, self._tokens.encrypter, providers),
+        )
+        return self._verifiers
 
     async def _token(self, method: SealedAuthMethod, claims: dict[str, Any]) -> api.TokenResponse:
         acl = self._context.state.acl

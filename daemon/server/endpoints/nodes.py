@@ -3,7 +3,7 @@
 Not here: registrations and heartbeats (heartbeat.py).
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from functools import partial
 
 import msgspec
@@ -20,15 +20,13 @@ from daemon.model.resources import usage_of
 from daemon.model.service import ServiceInstance
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
-from daemon.server.context import ServerContext
 from daemon.server.controllers.disruptions.outages import drain_outages
 from daemon.server.controllers.drain.rules import marked_but_not_moved
 from daemon.server.controllers.volumes.placement import VolumesByNode
-from daemon.server.leader import Leader
+from daemon.server.endpoints.base import Endpoints, Parts
 from daemon.server.nodes import evals
-from daemon.server.nodes.handover import Handover
 from daemon.server.nodes.reports import is_unchanged, with_cluster_times
-from daemon.server.nodes.watch import JOURNAL_FROM, NodeWatch
+from daemon.server.nodes.watch import JOURNAL_FROM
 from daemon.server.queries import WAIT_MAX_S, blocking, find, page
 from daemon.state.allocs.task_packing import pack_states
 from daemon.state.apply.revival import lost_with
@@ -42,17 +40,12 @@ from daemon.state.commands import (
 )
 
 
-class NodeEndpoints:
+class NodeEndpoints(Endpoints):
     """Handlers of Node.*."""
 
-    def __init__(
-        self, context: ServerContext, watch: NodeWatch, handover: Handover, leader: Callable[[], Leader]
-    ) -> None:
-        self._leader = leader
-        self._context = context
-        self._watch = watch
-        self._handover = handover
-        self._volumes = VolumesByNode(context.state)
+    def __init__(self, parts: Parts) -> None:
+        super().__init__(parts)
+        self._volumes = VolumesByNode(parts.context.state)
 
     # ---- for people ----
 
@@ -211,20 +204,20 @@ class NodeEndpoints:
         authenticate(self._context.state, request.node_id, request.secret_id)
         if request.min_query_index > 0:
             wait_s = min(WAIT_MAX_S, request.max_query_time_ns / NS_PER_S or WAIT_MAX_S)
-            await self._watch.wait_past(request.node_id, request.min_query_index, wait_s)
+            await self._parts.watch.wait_past(request.node_id, request.min_query_index, wait_s)
         self._check_present(request.node_id)
         # send only the changes if the node's journal has any, and otherwise the complete list
-        changed = self._watch.changed(request.node_id, request.changed_after)
+        changed = self._parts.watch.changed(request.node_id, request.changed_after)
         allocs = changed or self._context.state.node_alloc_versions(request.node_id)
         if request.changed_after and not changed and len(allocs) >= JOURNAL_FROM:
-            self._watch.keep_journal(request.node_id, self._context.state.index)
+            self._parts.watch.keep_journal(request.node_id, self._context.state.index)
         return api.NodeAllocsResponse(
-            index=self._watch.index(request.node_id),
+            index=self._parts.watch.index(request.node_id),
             state_index=self._context.state.index,
             cluster_id=self._context.state.cluster_id,
             allocs=allocs,
             is_partial=bool(changed),
-            held=self._handover.held(request.node_id),
+            held=self._parts.handover.held(request.node_id),
             volumes=self._volumes.of(request.node_id),
             csi_attachments=self._context.state.volumes.csi.attachments_on(request.node_id),
             csi_calls=self._context.state.volumes.csi.calls_of(request.node_id),

@@ -1,7 +1,5 @@
 """Image.* and Node.KeptImages: the servers choose a node, and that node's engine says what a name stands for."""
 
-from collections.abc import Callable
-
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
@@ -13,30 +11,15 @@ from daemon.model.node import Node
 from daemon.rpc.dispatch import Call, handles
 from daemon.server import places
 from daemon.server.auth.node_secret import authenticate
-from daemon.server.context import ServerContext
-from daemon.server.leader import Leader
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import namespace_of
-from daemon.server.routing.to_node import NodeRouter
-from daemon.server.variables.registry_logins import RegistryLogins
 from daemon.state.job_versions import versions_to_return_to
 from plugins.images import KeptImage
 lazy from daemon.server.pins.hosts import Hosts
 
 
-class PinEndpoints:
+class PinEndpoints(Endpoints):
     """A caller reaches only the nodes on which it could run the job."""
-
-    def __init__(
-        self,
-        context: ServerContext,
-        leader: Callable[[], Leader],
-        to_node: NodeRouter,
-        logins: RegistryLogins,
-    ) -> None:
-        self._logins = logins
-        self._context = context
-        self._leader = leader
-        self._to_node = to_node
 
     def _hosts(self, job: Job) -> Hosts:
         return Hosts(self._context.state, self._leader().evaluation.tracker.fleet, job)

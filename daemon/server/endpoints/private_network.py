@@ -16,11 +16,10 @@ from daemon.model.resources import PRIVATE_MODE
 from daemon.model.wording import some_names
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
-from daemon.server.context import ServerContext
-from daemon.server.nodes.network_maps import NetworkMaps, version_of
+from daemon.server.endpoints.base import Endpoints
+from daemon.server.nodes.network_maps import version_of
 from daemon.server.nodes.network_reports import entry_for
 from daemon.server.queries import WAIT_MAX_S
-from daemon.server.routing.to_node import NodeRouter
 from daemon.state.commands import NetworkDisable, NetworkEnable
 from daemon.state.state import State
 
@@ -29,13 +28,8 @@ _AT_ONCE = 64
 _NAMED_MAX = 10
 
 
-class PrivateNetworkEndpoints:
+class PrivateNetworkEndpoints(Endpoints):
     """The handlers."""
-
-    def __init__(self, context: ServerContext, maps: NetworkMaps, to_node: NodeRouter) -> None:
-        self._context = context
-        self._maps = maps
-        self._to_node = to_node
 
     @handles(api.NETWORK_ENABLE)
     async def enable(self, request: api.NetworkEnableRequest, call: Call) -> api.NetworkEnableResponse:
@@ -176,7 +170,7 @@ class PrivateNetworkEndpoints:
         until_s = context.clock.mono_s() + min(WAIT_MAX_S, request.max_query_time_ns / NS_PER_S)
         while True:
             authenticate(context.state, request.node_id, request.secret_id)
-            maps = self._maps.current
+            maps = self._parts.network_maps.current
             directory = maps.directory(request.node_id)
             directory_version = version_of(directory)
             has_new_roster = maps.roster_version != request.roster_version
@@ -184,7 +178,7 @@ class PrivateNetworkEndpoints:
             left_s = until_s - context.clock.mono_s()
             if has_new_roster or has_new_directory or left_s <= 0:
                 break
-            await self._maps.changed.wait_past(self._maps.changed.value, left_s)
+            await self._parts.network_maps.changed.wait_past(self._parts.network_maps.changed.value, left_s)
         return api.NetworkWatchResponse(
             index=context.state.index,
             roster_version=maps.roster_version,

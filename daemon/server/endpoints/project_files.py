@@ -12,8 +12,8 @@ from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job
 from daemon.model.project_files import TOO_LARGE, ProjectFiles
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.env_steps import new_value_id
 from daemon.server.queries import namespace_of
 from daemon.server.variables.encrypted_values import EncryptedValues
@@ -37,12 +37,8 @@ def with_files(
     return replace(job, files_id=value.id), (value,)
 
 
-class ProjectFileEndpoints:
+class ProjectFileEndpoints(Endpoints):
     """The handler."""
-
-    def __init__(self, context: ServerContext, tokens: TokenStore) -> None:
-        self._context = context
-        self._values = EncryptedValues(context.state, tokens.encrypter)
 
     @handles(api.JOB_FILES)
     async def reveal(self, request: api.JobFilesRequest, call: Call) -> api.JobFilesResponse:

@@ -5,32 +5,19 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
-from daemon.rpc.dispatch import Call, Dispatcher, handles
-from daemon.server.auth.keyring import Keyring
-from daemon.server.auth.tokens import TokenStore
-from daemon.server.context import ServerContext
+from daemon.rpc.dispatch import Call, handles
 from daemon.server.controllers.replication import TOPICS, read_shared, shared_tables
+from daemon.server.endpoints.base import Endpoints, Parts
 from daemon.server.queries import blocking
-from daemon.server.routing.to_region import RegionRouter
 from daemon.state.commands import AuthoritySet
 
 
-class RegionEndpoints:
+class RegionEndpoints(Endpoints):
     """Handlers about regions."""
 
-    def __init__(
-        self,
-        context: ServerContext,
-        regions: RegionRouter,
-        keyring: Keyring,
-        dispatcher: Dispatcher,
-        tokens: TokenStore,
-    ) -> None:
-        self._context = context
-        self._regions = regions
-        self._keyring = keyring
-        self._dispatcher = dispatcher
-        self._shared = shared_tables(context, tokens)
+    def __init__(self, parts: Parts) -> None:
+        super().__init__(parts)
+        self._shared = shared_tables(parts.context, parts.tokens)
 
     @handles(api.REGION_LIST)
     async def list(self, request: api.Query, call: Call) -> api.RegionListResponse:
@@ -53,23 +40,23 @@ class RegionEndpoints:
     async def ask(self, request: api.RegionRequest, call: Call) -> api.RegionResponse:
         """Answer a request from another region, with the rights that its caller has here."""
         asking = self._admit(request, call.caller)
-        body = await self._dispatcher.call(request.method, request.body, asking, request.timeout_s)
+        body = await self._parts.dispatcher.call(request.method, request.body, asking, request.timeout_s)
         return api.RegionResponse(body=body)
 
     @handles(api.REGION_STREAM)
     async def stream(self, request: api.RegionRequest, call: Call) -> None:
         """Like `ask`, for a stream."""
         asking = self._admit(request, call.caller)
-        await self._dispatcher.call(request.method, request.body, asking, stream=call.stream)
+        await self._parts.dispatcher.call(request.method, request.body, asking, stream=call.stream)
 
     def _admit(self, request: api.RegionRequest, caller: Caller) -> Caller:
         """Call `_caller`, and record a refusal in the audit log, because the dispatcher never sees such a request."""
         try:
             return self._caller(request, caller)
         except PermissionDenied as error:
-            if self._dispatcher.audit is not None and (operation := api.OPERATIONS.get(request.method)):
+            if self._parts.dispatcher.audit is not None and (operation := api.OPERATIONS.get(request.method)):
                 stranger = Caller(Role.STRANGER, key=request.key, address=request.address)
-                self._dispatcher.audit.end(None, Call(operation, stranger), error)
+                self._parts.dispatcher.audit.end(None, Call(operation, stranger), error)
             raise
 
     def _caller(self, request: api.RegionRequest, caller: Caller) -> Caller:

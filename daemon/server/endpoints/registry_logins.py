@@ -5,20 +5,13 @@ from daemon.model.acl import as_kind
 from daemon.model.registry_login import RegistryLogin, check_credentials, registry_name
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import own_alloc, task_of
-from daemon.server.auth.tokens import TokenStore
-from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import blocking, check_namespace, listed, namespace_of, page
-from daemon.server.variables.registry_logins import RegistryLogins
 from daemon.state.commands import RegistryLoginDelete, RegistryLoginPut
 
 
-class RegistryLoginEndpoints:
+class RegistryLoginEndpoints(Endpoints):
     """The handlers."""
-
-    def __init__(self, context: ServerContext, tokens: TokenStore, logins: RegistryLogins) -> None:
-        self._context = context
-        self._tokens = tokens
-        self._logins = logins
 
     @handles(api.REGISTRY_LOGIN)
     async def login(self, request: api.RegistryLoginRequest, call: Call) -> api.Empty:

@@ -1,7 +1,5 @@
 """Job.Rehearse, Job.CancelRehearsal and Job.Rehearsals."""
 
-from collections.abc import Callable
-
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
@@ -13,12 +11,9 @@ from daemon.model.policies import HOUR, SECOND
 from daemon.model.rehearsal import DEFAULT_TIMEOUT_NS, JobRehearsals, Result, Stage
 from daemon.rpc.dispatch import Call, Dispatcher, handles
 from daemon.server.auth.authorize import require_exec
-from daemon.server.auth.tokens import TokenStore
-from daemon.server.context import ServerContext
 from daemon.server.controllers.rehearsals.plan import Wish, tasks_with_action
 from daemon.server.controllers.rehearsals.progress import ended
-from daemon.server.endpoints.job_admission import JobAdmission
-from daemon.server.leader import Leader
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.places import marked, require_places
 from daemon.server.queries import blocking, check_namespace, listed, namespace_of
 from daemon.server.submission import Purpose
@@ -33,20 +28,8 @@ async def ask_action(dispatcher: Dispatcher, alloc_id: str) -> api.ActionProgres
     return decode(body, api.ActionProgress)
 
 
-class RehearsalEndpoints:
+class RehearsalEndpoints(Endpoints):
     """The handlers."""
-
-    def __init__(
-        self,
-        context: ServerContext,
-        leader: Callable[[], Leader],
-        admission: JobAdmission,
-        tokens: TokenStore,
-    ) -> None:
-        self._context = context
-        self._leader = leader
-        self._admission = admission
-        self._tokens = tokens
 
     @handles(api.REHEARSE)
     async def rehearse(self, request: api.RehearseRequest, call: Call) -> api.Empty:

@@ -2,43 +2,29 @@
 
 import hmac
 import logging
-from collections.abc import Callable
 
 from daemon.api import catalog as api
 from daemon.api.access import Role
-from daemon.consensus.log import Log
 from daemon.model.errors import Conflict
 from daemon.model.join_token import hash_secret
 from daemon.model.node import RemovedNode
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.context import ServerContext
 from daemon.server.controllers.autopilot.controller import remove_server
+from daemon.server.endpoints.base import Endpoints, Parts
 from daemon.server.endpoints.servers import ServerEndpoints
-from daemon.server.leader import Leader
 from daemon.server.nodes import evals
-from daemon.server.uploads.on_demand import Blobs
 from daemon.state.commands import NodePurge, VolumesForget
 lazy from daemon.server.cluster import removal
 
 log = logging.getLogger("encamp.server")
 
 
-class RemovalEndpoints:
+class RemovalEndpoints(Endpoints):
     """The command drains a machine between the two calls."""
 
-    def __init__(
-        self,
-        context: ServerContext,
-        log_: Log,
-        leader: Callable[[], Leader],
-        servers: ServerEndpoints,
-        blobs: Blobs,
-    ) -> None:
-        self._context = context
-        self._log = log_
-        self._leader = leader
+    def __init__(self, parts: Parts, servers: ServerEndpoints) -> None:
+        super().__init__(parts)
         self._servers = servers
-        self._blobs = blobs
 
     def _plan(self, text: str) -> api.RemovalPlan:
         state = self._context.state

@@ -6,11 +6,8 @@ from collections.abc import Callable
 from daemon.api import catalog as api
 from daemon.model.errors import EncampError
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.context import ServerContext
 from daemon.server.controllers.volumes.replacements import tasks_to_check
-from daemon.server.leader import Leader
-from daemon.server.routing.to_node import NodeRouter
-from daemon.server.variables.registry_logins import RegistryLogins
+from daemon.server.endpoints.base import Endpoints
 lazy from daemon.server.cluster.other_places import LastInstances, last_instances
 
 #: a missing image is refused at once. A pull that takes longer is left to the start.
@@ -18,20 +15,8 @@ _LIMIT_S = 20.0
 _AT_ONCE = 8
 
 
-class RemovalPreflightEndpoints:
+class RemovalPreflightEndpoints(Endpoints):
     """Only a refusal counts: a node that is slow may well start the tasks."""
-
-    def __init__(
-        self,
-        context: ServerContext,
-        leader: Callable[[], Leader],
-        to_node: NodeRouter,
-        logins: RegistryLogins,
-    ) -> None:
-        self._logins = logins
-        self._context = context
-        self._leader = leader
-        self._to_node = to_node
 
     @handles(api.REMOVAL_PREFLIGHT)
     async def preflight(self, request: api.IdQuery, call: Call) -> api.PreflightResponse:

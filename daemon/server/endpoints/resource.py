@@ -14,21 +14,18 @@ from daemon.api.operation import Operation
 from daemon.api.resource import PlainResource, Resource, payload, with_payload
 from daemon.model.errors import NotFound
 from daemon.rpc.dispatch import Call, Handler
-from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints, Parts
 from daemon.server.queries import blocking, page
 from daemon.state.commands.resources import PLAIN_COMMANDS, delete_command
 from daemon.state.table import Table
 
 
-class ResourceEndpoints(ABC):
+class ResourceEndpoints(Endpoints, ABC):
     """Serves the four operations of `resource`. A subclass marks the handlers of further ones with `@handles`."""
 
     resource: Resource[Any]
     #: the field by which lists are sorted; "": the key.
     order = ""
-
-    def __init__(self, context: ServerContext) -> None:
-        self._context = context
 
     def handlers(self) -> list[tuple[Operation[Any, Any], Handler]]:
         """For the dispatcher."""
@@ -124,8 +121,8 @@ class PlainEndpoints(ResourceEndpoints):
 
     resource: PlainResource[Any]
 
-    def __init__(self, context: ServerContext, resource: PlainResource[Any]) -> None:
-        super().__init__(context)
+    def __init__(self, parts: Parts, resource: PlainResource[Any]) -> None:
+        super().__init__(parts)
         self.resource = resource
 
     def visible(self, request: Any, call: Call) -> Iterable[Any]:

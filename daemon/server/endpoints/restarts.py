@@ -2,7 +2,6 @@
 
 import asyncio
 import dataclasses
-from collections.abc import Callable
 
 from msgspec.structs import replace
 
@@ -15,13 +14,10 @@ from daemon.model.errors import Conflict, EncampError
 from daemon.model.job import Job
 from daemon.model.restart import ALL_AT_ONCE
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.context import ServerContext
 from daemon.server.controllers.disruptions.restart import Member, Progress, Restart, progress_of
 from daemon.server.controllers.disruptions.waits import Wait
 from daemon.server.endpoints.base import Endpoints
-from daemon.server.leader import Leader
 from daemon.server.queries import find_job
-from daemon.server.routing.to_node import NodeRouter
 from daemon.state.commands import AllocTransition
 
 #: the longest time that a call waits for news, and how often it looks.
@@ -33,10 +29,6 @@ _CALLS_MAX = 64
 
 class RestartEndpoints(Endpoints):
     """A batch begins only when a call arrives, never after it has waited: its client may be gone by then."""
-
-    def __init__(self, context: ServerContext, leader: Callable[[], Leader], to_node: NodeRouter) -> None:
-        super().__init__(context, leader)
-        self._to_node = to_node
 
     @handles(api.JOB_RESTART)
     async def restart(self, request: api.JobRestartRequest, call: Call) -> api.JobRestartResponse:

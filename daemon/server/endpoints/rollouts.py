@@ -17,12 +17,11 @@ from daemon.model.job import Job, JobSource
 from daemon.model.rollout import General, Phase, Rollout
 from daemon.model.write import WriteId
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.context import ServerContext
 from daemon.server.controllers.multiregion.admission import as_written
 from daemon.server.controllers.multiregion.controller import advance
 from daemon.server.controllers.multiregion.rules import Step, own_step
+from daemon.server.endpoints.base import Endpoints, Parts
 from daemon.server.queries import blocking, namespace_of
-from daemon.server.routing.to_region import RegionRouter
 from daemon.state.commands import DeploymentStatusUpdate
 from daemon.state.commands.deployments import RolloutStage
 from daemon.state.write_table import Repeated
@@ -32,12 +31,11 @@ _BY_HAND = "the deployment was unblocked by an operator"
 Prepare = Callable[[api.JobRegisterRequest, Call], tuple[Job, JobSource | None, tuple[str, ...]]]
 
 
-class RolloutEndpoints:
+class RolloutEndpoints(Endpoints):
     """Handlers about multiregion jobs."""
 
-    def __init__(self, context: ServerContext, regions: Callable[[], RegionRouter], prepare: Prepare) -> None:
-        self._context = context
-        self._regions = regions
+    def __init__(self, parts: Parts, prepare: Prepare) -> None:
+        super().__init__(parts)
         self._prepare = prepare
 
     def _row(self, namespace: str, job_id: str) -> Rollout | None:
@@ -52,7 +50,7 @@ class RolloutEndpoints:
         request = replace(request, region=region, write_id=write_id)
         try:
             if region != self._context.region:
-                return await self._regions().call_as(call, region, operation, request)
+                return await self._regions.call_as(call, region, operation, request)
             handler: Any = self.stage if operation is api.ROLLOUT_STAGE else self.unblock_here
             # The first log entry that an asyncio task proposes gets the client's write id, which marks the whole
             # request as done. This entry is only one part of the request, so it needs a separate task.
@@ -77,7 +75,7 @@ class RolloutEndpoints:
         stage = replace(
             api.RolloutStageRequest(**asdict(request)), job=as_written(self._context.state, request)
         )
-        known = {self._context.region, *self._regions().others()}
+        known = {self._context.region, *self._regions.others()}
         if unknown := [name for name in names if name not in known]:
             raise InvalidInput(
                 f"there is no region {unknown[0]!r}; this server knows: {', '.join(sorted(known))}"

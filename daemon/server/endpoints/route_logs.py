@@ -2,7 +2,6 @@
 
 import asyncio
 import re
-from collections.abc import Callable
 
 from msgspec.structs import replace
 
@@ -13,23 +12,16 @@ from daemon.model.node import Node
 from daemon.model.route import Claim
 from daemon.model.route_log import REQUESTS_MAX, LoggedRequest, LogPage, LogQuery
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.context import ServerContext
-from daemon.server.leader import Leader
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import check_namespace, listed
-from daemon.server.routing.to_node import NodeRouter
 
 _NODE_S = 5.0
 _CURSOR_CHARS_MAX = 1 << 18
 _POSITION = re.compile(r"(?P<buffer>[0-9a-f]{1,40})-(?P<count>[0-9]{1,18})")
 
 
-class RouteLogEndpoints:
+class RouteLogEndpoints(Endpoints):
     """The handler."""
-
-    def __init__(self, context: ServerContext, to_node: NodeRouter, leader: Callable[[], Leader]) -> None:
-        self._context = context
-        self._to_node = to_node
-        self._leader = leader
 
     @handles(api.ROUTE_LOGS)
     async def logs(self, request: api.RouteLogsQuery, call: Call) -> api.RouteLogsResponse:

@@ -9,23 +9,16 @@ from daemon.model.errors import InvalidInput
 from daemon.model.job import Job
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.authorize import require_exec
-from daemon.server.auth.tokens import TokenStore
-from daemon.server.context import ServerContext
 from daemon.server.controllers.launches.one_off import check_request, chosen_task, enclosure_of, one_off_run
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.env_steps import new_value_id
 from daemon.server.places import marked, require_places
-from daemon.server.variables.encrypted_values import EncryptedValues
 from daemon.state.changes import Launched
 from daemon.state.commands import OneOffLaunch, RunsRemove
 
 
-class RunEndpoints:
+class RunEndpoints(Endpoints):
     """Handlers of Job.RunOnce and Job.WithdrawRun."""
-
-    def __init__(self, context: ServerContext, tokens: TokenStore) -> None:
-        self._context = context
-        self._tokens = tokens
-        self._values = EncryptedValues(context.state, tokens.encrypter)
 
     @handles(api.RUN_ONCE)
     async def run_once(self, request: api.RunOnceRequest, call: Call) -> api.RunOnceResponse:

@@ -15,7 +15,7 @@ from daemon.model.scaling_policy import JobPolicy, policies_of
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.controllers.launches.periodic import next_ns
-from daemon.server.endpoints.base import AdmittingEndpoints, Endpoints
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import blocking, find_job, listed, page
 from daemon.server.submission import Purpose
 from daemon.server.why.reasons import current_deployment
@@ -26,7 +26,7 @@ from daemon.state.commands import JobScale
 EVENT_BYTES_MAX = 64 * 1024
 
 
-class ScalingEndpoints(AdmittingEndpoints):
+class ScalingEndpoints(Endpoints):
     """Handlers of Job.Scale, Job.ScaleStatus and Node.ReportLoad."""
 
     @handles(api.JOB_SCALE)

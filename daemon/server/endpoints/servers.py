@@ -7,16 +7,14 @@ from collections.abc import Callable, Sequence
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.consensus.log import Log
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, InvalidInput, NotFound, NotLeader, Unavailable
-from daemon.model.server import ServerHealth, ServerRecord
+from daemon.model.server import ServerHealth
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.cluster.health import ALIVE, FAILED, quorum_obstacle, server_health
 from daemon.server.cluster.member import MemberInfo, health_of
-from daemon.server.context import ServerContext
 from daemon.server.controllers.autopilot.controller import remove_server
-from daemon.server.leader import Leader
+from daemon.server.endpoints.base import Endpoints, Parts
 from daemon.state.commands.cluster import AutopilotConfigSet
 from gossip import Status
 
@@ -25,26 +23,14 @@ log = logging.getLogger("encamp.server")
 _FRESH_S = 1.0
 
 
-class ServerEndpoints:
+class ServerEndpoints(Endpoints):
     """Handlers about servers."""
 
-    def __init__(
-        self,
-        context: ServerContext,
-        log_: Log,
-        leader: Callable[[], Leader],
-        me: Callable[[], ServerRecord],
-        other_regions: Callable[[], Sequence[MemberInfo]] = tuple,
-        pool: Callable[[], Sequence[MemberInfo]] = tuple,
-    ) -> None:
+    def __init__(self, parts: Parts, pool: Callable[[], Sequence[MemberInfo]]) -> None:
+        super().__init__(parts)
         """`me`: the record of this server; if it is alone, the state has none. `other_regions`: servers of other
         regions. `pool`: the others of this region, as the gossip knows them."""
-        self._other_regions = other_regions
         self._pool = pool
-        self._context = context
-        self._me = me
-        self._log = log_
-        self._leader = leader
 
     @handles(api.SERVER_MEMBERS)
     async def members(self, request: api.MembersRequest, call: Call) -> api.MembersResponse:
@@ -59,7 +45,7 @@ class ServerEndpoints:
             gossip_status[self._log.server_id] = Status.ALIVE.value
         servers = [replace(server, gossip=gossip_status.get(server.id, "")) for server in servers]
         if request.wan:
-            servers = [*servers, *(health_of(each) for each in self._other_regions())]
+            servers = [*servers, *(health_of(each) for each in self._regions.servers())]
         return api.MembersResponse(
             index=state.index,
             known_leader=bool(self._log.leader),
@@ -73,7 +59,10 @@ class ServerEndpoints:
 
     def seen(self) -> list[ServerHealth]:
         """The members, as the consensus has heard from them."""
-        records = {server.id: server for server in (*self._context.state.servers(), self._me())}
+        records = {
+            server.id: server
+            for server in (*self._context.state.servers(), self._parts.directory.record(self._log))
+        }
         return [server_health(member, records.get(member.id)) for member in self._log.members()]
 
     def former(self) -> list[ServerHealth]:

@@ -1,6 +1,5 @@
 """Status.*, System.* and Event.*."""
 
-from collections.abc import Callable
 from functools import partial
 
 from daemon.api import catalog as api
@@ -9,36 +8,22 @@ from daemon.model.errors import Unavailable
 from daemon.model.server import UNOPENED_ADDRESS
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.plain_values import visible_job
-from daemon.server.context import ServerContext
 from daemon.server.controllers.gc.rules import Ages
-from daemon.server.events.buffer import ChangeBuffer
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.events.topics import StreamEvent, Topics, events_of
-from daemon.server.leader import Leader
 
 #: seconds without an event after which a heartbeat `{}` is sent.
 HEARTBEAT_S = 10.0
 
 
-class SystemEndpoints:
+class SystemEndpoints(Endpoints):
     """Handlers of Status.*, System.*, Event.*."""
-
-    def __init__(
-        self,
-        context: ServerContext,
-        buffer: ChangeBuffer,
-        leader: Callable[[], Leader],
-        leader_address: Callable[[], str],
-    ) -> None:
-        self._context = context
-        self._buffer = buffer
-        self._leader = leader
-        self._leader_address = leader_address
 
     @handles(api.STATUS_LEADER)
     async def leader(self, request: api.Query, call: Call) -> api.LeaderResponse:
         """The leader's address, and those of its peers."""
         state = self._context.state
-        leader = self._leader_address()
+        leader = self._parts.directory.leader_address()
         if not leader and self._context.is_leader():
             leader = UNOPENED_ADDRESS
         # a server that is alone has no record
@@ -61,11 +46,11 @@ class SystemEndpoints:
         topics = Topics(request.topics)
         while True:
             seen = self._context.index_signal.value
-            if self._buffer.lost(index):
+            if self._parts.changes.lost(index):
                 raise Unavailable(
                     f"events after index {index} are no longer kept: read the state, then start at 0"
                 )
-            for changes in self._buffer.since(index):
+            for changes in self._parts.changes.since(index):
                 index = changes.index
                 calendar = self._context.state.calendar
                 visible = partial(visible_job, rights=call.rights, state=self._context.state)

@@ -6,7 +6,7 @@ a variable only for an allocation that it runs.
 """
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Sequence
 
 from daemon.api.templates import (
     NODE_ENCRYPTED_ENV,
@@ -30,16 +30,11 @@ from daemon.model.alloc import Allocation
 from daemon.model.consul import NAMESPACES_ATTRIBUTE
 from daemon.model.errors import NotFound, PermissionDenied, Unavailable
 from daemon.model.variable import SealedVariable
-from daemon.model.vault import VaultSettings
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.auth.acl import Acl
 from daemon.server.auth.node_secret import authenticate, own_alloc, runs_on, task_of
-from daemon.server.context import ServerContext
-from daemon.server.leader import Leader
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import WAIT_MAX_S, find_job
 from daemon.server.variables.access import shared_by_vault
-from daemon.server.variables.encrypted_values import EncryptedValues
-from daemon.server.variables.encrypter import Encrypter
 from daemon.server.variables.tokens import claims
 from daemon.server.vault.identity import identity_of, vault_claims
 from daemon.server.waiters import Topic
@@ -51,22 +46,8 @@ _POLL_S = 1.0
 _BYTES_MAX = 8 * 1024 * 1024
 
 
-class TemplateEndpoints:
+class TemplateEndpoints(Endpoints):
     """Handlers for nodes."""
-
-    def __init__(
-        self,
-        context: ServerContext,
-        encrypter: Encrypter,
-        leader: Callable[[], Leader],
-        acl: Acl,
-        vaults: Mapping[str, VaultSettings],
-    ) -> None:
-        self._vaults = vaults
-        self._context = context
-        self._acl = acl
-        self._encrypter = encrypter
-        self._leader = leader
 
     async def _alloc_of(self, request: TokensRequest | TaskQuery) -> Allocation:
         """The allocation, if the node may have its secrets now. Raises: PermissionDenied, Unavailable."""
@@ -92,7 +73,7 @@ class TemplateEndpoints:
         tokens = {}
         identities = task.identities
         if request.for_vault:
-            identities = (identity_of(task, task.vault, self._vaults),) if task.vault else ()
+            identities = (identity_of(task, task.vault, self._config.vaults),) if task.vault else ()
         for each in identities:
             payload = claims(
                 self._context.region,
@@ -104,7 +85,9 @@ class TemplateEndpoints:
                 token_id=self._context.ids.new(),
             )
             if task.vault is not None and each.name == task.vault.identity:
-                payload = vault_claims(self._vaults, job, alloc, task, state.node(alloc.node_id)) | payload
+                payload = (
+                    vault_claims(self._config.vaults, job, alloc, task, state.node(alloc.node_id)) | payload
+                )
             if self._context.oidc_issuer:
                 payload["iss"] = self._context.oidc_issuer
             tokens[each.name] = self._encrypter.sign(payload, self._context.clock.now_ns())
@@ -117,7 +100,7 @@ class TemplateEndpoints:
         state = self._context.state
         task = task_of(state, alloc, request.task)
         owner_id = find_job(state, alloc.namespace, alloc.job_id).owner_id
-        values = EncryptedValues(state, self._encrypter).of_task(alloc.namespace, owner_id, task)
+        values = self._values.of_task(alloc.namespace, owner_id, task)
         return EncryptedEnvResponse(index=state.index, values=values)
 
     @handles(NODE_RESTART_SLOT)
@@ -250,7 +233,7 @@ class TemplateEndpoints:
         # launches and copies read what their job may
         job_id = job.principal_id if job is not None else alloc.job_id
         workload = Workload(namespace=alloc.namespace, job_id=job_id, group=alloc.task_group, task=task)
-        rights = self._acl.of_task(workload)
+        rights = self._parts.acl.of_task(workload)
         if rights.has_variable("read-variables", *variable.key, variable.jobs):
             return True
         # a `vault` block may grant access too; use the job version that the allocation runs, not the newest

@@ -6,19 +6,14 @@ from daemon.api import uploads as api
 from daemon.api.base import Empty, IdQuery, Query
 from daemon.model.upload import GRACE_NS, Upload, check_upload, content_id
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import blocking, check_namespace, listed, namespace_of, page
 from daemon.server.uploads.limits import require_entries
-from daemon.server.uploads.on_demand import Blobs
 from daemon.state.commands import UploadDelete, UploadPut
 
 
-class UploadEndpoints:
+class UploadEndpoints(Endpoints):
     """The handlers."""
-
-    def __init__(self, context: ServerContext, blobs: Blobs) -> None:
-        self._context = context
-        self._blobs = blobs
 
     @handles(api.UPLOAD_SURVEY)
     async def survey(self, request: api.UploadSurveyRequest, call: Call) -> api.UploadSurveyResponse:

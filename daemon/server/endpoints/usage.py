@@ -1,7 +1,7 @@
 """The operations of the usage history. They ask the nodes that have it."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -17,10 +17,8 @@ from daemon.model.job import Job
 from daemon.model.job_kinds import is_system
 from daemon.model.usage import DAY_S, HISTORY_S, MINUTE_S, TASKS_MAX, Window, route_series
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.context import ServerContext
-from daemon.server.leader import Leader
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import namespace_of
-from daemon.server.routing.to_node import NodeRouter
 from daemon.server.usage import history
 from daemon.server.usage.sizing import recommend
 
@@ -31,13 +29,8 @@ _NODE_S, _ALL_S = 8.0, 12.0
 _RUN_S = 1800
 
 
-class UsageEndpoints:
+class UsageEndpoints(Endpoints):
     """The handlers."""
-
-    def __init__(self, context: ServerContext, to_node: NodeRouter, leader: Callable[[], Leader]) -> None:
-        self._leader = leader
-        self._context = context
-        self._to_node = to_node
 
     @handles(api.JOB_USAGE)
     async def job(self, request: api.JobUsageQuery, call: Call) -> api.UsageResponse:

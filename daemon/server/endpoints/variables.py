@@ -1,8 +1,6 @@
 """Variables.* and Keyring.*: settings and secrets for jobs, their locks, and the keys that encrypt them."""
 
-import asyncio
 from collections import Counter
-from collections.abc import Callable
 
 from daemon.api import catalog as api
 from daemon.api.base import Empty, Query
@@ -16,11 +14,9 @@ from daemon.model.variable import (
     check_path,
 )
 from daemon.rpc.dispatch import Call, handles, require
-from daemon.server.context import ServerContext
 from daemon.server.controllers.key_rotation import shown
-from daemon.server.leader import Leader
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import blocking, check_namespace, namespace_of, page, written_stub
-from daemon.server.variables.encrypter import Encrypter
 from daemon.state.commands.variables import (
     VariableAcquire,
     VariableDelete,
@@ -29,13 +25,8 @@ from daemon.state.commands.variables import (
 )
 
 
-class VariableEndpoints:
+class VariableEndpoints(Endpoints):
     """Handlers about variables."""
-
-    def __init__(self, context: ServerContext, encrypter: Encrypter, leader: Callable[[], Leader]) -> None:
-        self._context = context
-        self._encrypter = encrypter
-        self._leader = leader
 
     @handles(api.VARIABLE_LIST)
     async def list(self, request: Query, call: Call) -> api.VariableListResponse:
@@ -103,14 +94,8 @@ class VariableEndpoints:
             items=request.items,
             jobs=jobs,
         )
-        await self._ensure_key()
+        await self._tokens.need_key()
         return self._encrypter.seal(variable)
-
-    async def _ensure_key(self) -> None:
-        if not self._context.state.variables.root_keys:
-            # The first log entry that an asyncio task proposes gets the client's write id. That must be the entry
-            # with the variable, so the key is created in a separate task.
-            await asyncio.ensure_future(self._leader().key_rotation.ensure_key())
 
     def _written(self, request: api.Write, index: int) -> api.VariableWriteResponse:
         return api.VariableWriteResponse(
@@ -175,7 +160,7 @@ class VariableEndpoints:
     async def keys(self, request: api.RootKeyListRequest, call: Call) -> api.RootKeyListResponse:
         """The keys that encrypt variables, without the keys themselves."""
         if request.ensure:
-            await self._ensure_key()
+            await self._tokens.need_key()
         variables = self._context.state.variables
         return api.RootKeyListResponse(
             index=max(variables.root_keys_index, 1),

@@ -13,19 +13,14 @@ from daemon.model.vault import (
 )
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import own_alloc
-from daemon.server.authorities.store import Authorities
-from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import list_in_namespaces, namespace_of
 from daemon.server.vault import grants as rules
 from daemon.state.commands.vault import VaultGrantsChange
 
 
-class VaultEndpoints:
+class VaultEndpoints(Endpoints):
     """Handlers for operators, and one for nodes."""
-
-    def __init__(self, context: ServerContext, authorities: Authorities) -> None:
-        self._context = context
-        self._authorities = authorities
 
     def _grants(self) -> list[VaultGrant]:
         return list(self._context.state.table("vault_grants").values())

@@ -18,7 +18,7 @@ from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.context import ServerContext
 from daemon.server.controllers.deployments.rollback import data_under_other_image
 from daemon.server.controllers.launches.periodic import next_ns
-from daemon.server.endpoints.base import AdmittingEndpoints
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.endpoints.job_admission import JobAdmission
 from daemon.server.submission import Purpose
 from daemon.state.changes import JobRegistered
@@ -107,7 +107,7 @@ async def _plan(current: Job, version: Job, restored: Job, kept_values: list[str
     )
 
 
-class VersionEndpoints(AdmittingEndpoints):
+class VersionEndpoints(Endpoints):
     """Handlers of the actions on versions."""
 
     @handles(api.JOB_REVERT)

@@ -1,7 +1,6 @@
 """Moves, backups, restores, exports and imports of dynamic host volumes, and what nodes ask for them."""
 
 import asyncio
-from collections.abc import Callable
 from typing import Any
 
 from msgspec.structs import replace
@@ -29,38 +28,26 @@ from daemon.model.volume import (
 )
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
-from daemon.server.context import ServerContext
 from daemon.server.controllers.volumes.found import accepted_with, record_for
 from daemon.server.controllers.volumes.moves import backed_up_together, require_idle
 from daemon.server.controllers.volumes.placement import find_volume, out_of_reach
 from daemon.server.controllers.volumes.repositories import (
-    Repositories,
     choose_snapshot,
     repositories_of,
     same_backup,
     stored_repository,
     visible_repositories,
 )
-from daemon.server.leader import Leader
+from daemon.server.endpoints.base import Endpoints, Parts
 from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
-from daemon.server.routing.to_node import NodeRouter
 from daemon.state.commands import BackupRepositoryUpdate, BindingsRelease, VolumesPut
 
 
-class VolumeDataEndpoints:
+class VolumeDataEndpoints(Endpoints):
     """The handlers."""
 
-    def __init__(
-        self,
-        context: ServerContext,
-        leader: Callable[[], Leader],
-        repositories: Repositories,
-        to_node: NodeRouter,
-    ) -> None:
-        self._context = context
-        self._leader = leader
-        self._repositories = repositories
-        self._to_node = to_node
+    def __init__(self, parts: Parts) -> None:
+        super().__init__(parts)
         #: a repeated report must not give a directory two records.
         self._adding = asyncio.Lock()
 

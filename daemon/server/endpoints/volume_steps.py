@@ -1,7 +1,5 @@
 """Node.BeginVolumeStep and Node.ReportVolumeStep: confirms the steps of volume operations, and stores their results."""
 
-from collections.abc import Callable
-
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
@@ -11,29 +9,14 @@ from daemon.model.errors import Conflict, NotFound, Unavailable
 from daemon.model.volume import READY, RESTORE, DynamicVolume, Step, VolumeOperation
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
-from daemon.server.context import ServerContext
 from daemon.server.controllers.volumes.orders import Members
 from daemon.server.controllers.volumes.replacements import arriving_tasks
-from daemon.server.controllers.volumes.repositories import Repositories
-from daemon.server.leader import Leader
-from daemon.server.variables.registry_logins import RegistryLogins
+from daemon.server.endpoints.base import Endpoints
 from daemon.state.commands import BackupRepositoryUpdate
 
 
-class VolumeStepEndpoints:
+class VolumeStepEndpoints(Endpoints):
     """The handlers."""
-
-    def __init__(
-        self,
-        context: ServerContext,
-        leader: Callable[[], Leader],
-        repositories: Repositories,
-        logins: RegistryLogins,
-    ) -> None:
-        self._logins = logins
-        self._context = context
-        self._leader = leader
-        self._repositories = repositories
 
     async def _performing(self, request: api.StepReport) -> DynamicVolume:
         """The record whose current step the node speaks of. Raises: NotFound."""

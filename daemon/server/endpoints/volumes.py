@@ -1,7 +1,7 @@
 """HostVolume.*: what operators ask of dynamic host volumes, and what nodes report about them."""
 
 import asyncio
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -28,24 +28,22 @@ from daemon.model.volume import (
 )
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
-from daemon.server.context import ServerContext
 from daemon.server.controllers.volumes.moves import NO_RESTIC, backed_up_together
 from daemon.server.controllers.volumes.ownership import volumes_of_job
 from daemon.server.controllers.volumes.placement import changed, find_volume, out_of_reach, placed
 from daemon.server.controllers.volumes.repositories import find_target, stored_repository
-from daemon.server.leader import Leader
+from daemon.server.endpoints.base import Endpoints, Parts
 from daemon.server.nodes import evals
 from daemon.server.places import limited_volume
 from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
 from daemon.state.commands import VolumeClaimRemove, VolumesForget, VolumesPut
 
 
-class VolumeEndpoints:
+class VolumeEndpoints(Endpoints):
     """Handlers about volumes."""
 
-    def __init__(self, context: ServerContext, leader: Callable[[], Leader]) -> None:
-        self._context = context
-        self._leader = leader
+    def __init__(self, parts: Parts) -> None:
+        super().__init__(parts)
         #: two new volumes of one name would otherwise choose the same node.
         self._placing = asyncio.Lock()
 

@@ -28,6 +28,7 @@ from daemon.model.log_lines import Matcher
 from daemon.model.node import Node
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.endpoints.log_archive import LogArchiveEndpoints
 from daemon.server.endpoints.log_search.choice import (
     OPEN_NS,
@@ -62,13 +63,8 @@ _GAPS_MAX = 50
 _SILENT = "the node does not respond"
 
 
-class LogSearchEndpoints:
+class LogSearchEndpoints(Endpoints):
     """The handler."""
-
-    def __init__(self, context: ServerContext, to_node: NodeRouter, archive: LogArchiveEndpoints) -> None:
-        self._context = context
-        self._to_node = to_node
-        self._archive = archive
 
     @handles(api.LOG_SEARCH)
     async def search(self, request: api.LogSearchRequest, call: Call) -> None:
@@ -84,7 +80,7 @@ class LogSearchEndpoints:
             raise NotFound(
                 f"there are no logs of a job {request.job_id!r}; `encamp job status` lists the jobs"
             )
-        await _Search(self._context, self._to_node, request, call).run(self._archive)
+        await _Search(self._context, self._to_node, request, call).run(LogArchiveEndpoints(self._parts))
 
 
 def _check(request: api.LogSearchRequest) -> None:

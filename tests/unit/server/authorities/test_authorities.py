@@ -32,7 +32,7 @@ def public_key(curve=ec.SECP256R1):
 async def kit():
     kit = await Kit().start()
     server = kit.server
-    kit.cas = Authorities(server.context, server.encrypter, server.get_leader().key_rotation.ensure_key)
+    kit.cas = Authorities(server.context, server.tokens)
     yield kit
     await kit.close()
 
