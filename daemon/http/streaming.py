@@ -6,14 +6,15 @@ credit. So a client that does not read costs a bounded buffer, and slows down no
 
 import asyncio
 from collections.abc import AsyncGenerator, Coroutine
-from contextlib import aclosing
+from contextlib import AbstractAsyncContextManager, aclosing
 from typing import Any
 
 from starlette.responses import Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
 from daemon.aio import scope as tasks
-from daemon.model.errors import EncampError
+from daemon.model.base import decode
+from daemon.model.errors import DeadlineExceeded, EncampError
 from daemon.rpc.stream import Stream
 
 Chunks = AsyncGenerator[bytes]
@@ -32,6 +33,18 @@ async def received(stream: Stream, wait_s: float | None) -> bytes | None:
     """The next frame; None at the end. Raises: TimeoutError; the error that ended the stream."""
     async with asyncio.timeout(wait_s):
         return await stream.recv()
+
+
+async def frames[F](
+    opening: AbstractAsyncContextManager[Stream], kind: type[F], silence_s: float
+) -> AsyncGenerator[F]:
+    """The decoded frames of a stream. Raises: DeadlineExceeded after such a silence; the error that ended it."""
+    try:
+        async with opening as stream:
+            while (data := await received(stream, silence_s)) is not None:
+                yield decode(data, kind)
+    except TimeoutError:
+        raise DeadlineExceeded(f"the server has sent nothing for {silence_s:g} s") from None
 
 
 async def until_one_ends(*works: Coroutine[Any, Any, None]) -> None:

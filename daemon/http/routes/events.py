@@ -14,11 +14,9 @@ from daemon.api.events import EVENT_SUBSCRIBE, PAYLOADS, EventBatch
 from daemon.http.errors import HttpError
 from daemon.http.exchange import Exchange
 from daemon.http.route import route
-from daemon.http.streaming import HEARTBEAT, JSON, Chunks, received, streamed
-from daemon.model.base import decode
+from daemon.http.streaming import HEARTBEAT, JSON, Chunks, frames, streamed
 from daemon.model.errors import (
     Conflict,
-    DeadlineExceeded,
     EncampError,
     InvalidInput,
     PermissionDenied,
@@ -55,9 +53,12 @@ class _Subscription:
     async def lines(self) -> Chunks:
         while True:
             try:
-                async with aclosing(self._from_a_server()) as lines:
-                    async for line in lines:
-                        yield line
+                stream = self._exchange.stream(
+                    EVENT_SUBSCRIBE, topics=self._topics, index=self._index, is_resumed=self._has_begun
+                )
+                async with aclosing(frames(stream, EventBatch, SILENCE_S)) as batches:
+                    async for batch in batches:
+                        yield self._line(batch)
             except EncampError as error:
                 if not self._has_begun:
                     raise
@@ -67,15 +68,6 @@ class _Subscription:
                     return
                 yield HEARTBEAT
             await asyncio.sleep(AGAIN_S)
-
-    async def _from_a_server(self) -> Chunks:
-        fields = {"topics": self._topics, "index": self._index, "is_resumed": self._has_begun}
-        try:
-            async with self._exchange.stream(EVENT_SUBSCRIBE, **fields) as stream:
-                while (frame := await received(stream, SILENCE_S)) is not None:
-                    yield self._line(decode(frame, EventBatch))
-        except TimeoutError:
-            raise DeadlineExceeded(f"the server has sent nothing for {SILENCE_S:g} s") from None
 
     def _line(self, batch: EventBatch) -> bytes:
         if not (self._has_begun or batch.events) and 0 < self._index < batch.next_index:

@@ -12,9 +12,7 @@ from daemon.api.log_search import LOG_SEARCH, SEARCH_SILENCE_S, LogFrame
 from daemon.http.errors import HttpError
 from daemon.http.exchange import Exchange
 from daemon.http.route import route
-from daemon.http.streaming import JSON, TEXT, Chunks, received, streamed
-from daemon.model.base import decode
-from daemon.model.errors import DeadlineExceeded
+from daemon.http.streaming import JSON, TEXT, Chunks, frames, streamed
 from daemon.model.log_lines import LineFilter, without_controls
 
 
@@ -29,11 +27,18 @@ async def search(exchange: Exchange) -> Response:
         until_ns=_time_ns(exchange, "until"),
     )
     choice = {name: query.get(name, "") for name in ("group", "alloc_id", "task", "type")}
-    frames = _frames(
-        exchange, wanted=wanted, last=exchange.number("last"), follow=exchange.flag("follow"), **choice
+    stream = exchange.stream(
+        LOG_SEARCH,
+        job_id=exchange.path["job_id"],
+        wanted=wanted,
+        last=exchange.number("last"),
+        follow=exchange.flag("follow"),
+        **choice,
     )
     is_plain = exchange.flag("plain")
-    return await streamed(_chunks(frames, is_plain), TEXT if is_plain else JSON)
+    return await streamed(
+        _chunks(frames(stream, LogFrame, SEARCH_SILENCE_S), is_plain), TEXT if is_plain else JSON
+    )
 
 
 def _time_ns(exchange: Exchange, name: str) -> int:
@@ -47,18 +52,9 @@ def _time_ns(exchange: Exchange, name: str) -> int:
     return min(max(1, round(time_s * 1e6) * 1000), 2**62)
 
 
-async def _frames(exchange: Exchange, **fields: object) -> AsyncGenerator[LogFrame]:
-    try:
-        async with exchange.stream(LOG_SEARCH, job_id=exchange.path["job_id"], **fields) as stream:
-            while (data := await received(stream, SEARCH_SILENCE_S)) is not None:
-                yield decode(data, LogFrame)
-    except TimeoutError:
-        raise DeadlineExceeded(f"the server has sent nothing for {SEARCH_SILENCE_S:g} s") from None
-
-
-async def _chunks(frames: AsyncGenerator[LogFrame], is_plain: bool) -> Chunks:
-    async with aclosing(frames):
-        async for frame in frames:
+async def _chunks(found: AsyncGenerator[LogFrame], is_plain: bool) -> Chunks:
+    async with aclosing(found):
+        async for frame in found:
             yield _as_text(frame) if is_plain else msgspec.json.encode(frame.for_display()) + b"\n"
 
 

@@ -10,9 +10,7 @@ from starlette.responses import Response
 from daemon.api.views import VIEW_STREAM, ViewFrame, ViewSpec
 from daemon.http.exchange import Exchange
 from daemon.http.route import route
-from daemon.http.streaming import JSON, Chunks, received, streamed
-from daemon.model.base import decode
-from daemon.model.errors import DeadlineExceeded
+from daemon.http.streaming import JSON, Chunks, frames, streamed
 from daemon.nomad_json.write import to_nomad
 
 #: a server sends a frame every 5 s.
@@ -43,16 +41,12 @@ async def view(exchange: Exchange) -> Response:
 
 async def _lines(exchange: Exchange, spec: ViewSpec, *, follow: bool) -> Chunks:
     wanted = set(filter(None, exchange.query.get("columns", "").split(",")))
-    try:
-        async with exchange.stream(
-            VIEW_STREAM, spec=spec, without_counts=not exchange.flag("counts")
-        ) as stream:
-            while (data := await received(stream, SILENCE_S)) is not None:
-                yield _line(decode(data, ViewFrame), wanted)
-                if not follow:
-                    return
-    except TimeoutError:
-        raise DeadlineExceeded(f"the server has sent nothing for {SILENCE_S:g} s") from None
+    stream = exchange.stream(VIEW_STREAM, spec=spec, without_counts=not exchange.flag("counts"))
+    async with aclosing(frames(stream, ViewFrame, SILENCE_S)) as pages:
+        async for page in pages:
+            yield _line(page, wanted)
+            if not follow:
+                return
 
 
 def _line(frame: ViewFrame, wanted: set[str]) -> bytes:
