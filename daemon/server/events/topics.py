@@ -5,12 +5,14 @@ that the reader wants it.
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
-import msgspec
+from msgspec.structs import replace
 
+from daemon.model.alloc import Allocation
 from daemon.model.base import Wire, to_plain
 from daemon.model.job import Job
+from daemon.model.node import Node
 from daemon.server.time_of_day import shown
 from daemon.state.allocs.task_packing import unpack_states
 from daemon.state.calendar import Calendar
@@ -47,6 +49,27 @@ class Topics:
         return any(key in keys or "*" in keys for keys in map(self._keys.get, (topic, "*")) if keys)
 
 
+class _Topic(NamedTuple):
+    """The list in `Changes` that has the rows of a topic, and the types of their events."""
+
+    rows: str
+    created: str
+    updated: str
+    removed: str
+
+
+#: in the order in which the events of an entry are sent.
+_TOPICS = {
+    "Job": _Topic("jobs", "JobRegistered", "JobRegistered", "JobDeregistered"),
+    "Evaluation": _Topic("evals", "EvaluationUpdated", "EvaluationUpdated", "EvaluationCollected"),
+    "Node": _Topic("nodes", "NodeRegistration", "NodeEvent", "NodeDeregistration"),
+    "Deployment": _Topic(
+        "deployments", "DeploymentStatusUpdate", "DeploymentStatusUpdate", "DeploymentCollected"
+    ),
+    "Allocation": _Topic("allocs", "AllocationCreated", "AllocationUpdated", "AllocationUpdated"),
+}
+
+
 def events_of(
     changes: Changes,
     topics: Topics | None = None,
@@ -55,72 +78,41 @@ def events_of(
 ) -> Iterator[StreamEvent]:
     """The wanted events of one entry. `calendar`: from the state that the entry changed."""
     topics = topics or Topics()
-    for topic, read in _TOPICS.items():
-        if topics.has(topic):
-            for kind, namespace, row in read(changes, lambda key, topic=topic: topics.want(topic, key)):
-                visible = visible_job(row) if isinstance(row, Job) else row
-                yield StreamEvent(
-                    topic=topic,
-                    type=kind,
-                    key=row.id,
-                    namespace=namespace,
-                    index=changes.index,
-                    payload={topic: to_plain(shown(visible, calendar or Calendar()))},
-                )
+    for name in filter(topics.has, _TOPICS):
+        for kind, row in _wanted_rows(changes, name, topics):
+            visible = visible_job(row) if isinstance(row, Job) else _as_sent(row, changes)
+            yield StreamEvent(
+                topic=name,
+                type=kind,
+                key=row.id,
+                namespace=getattr(row, "namespace", ""),
+                index=changes.index,
+                payload={name: to_plain(shown(visible, calendar or Calendar()))},
+            )
 
 
-Found = Iterator[tuple[str, str, Any]]
-
-
-def _jobs(changes: Changes, wanted: Any) -> Found:
-    for before, after in changes.jobs:
-        job = after or before
-        if job is not None and wanted(job.id):
-            yield "JobDeregistered" if after is None or after.stop else "JobRegistered", job.namespace, job
-
-
-def _evaluations(changes: Changes, wanted: Any) -> Found:
-    for before, after in changes.evals:
+def _wanted_rows(changes: Changes, name: str, topics: Topics) -> Iterator[tuple[str, Any]]:
+    """The changed rows of one topic that the reader wants, each with the type of its event."""
+    topic = _TOPICS[name]
+    if name == "Allocation":
+        for block in changes.blocks:
+            for number in range(block.count):
+                if topics.want(name, block.alloc_id(number)):
+                    yield topic.created, block.row(number)
+    for before, after in getattr(changes, topic.rows):
         row = after or before
-        if row is not None and wanted(row.id):
-            yield "EvaluationUpdated" if after is not None else "EvaluationCollected", row.namespace, row
+        if row is None or not topics.want(name, row.id):
+            continue
+        if after is None or (isinstance(after, Job) and after.stop):
+            yield topic.removed, row
+        else:
+            yield topic.created if before is None else topic.updated, row
 
 
-def _nodes(changes: Changes, wanted: Any) -> Found:
-    for before, after in changes.nodes:
-        node = after or before
-        if node is not None and wanted(node.id):
-            kind = "NodeRegistration" if before is None else "NodeEvent"
-            clean = msgspec.structs.replace(node, secret_id="")
-            yield kind if after is not None else "NodeDeregistration", "", clean
-
-
-def _deployments(changes: Changes, wanted: Any) -> Found:
-    for before, after in changes.deployments:
-        row = after or before
-        if row is not None and wanted(row.id):
-            kind = "DeploymentStatusUpdate" if after is not None else "DeploymentCollected"
-            yield kind, row.namespace, row
-
-
-def _allocations(changes: Changes, wanted: Any) -> Found:
-    for block in changes.blocks:
-        for row in range(block.count):
-            if wanted(block.alloc_id(row)):
-                yield "AllocationCreated", block.namespace, block.row(row)
-    for before, after in changes.allocs:
-        alloc = after or before
-        if alloc is not None and wanted(alloc.id):
-            if states := changes.task_states.get(alloc.id):
-                alloc = msgspec.structs.replace(alloc, task_states=unpack_states(states))
-            yield "AllocationCreated" if before is None else "AllocationUpdated", alloc.namespace, alloc
-
-
-#: in the order in which the events of an entry are sent.
-_TOPICS = {
-    "Job": _jobs,
-    "Evaluation": _evaluations,
-    "Node": _nodes,
-    "Deployment": _deployments,
-    "Allocation": _allocations,
-}
+def _as_sent(row: Any, changes: Changes) -> Any:
+    """A node without its secret, and an allocation with the states of its tasks."""
+    if isinstance(row, Node):
+        return replace(row, secret_id="")
+    if isinstance(row, Allocation) and (states := changes.task_states.get(row.id)):
+        return replace(row, task_states=unpack_states(states))
+    return row
