@@ -206,8 +206,9 @@ class ServerContext:
         """For an auth method or binding rule that the caller writes. `earlier`: its creators so far."""
         return _both_ends(tuple(dict.fromkeys((*self.creators(call), *earlier))))
 
-    def check_open(self, what: str) -> None:
-        """Raises PermissionDenied while operators allow no new work."""
+    def admit_new_work(self, what: str) -> None:
+        """Raises Unavailable while the leader is overloaded, and PermissionDenied while operators allow no new work."""
+        self.admit(what)
         if self.state.scheduler_config.reject_job_registration:
             raise PermissionDenied(
                 f"{what} was not accepted: reject_job_registration is set; an operator can unset it with "

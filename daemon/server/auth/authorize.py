@@ -101,8 +101,7 @@ def _namespace(request: Any, call: Call) -> str:
 def _is_isolated(state: State, request: Any, call: Call) -> bool:
     """Whether the task that `alloc exec` names has an isolating driver; if it names none, whether all tasks do."""
     alloc = call.target
-    job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
-    group = job.group(alloc.task_group) if job is not None else None
+    group = state.volumes.group_of(alloc)
     return group is not None and all(
         task.driver in ISOLATING_DRIVERS for task in group.tasks if request.task in ("", task.name)
     )

@@ -68,8 +68,7 @@ def own_alloc(state: State, node_id: str, secret_id: str, alloc_id: str) -> Allo
 
 def task_of(state: State, alloc: Allocation, name: str) -> Task:
     """A task as the allocation's version of its job defines it. Raises: NotFound."""
-    job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
-    group = job.group(alloc.task_group) if job is not None else None
+    group = state.volumes.group_of(alloc)
     task = group.task(name) if group is not None else None
     if task is None:
         raise NotFound(f"allocation {alloc.id} has no task {name!r}")

@@ -58,8 +58,7 @@ class PolicyEndpoints(ResourceEndpoints):
             if not attached.namespace or any(inner and not outer for outer, inner in pairwise(parts)):
                 raise InvalidInput("a policy for a task must also name its group, its job and its namespace")
         parsed = as_kind(ParsedPolicy, policy, parsed=await in_thread(read_policy, policy.rules, policy.name))
-        changes = await self._context.propose(PolicyPut(time_ns=self._context.clock.now_ns(), policy=parsed))
-        return api.Empty(index=changes.index)
+        return await self._commit(PolicyPut(time_ns=self._context.clock.now_ns(), policy=parsed))
 
     @handles(api.POLICY_SELF)
     async def own_policies(self, request: api.Query, call: Call) -> Any:

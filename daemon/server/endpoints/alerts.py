@@ -96,8 +96,7 @@ class AlertEndpoints(ResourceEndpoints):
         )
         if not ids:
             raise NotFound(f"no lost node has the name or id {wanted!r}; `encamp alerts` lists them")
-        changes = await self._context.propose(LostNodesDismiss(time_ns=now_ns, node_ids=tuple(ids)))
-        return api.Empty(index=changes.index)
+        return await self._commit(LostNodesDismiss(time_ns=now_ns, node_ids=tuple(ids)))
 
     @handles(api.ALERT_SILENCE_OWN)
     async def silence_own(self, request: api.SilenceRequest, call: Call) -> api.Empty:
@@ -116,8 +115,7 @@ class AlertEndpoints(ResourceEndpoints):
         return await self._put_silence(self._silence_of(request, call))
 
     async def _put_silence(self, row: Silence) -> api.Empty:
-        changes = await self._context.propose(SilencePut(time_ns=self._context.clock.now_ns(), silence=row))
-        return api.Empty(index=changes.index)
+        return await self._commit(SilencePut(time_ns=self._context.clock.now_ns(), silence=row))
 
     def _silence_of(self, request: api.SilenceRequest, call: Call) -> Silence:
         """The checked silence of a request. A duration of 0 ends an existing one. Raises: InvalidInput, NotFound."""
@@ -190,7 +188,7 @@ class AlertEndpoints(ResourceEndpoints):
             secret = self._tokens.encrypter.seal_secret("notifiers", spec.name, json.dumps(spec.secrets))
         spec = replace(spec, **dict.fromkeys(spec.secrets, REDACTED))
         command = NotifierPut(time_ns=context.clock.now_ns(), spec=spec, secret=secret)
-        return api.Empty(index=(await context.propose(command)).index)
+        return await self._commit(command)
 
     @handles(api.NOTIFIER_COMPARE)
     async def compare(self, request: api.NotifierCompareRequest, call: Call) -> api.NotifierCompareResponse:

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
-from daemon.model.errors import EncampError, NotFound
+from daemon.model.errors import EncampError
 from daemon.model.server import ServerRecord
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints
@@ -34,8 +34,6 @@ class AuditEndpoints(Endpoints):
                 else:
                     connection = await self._parts.peers.at(server.rpc_address)
                     found = await connection.call(api.AUDIT_READ_OWN, asked, timeout_s=READ_S)
-            except NotFound:
-                found = api.AuditLines(problem="its version has no audit log")
             except EncampError as error:
                 found = api.AuditLines(problem=f"it cannot be reached: {error}")
             return replace(found, server_id=server.id, name=server.name or server.id[:8])

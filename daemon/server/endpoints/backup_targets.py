@@ -79,4 +79,4 @@ class BackupTargetEndpoints(PlainEndpoints):
         state.volumes.writer.require_real("cannot take over a backup target")
         find_target(state, request.name)
         command = BackupTargetTakeOver(time_ns=clock.now_ns(), name=request.name, day_ns=clock.wall_ns())
-        return Empty(index=(await self._context.propose(command)).index)
+        return await self._commit(command)

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property
 
+from daemon.api.base import Empty
 from daemon.consensus.log import Log
 from daemon.rpc.dispatch import Dispatcher
 from daemon.server.auth.acl import Acl
@@ -29,6 +30,7 @@ from daemon.server.submission import AdmissionParts
 from daemon.server.uploads.on_demand import Blobs
 from daemon.server.variables.encrypted_values import EncryptedValues
 from daemon.server.variables.registry_logins import RegistryLogins
+from daemon.state.commands import Command
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -84,3 +86,8 @@ class Endpoints:
         self._repositories = Repositories(context, tokens)
         self._logins = RegistryLogins(context.state, tokens.encrypter)
         self._values = EncryptedValues(context.state, tokens.encrypter)
+
+    async def _commit(self, command: Command) -> Empty:
+        """Write a command to the log, and answer with its index. Raises: as `ServerContext.propose`."""
+        changes = await self._context.propose(command)
+        return Empty(index=changes.index)

@@ -68,8 +68,7 @@ class BatchEndpoints(Endpoints):
     async def retry(self, request: api.JobRetryRequest, call: Call) -> api.JobRetryResponse:
         """Each job gets a new version. All of them are admitted before the first is stored."""
         context = self._context
-        context.admit("the retry")
-        context.check_open("the retry")
+        context.admit_new_work("the retry")
         target: Job = call.target
         if request.changes_job or target.stop:
             call.require("register-job", target.namespace)

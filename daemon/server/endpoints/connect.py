@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.connect import AUTHORITY
 from daemon.model.errors import InvalidInput, PermissionDenied
@@ -41,7 +40,7 @@ class ConnectEndpoints(Endpoints):
         command = IntentionUpsert(
             time_ns=self._context.clock.now_ns(), intention=intention, replace=request.replace
         )
-        return api.Empty(index=(await self._context.propose(command)).index)
+        return await self._commit(command)
 
     @handles(api.INTENTION_DELETE)
     async def delete(self, request: api.IntentionDeleteRequest, call: Call) -> api.Empty:
@@ -50,7 +49,7 @@ class ConnectEndpoints(Endpoints):
         command = IntentionDelete(
             time_ns=self._context.clock.now_ns(), source=source, destination=destination
         )
-        return api.Empty(index=(await self._context.propose(command)).index)
+        return await self._commit(command)
 
     @handles(api.INTENTION_LIST)
     async def list(self, request: api.Query, call: Call) -> api.IntentionListResponse:
@@ -84,7 +83,7 @@ class ConnectEndpoints(Endpoints):
             for alloc in state.allocs_by_job(*job.key, brief=True):
                 if alloc.client_terminal:
                     continue
-                group = self._group(alloc)
+                group = state.volumes.group_of(alloc)
                 if group is not None and group.connects:
                     alloc_ids.append(alloc.id)
                     groups[job.key, alloc.job_version, group.name] = job.namespace, group
@@ -95,10 +94,6 @@ class ConnectEndpoints(Endpoints):
         return api.MeshStatusResponse(
             index=state.index, upstreams=tuple(upstreams), alloc_ids=tuple(alloc_ids)
         )
-
-    def _group(self, alloc: Allocation) -> TaskGroup | None:
-        job = self._context.state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
-        return job.group(alloc.task_group) if job is not None else None
 
     @handles(api.MESH_ROTATE)
     async def rotate(self, request: api.MeshRotateRequest, call: Call) -> api.MeshRotateResponse:
@@ -133,7 +128,7 @@ class ConnectEndpoints(Endpoints):
         """The certificate of a service that the node runs. Raises: PermissionDenied, InvalidInput."""
         state = self._context.state
         alloc = own_alloc(state, request.node_id, request.secret_id, request.alloc_id)
-        group = self._group(alloc)
+        group = state.volumes.group_of(alloc)
         mesh_names: set[str] = set()
         is_route_backend = False
         if group is not None:

@@ -24,8 +24,7 @@ class DiskEndpoints(Endpoints):
         await self._context.catch_up(request.state_index)
         state = self._context.state
         alloc = own_alloc(state, request.node_id, request.secret_id, request.alloc_id)
-        job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
-        group = job.group(alloc.task_group) if job is not None else None
+        group = state.volumes.group_of(alloc)
         if group is None or not group.ephemeral_disk.migrate:
             raise PermissionDenied(f"the job of allocation {alloc.id} does not ask for its data to migrate")
         previous = state.alloc(alloc.previous_allocation)

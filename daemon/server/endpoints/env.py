@@ -51,8 +51,7 @@ class EnvEndpoints(Endpoints):
     async def change(self, request: api.EnvChangeRequest, call: Call) -> api.EnvChangeResponse:
         """Make a new version of the job, or store the values for its first one. Raises: EncampError."""
         context = self._context
-        context.admit("the change")
-        context.check_open("the change")
+        context.admit_new_work("the change")
         _check_request(request)
         await self._tokens.need_key()
         key = (namespace_of(request.namespace), request.job_id)

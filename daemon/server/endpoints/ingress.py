@@ -34,8 +34,7 @@ class IngressEndpoints(Endpoints):
 
     async def _propose(self, command: Command) -> api.Empty:
         """Stamp a command with the current time, and propose it."""
-        changes = await self._context.propose(replace(command, time_ns=self._context.clock.now_ns()))
-        return api.Empty(index=changes.index)
+        return await self._commit(replace(command, time_ns=self._context.clock.now_ns()))
 
     @handles(api.ROUTE_LIST)
     async def list(self, request: api.RouteListRequest, call: Call) -> api.RouteListResponse:

@@ -107,8 +107,7 @@ class JobEndpoints(Endpoints):
         self, request: api.JobRegisterRequest, call: Call
     ) -> tuple[Job, JobSource | None, tuple[str, ...]]:
         """The job and the source to store, and warnings. Raises what the submission is refused for."""
-        self._context.admit("the job")
-        self._context.check_open("the job")
+        self._context.admit_new_work("the job")
         admitted = self._admission.admit(Purpose.REGISTER, request, call)
         job = admitted.job
         source = request.submission

@@ -96,7 +96,7 @@ class JoinEndpoints(Endpoints):
     async def revoke(self, request: api.JoinTokenRevokeRequest, call: Call) -> api.Empty:
         """Revoke a join token."""
         command = JoinTokenRevoke(time_ns=self._context.clock.now_ns(), id=request.id[:13])
-        return api.Empty(index=(await self._context.propose(command)).index)
+        return await self._commit(command)
 
     @handles(api.JOIN_CHECK)
     async def check(self, request: api.JoinCheckRequest, call: Call) -> api.JoinOffer:

@@ -74,8 +74,7 @@ class KeyEndpoints(Endpoints):
         return api.KeyAddResponse(index=done.index, servers=servers)
 
     async def _enrol(self, key: EnrolledKey) -> api.Empty:
-        changes = await self._context.propose(KeyEnrol(time_ns=self._context.clock.now_ns(), key=key))
-        return api.Empty(index=changes.index)
+        return await self._commit(KeyEnrol(time_ns=self._context.clock.now_ns(), key=key))
 
     @handles(api.KEY_LIST)
     async def list(self, request: api.Query, call: Call) -> api.KeyListResponse:

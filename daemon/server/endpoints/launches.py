@@ -21,8 +21,7 @@ class LaunchEndpoints(Endpoints):
     @handles(api.JOB_DISPATCH)
     async def dispatch(self, request: api.JobDispatchRequest, call: Call) -> api.JobDispatchResponse:
         """Launch a parameterized job with payload and meta."""
-        self._context.admit("the dispatch")
-        self._context.check_open("the dispatch")
+        self._context.admit_new_work("the dispatch")
         parent: Job = call.target
         check_dispatch(parent, request)
         require_places(self._context.state, parent, call.rights, "dispatched")
@@ -51,8 +50,7 @@ class LaunchEndpoints(Endpoints):
     @handles(api.PERIODIC_FORCE)
     async def force(self, request: api.PeriodicForceRequest, call: Call) -> api.PeriodicForceResponse:
         """Launch a periodic job now, or a group that has a schedule."""
-        self._context.admit("the launch")
-        self._context.check_open("the launch")
+        self._context.admit_new_work("the launch")
         parent: Job = call.target
         _check_forcible(parent, request.group)
         if parent.stop:

@@ -47,7 +47,7 @@ class NodePoolEndpoints(ResourceEndpoints):
         if request.keeps_require_join_key and stored is not None:
             pool = replace(pool, require_join_key=stored.require_join_key)
         command = NodePoolUpsert(time_ns=self._context.clock.now_ns(), pool=pool)
-        return api.Empty(index=(await self._context.propose(command)).index)
+        return await self._commit(command)
 
     def _check_keys(self, pool: str, call: Call) -> None:
         """Raises Conflict, if requiring the pool's join key would lock out working nodes."""

@@ -306,7 +306,7 @@ class NodeEndpoints(Endpoints):
             statuses.append((alloc, update.client_status, is_healthy))
         if not updates:
             return api.Empty(index=state.index)
-        changes = await self._context.propose(
+        return await self._commit(
             AllocClientUpdate(
                 time_ns=self._context.clock.now_ns(),
                 node_id=node.id,
@@ -314,7 +314,6 @@ class NodeEndpoints(Endpoints):
                 evaluations=evals.for_updates(self._context, statuses),
             )
         )
-        return api.Empty(index=changes.index)
 
     def _reported_services(
         self, request: api.NodeUpdateAllocRequest, allocs: Iterable[Allocation | None], node: Node

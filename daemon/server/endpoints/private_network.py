@@ -85,8 +85,7 @@ class PrivateNetworkEndpoints(Endpoints):
             return api.Empty(index=self._context.state.index)
         if not request.force:
             _check_none_behind_nat(self._context.state)
-        changes = await self._context.propose(NetworkDisable(time_ns=self._context.clock.now_ns()))
-        return api.Empty(index=changes.index)
+        return await self._commit(NetworkDisable(time_ns=self._context.clock.now_ns()))
 
     @handles(api.NETWORK_STATUS)
     async def status(self, request: api.Query, call: Call) -> api.NetworkStatusResponse:
@@ -206,8 +205,7 @@ def _check_none_behind_nat(state: State) -> None:
     names = set()
     for member in network.members():
         for alloc in state.allocs_by_node(member.peer.node_id) if member.peer.is_behind_nat else ():
-            job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
-            group = job.group(alloc.task_group) if job is not None else None
+            group = state.volumes.group_of(alloc)
             if group is not None and not alloc.terminal and (group.routed or group.connects):
                 names.add(f"{alloc.job_id}@{alloc.namespace}")
     if names:

@@ -56,7 +56,7 @@ class QuotaEndpoints(ResourceEndpoints):
         )
         quota = replace(quota, limits=tuple(limits))
         command = QuotaUpsert(time_ns=context.clock.now_ns(), quota=quota, region=context.region)
-        return api.Empty(index=(await context.propose(command)).index)
+        return await self._commit(command)
 
     async def delete(self, request: Any, call: Call) -> api.Empty:
         """Delete a quota that no namespace uses. The apply rule reports one that is missing."""

@@ -57,10 +57,7 @@ class RebalanceEndpoints(Endpoints):
         alloc_ids = {move.alloc_id for move in moves}
         if len(alloc_ids) < len(moves) or not all(move.node_id for move in moves):
             raise InvalidInput("each move needs a node, and an allocation can move only once")
-        changes = await self._context.propose(
-            RebalanceStart(time_ns=self._context.clock.now_ns(), moves=moves)
-        )
-        return api.Empty(index=changes.index)
+        return await self._commit(RebalanceStart(time_ns=self._context.clock.now_ns(), moves=moves))
 
     @handles(api.REBALANCE_GET)
     async def get(self, request: api.Query, call: Call) -> api.RebalanceResponse:
@@ -82,8 +79,7 @@ class RebalanceEndpoints(Endpoints):
     @handles(api.REBALANCE_CANCEL)
     async def cancel(self, request: api.Write, call: Call) -> api.Empty:
         """Cancel the running rebalance."""
-        changes = await self._context.propose(RebalanceCancel(time_ns=self._context.clock.now_ns()))
-        return api.Empty(index=changes.index)
+        return await self._commit(RebalanceCancel(time_ns=self._context.clock.now_ns()))
 
     @handles(api.REBALANCE_SET_AUTO)
     async def set_auto(self, request: api.RebalanceAutoRequest, call: Call) -> api.Empty:
@@ -92,7 +88,7 @@ class RebalanceEndpoints(Endpoints):
         command = RebalanceAutoSet(
             time_ns=self._context.clock.now_ns(), moves_per_hour=request.moves_per_hour
         )
-        return api.Empty(index=(await self._context.propose(command)).index)
+        return await self._commit(command)
 
 
 def _check_count(moves: int, least: int) -> None:

@@ -33,8 +33,7 @@ class RegionEndpoints(Endpoints):
             raise InvalidInput(
                 f"region {self._regions.own!r} copies from no other region; name one that does with -region"
             )
-        changes = await self._context.propose(AuthoritySet(time_ns=self._context.clock.now_ns()))
-        return api.Empty(index=changes.index)
+        return await self._commit(AuthoritySet(time_ns=self._context.clock.now_ns()))
 
     @handles(api.REGION_ASK)
     async def ask(self, request: api.RegionRequest, call: Call) -> api.RegionResponse:

@@ -22,10 +22,7 @@ class RegistryLoginEndpoints(Endpoints):
         login = self._logins.sealed(
             namespace_of(request.namespace), registry, request.username, request.password
         )
-        changes = await self._context.propose(
-            RegistryLoginPut(time_ns=self._context.clock.now_ns(), login=login)
-        )
-        return api.Empty(index=changes.index)
+        return await self._commit(RegistryLoginPut(time_ns=self._context.clock.now_ns(), login=login))
 
     @handles(api.REGISTRY_LOGOUT)
     async def logout(self, request: api.RegistryLogoutRequest, call: Call) -> api.Empty:
@@ -35,7 +32,7 @@ class RegistryLoginEndpoints(Endpoints):
             namespace=namespace_of(request.namespace),
             registry=registry_name(request.registry),
         )
-        return api.Empty(index=(await self._context.propose(command)).index)
+        return await self._commit(command)
 
     @handles(api.REGISTRY_LIST)
     async def list(self, request: api.Query, call: Call) -> api.RegistryLoginListResponse:

@@ -36,8 +36,7 @@ class RehearsalEndpoints(Endpoints):
         """Begin a rehearsal. Raises: PermissionDenied, InvalidInput, NotFound, Conflict."""
         context = self._context
         stored: Job = call.target
-        context.admit("the rehearsal")
-        context.check_open("the rehearsal")
+        context.admit_new_work("the rehearsal")
         timeout_ns = request.timeout_ns or DEFAULT_TIMEOUT_NS
         if not SECOND <= timeout_ns <= _TIMEOUT_MAX_NS:
             raise InvalidInput("the timeout must be from 1 s to 7 days")

@@ -113,7 +113,7 @@ class ResourceEndpoints(Endpoints, ABC):
 
     async def _delete(self, key: str) -> Empty:
         command = delete_command(self.resource, key, self._context.clock.now_ns())
-        return Empty(index=(await self._context.propose(command)).index)
+        return await self._commit(command)
 
 
 class PlainEndpoints(ResourceEndpoints):
@@ -134,4 +134,4 @@ class PlainEndpoints(ResourceEndpoints):
         row = payload(request)
         self.resource.validate(row)
         command = PLAIN_COMMANDS[self.resource.table].put(time_ns=self._context.clock.now_ns(), row=row)
-        return Empty(index=(await self._context.propose(command)).index)
+        return await self._commit(command)

@@ -29,8 +29,7 @@ class RunEndpoints(Endpoints):
         require_exec(task, job.namespace, call)
         if request.memory_mb > task.resources.memory_mb:
             call.require("register-job", job.namespace)
-        context.admit("the run")
-        context.check_open("the run")
+        context.admit_new_work("the run")
         check_request(job, request)
         if request.env:
             await self._tokens.need_key()
@@ -72,7 +71,4 @@ class RunEndpoints(Endpoints):
         if not run.is_one_off:
             raise InvalidInput(f'job "{run.id}" is not a one-off run; `encamp job stop` stops it')
         self._context.admit("the stop", stopping=True)
-        changes = await self._context.propose(
-            RunsRemove(time_ns=self._context.clock.now_ns(), runs=(run.key,))
-        )
-        return api.Empty(index=changes.index)
+        return await self._commit(RunsRemove(time_ns=self._context.clock.now_ns(), runs=(run.key,)))

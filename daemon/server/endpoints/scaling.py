@@ -45,8 +45,7 @@ class ScalingEndpoints(Endpoints):
                 raise InvalidInput(
                     f'"{name}" runs by its schedule, and has no count; to pause it, deploy the job without it'
                 )
-            self._context.admit("the change of count")
-            self._context.check_open("the change of count")
+            self._context.admit_new_work("the change of count")
             self._admission.admit(
                 Purpose.SCALE, api.JobRequest(job=_with_count(job, name, request.count)), call
             )

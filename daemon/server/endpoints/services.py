@@ -99,7 +99,7 @@ class ServiceEndpoints(Endpoints):
     @handles(api.SERVICE_DELETE)
     async def delete(self, request: api.ServiceDeleteRequest, call: Call) -> Empty:
         """Remove one instance. Raises: NotFound."""
-        changes = await self._context.propose(
+        return await self._commit(
             ServiceDelete(
                 time_ns=self._context.clock.now_ns(),
                 namespace=namespace_of(request.namespace),
@@ -107,4 +107,3 @@ class ServiceEndpoints(Endpoints):
                 id=require(request.id, "the instance's id"),
             )
         )
-        return Empty(index=changes.index)

@@ -28,7 +28,7 @@ from daemon.api.templates import (
 from daemon.model.acl import Workload
 from daemon.model.alloc import Allocation
 from daemon.model.consul import NAMESPACES_ATTRIBUTE
-from daemon.model.errors import NotFound, PermissionDenied, Unavailable
+from daemon.model.errors import PermissionDenied, Unavailable
 from daemon.model.variable import SealedVariable
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate, own_alloc, runs_on, task_of
@@ -63,10 +63,8 @@ class TemplateEndpoints(Endpoints):
         alloc = await self._alloc_of(request)
         state = self._context.state
         job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
-        group = job.group(alloc.task_group) if job is not None else None
-        task = group.task(request.task) if group is not None else None
-        if job is None or task is None:
-            raise NotFound(f"allocation {alloc.id} has no task {request.task!r}")
+        task = task_of(state, alloc, request.task)
+        assert job is not None
         if not state.variables.root_keys:
             await self._leader().key_rotation.ensure_key()
         now_ns = self._context.clock.wall_ns()
@@ -237,8 +235,7 @@ class TemplateEndpoints(Endpoints):
         if rights.has_variable("read-variables", *variable.key, variable.jobs):
             return True
         # a `vault` block may grant access too; use the job version that the allocation runs, not the newest
-        running = self._context.state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
-        group = running.group(alloc.task_group) if running is not None else None
+        group = self._context.state.volumes.group_of(alloc)
         shared_with = shared_by_vault(self._context.state, workload, group, variable.path) if group else ()
         return rights.has_variable("read-variables", *variable.key, shared_with)
 

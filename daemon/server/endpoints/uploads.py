@@ -68,7 +68,7 @@ class UploadEndpoints(Endpoints):
         context = self._context
         upload = context.state.uploads.find(namespace_of(request.namespace), request.id)
         command = UploadDelete(time_ns=context.clock.now_ns(), namespace=upload.namespace, id=upload.id)
-        return Empty(index=(await context.propose(command)).index)
+        return await self._commit(command)
 
     @handles(api.UPLOAD_LIST)
     async def list_uploads(self, request: Query, call: Call) -> api.UploadListResponse:

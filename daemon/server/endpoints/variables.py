@@ -105,7 +105,7 @@ class VariableEndpoints(Endpoints):
     @handles(api.VARIABLE_DELETE)
     async def delete(self, request: api.VariableDeleteRequest, call: Call) -> Empty:
         """Remove a variable. Raises: Conflict, when it was changed or is locked."""
-        changes = await self._context.propose(
+        return await self._commit(
             VariableDelete(
                 time_ns=self._context.clock.now_ns(),
                 namespace=namespace_of(request.namespace),
@@ -114,7 +114,6 @@ class VariableEndpoints(Endpoints):
                 lock_id=request.lock_id,
             )
         )
-        return Empty(index=changes.index)
 
     @handles(api.VARIABLE_ACQUIRE)
     async def acquire(self, request: api.VariableAcquireRequest, call: Call) -> api.VariableWriteResponse:

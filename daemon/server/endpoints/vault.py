@@ -35,7 +35,7 @@ class VaultEndpoints(Endpoints):
         if request.names:
             await self._authorities.ensure(authority_name(namespace, mount_of_issue(added[0].path)))
         command = VaultGrantsChange(time_ns=self._context.clock.now_ns(), added=added)
-        return api.Empty(index=(await self._context.propose(command)).index)
+        return await self._commit(command)
 
     @handles(api.VAULT_REVOKE)
     async def revoke(self, request: api.VaultGrantRequest, call: Call) -> api.Empty:
@@ -53,7 +53,7 @@ class VaultEndpoints(Endpoints):
         if not removed:
             raise NotFound("no grant matches; `encamp vault grants` lists them")
         command = VaultGrantsChange(time_ns=self._context.clock.now_ns(), removed=removed)
-        return api.Empty(index=(await self._context.propose(command)).index)
+        return await self._commit(command)
 
     @handles(api.VAULT_GRANT_LIST)
     async def list_grants(self, request: api.Query, call: Call) -> api.VaultGrantListResponse:
@@ -82,8 +82,7 @@ class VaultEndpoints(Endpoints):
         path = request.path
         alloc = own_alloc(state, request.node_id, request.secret_id, request.alloc_id)
         job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
-        group = job.group(alloc.task_group) if job is not None else None
-        task = group.task(request.task) if group is not None else None
+        task = job.task(alloc.task_group, request.task) if job is not None else None
         if job is None or task is None or task.vault is None:
             raise PermissionDenied(f"allocation {alloc.id} has no task {request.task!r} with a vault block")
         names = rules.certified_names(request.arguments)

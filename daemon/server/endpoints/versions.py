@@ -58,8 +58,7 @@ def revert_entry(
     context: ServerContext, admission: JobAdmission, request: api.JobRevertRequest, call: Call
 ) -> tuple[JobRegister, tuple[str, ...]]:
     """The log entry that registers an earlier version again, and warnings. Raises: EncampError."""
-    context.admit("the job")
-    context.check_open("the job")
+    context.admit_new_work("the job")
     job: Job = call.target
     prior = request.enforce_prior_version
     if prior is not None and prior != job.version:
@@ -172,7 +171,7 @@ class VersionEndpoints(Endpoints):
     async def stable(self, request: api.JobStableRequest, call: Call) -> api.Empty:
         """Store whether a version is known to be good."""
         job: Job = call.target
-        changes = await self._context.propose(
+        return await self._commit(
             JobStable(
                 time_ns=self._context.clock.now_ns(),
                 namespace=job.namespace,
@@ -181,7 +180,6 @@ class VersionEndpoints(Endpoints):
                 stable=request.stable,
             )
         )
-        return api.Empty(index=changes.index)
 
     @handles(api.JOB_TAG)
     async def tag(self, request: api.JobTagRequest, call: Call) -> api.JobTagResponse:

@@ -123,7 +123,7 @@ class VolumeDataEndpoints(Endpoints):
 
     async def _put(self, volume: DynamicVolume) -> Empty:
         command = VolumesPut(time_ns=self._context.clock.now_ns(), volumes=(volume,))
-        return Empty(index=(await self._context.propose(command)).index)
+        return await self._commit(command)
 
     @handles(api.VOLUME_CONFIRM)
     async def confirm(self, request: api.VolumeWrite, call: Call) -> Empty:
@@ -133,7 +133,7 @@ class VolumeDataEndpoints(Endpoints):
         if row is None or not row.shrunk:
             raise Conflict(f'no snapshot of volume "{volume.name}" waits for a confirmation')
         command = BackupRepositoryUpdate(time_ns=self._context.clock.now_ns(), key=row.key, shrunk="")
-        return Empty(index=(await self._context.propose(command)).index)
+        return await self._commit(command)
 
     @handles(api.VOLUME_CANCEL)
     async def cancel(self, request: api.VolumeWrite, call: Call) -> Empty:
@@ -173,7 +173,7 @@ class VolumeDataEndpoints(Endpoints):
                 context.evaluation(job, Trigger.QUEUED_ALLOCS) for job in jobs if job.status != JobStatus.DEAD
             ),
         )
-        return Empty(index=(await context.propose(command)).index)
+        return await self._commit(command)
 
     # ---- repositories ----
 

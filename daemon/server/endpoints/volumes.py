@@ -194,7 +194,7 @@ class VolumeEndpoints(Endpoints):
         node = context.state.node(volume.node_id)
         evaluations = evals.for_system_jobs(context, node) if node and volume.state == READY else ()
         command = VolumesPut(time_ns=context.clock.now_ns(), volumes=(volume,), evaluations=evaluations)
-        return Empty(index=(await context.propose(command)).index)
+        return await self._commit(command)
 
     async def _forget(self, volume: DynamicVolume) -> Empty:
         context = self._context
@@ -207,7 +207,7 @@ class VolumeEndpoints(Endpoints):
         command = VolumesForget(
             time_ns=context.clock.now_ns(), volume_ids=(volume.id,), evaluations=evaluations
         )
-        return Empty(index=(await context.propose(command)).index)
+        return await self._commit(command)
 
     @handles(api.VOLUME_LIST)
     async def list(self, request: Query, call: Call) -> api.VolumeListResponse:
@@ -362,7 +362,7 @@ class VolumeEndpoints(Endpoints):
         job = context.state.job(claim.namespace, claim.job_id)
         evaluations = (context.evaluation(job, Trigger.QUEUED_ALLOCS),) if job and not job.stop else ()
         command = VolumeClaimRemove(time_ns=context.clock.now_ns(), claim=claim, evaluations=evaluations)
-        return Empty(index=(await context.propose(command)).index)
+        return await self._commit(command)
 
     def _backup_problem(self, volume: DynamicVolume) -> str:
         node = self._context.state.node(volume.node_id)

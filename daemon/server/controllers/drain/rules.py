@@ -149,8 +149,7 @@ def _needed_plugins(state: State, node: Node, live: list[Allocation], now_ns: in
     }
     found = set()
     for alloc in live:
-        job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
-        group = job.group(alloc.task_group) if job is not None else None
+        group = state.volumes.group_of(alloc)
         if group is not None and not alloc.terminal and unmounting_plugins.intersection(group.csi_plugin_ids):
             found.add(alloc.id)
     return found

@@ -56,8 +56,7 @@ def _waited_for(state: State, alloc: Allocation, now_ns: int) -> bool:
     """Whether its group's `disconnect` block still keeps the allocation from counting as lost."""
     if alloc.terminal:
         return False
-    job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
-    group = job.group(alloc.task_group) if job is not None else None
+    group = state.volumes.group_of(alloc)
     wait_ns = lost_after_ns(group.disconnect) if group is not None else 0
     if wait_ns <= 0:
         return False

@@ -177,7 +177,7 @@ async def test_a_request_is_recorded_once_on_every_way(network, tmp_path):
     await put(follower, "refused", READER)
     await put(follower, "abroad", region="west")
     await put(follower, "unknown-key", replace(READER, role=Role.OPERATOR), region="west")
-    west.server.context.check_open = lambda what: (_ for _ in ()).throw(PermissionDenied("closed"))
+    west.server.context.admit_new_work = lambda what: (_ for _ in ()).throw(PermissionDenied("closed"))
     with pytest.raises(PermissionDenied, match="closed"):
         await follower.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job(), region="west"))
     network.cut |= {(leader.name, follower.name), (follower.name, leader.name)}
