@@ -2,7 +2,7 @@
 
 lazy import shlex
 
-from daemon.api.allocs import ALLOC_GET, ALLOC_LIST
+from daemon.api.allocs import ALLOC_GET
 from daemon.cli import resolve, targets
 from daemon.cli.session import Session
 from daemon.model.alloc import Allocation
@@ -51,8 +51,11 @@ def in_full(session: Session, listed: Allocation) -> tuple[Allocation, Job | Non
 
 
 def _of_job(session: Session, stub: Job | JobStub, group: str, task: str) -> Allocation:
-    pages = session.pages(ALLOC_LIST, job=stub.id, namespace=stub.namespace)
-    found = [each for page in pages for each in page.allocations if not group or each.task_group == group]
+    found = [
+        each
+        for each in session.allocations(job=stub.id, namespace=stub.namespace)
+        if not group or each.task_group == group
+    ]
     if task:
         found = [each for each in found if task in each.task_states or task in each.allocated_resources.tasks]
     if not found:

@@ -2,12 +2,11 @@
 
 import shlex
 from collections.abc import Sequence
-from contextlib import suppress
 
 from daemon.api.consequences import purge_obstacle, purge_steps
 from daemon.api.volumes import VOLUME_DELETE, VOLUME_PLAN_PURGE, JobVolume
 from daemon.cli.confirm import confirm_plan
-from daemon.cli.following.volume_follow import await_node
+from daemon.cli.following.volume_follow import await_deletion
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.model.errors import Conflict, InvalidInput, NotFound
@@ -43,12 +42,10 @@ def delete(session: Session, job_id: str, doomed: Sequence[JobVolume]) -> None:
         except Conflict as error:
             failures.append(error.message)
     for volume in deleting:
-        # a successful deletion ends this wait with NotFound
-        with suppress(NotFound):
-            why = await_node(session, volume.id, session.namespace).state_description
-            failures.append(f'volume "{volume.name}" is not deleted yet: {why}')
-            continue
-        session.console.line(clean(f'Deleted volume "{volume.name}".'))
+        if failure := await_deletion(session, volume):
+            failures.append(failure)
+        else:
+            session.console.line(clean(f'Deleted volume "{volume.name}".'))
     if failures:
         again = f"`encamp job stop -purge -volumes {shlex.quote(job_id)}` tries again"
         raise Conflict("\n".join(map(clean, [*failures, again])))

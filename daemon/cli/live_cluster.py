@@ -1,9 +1,6 @@
 """Copies the live cluster over the RPC, as a state that a simulation may change."""
 
-from daemon.api.allocs import ALLOC_LIST
-from daemon.api.job_list import JOB_LIST
 from daemon.api.jobs import JOB_VERSIONS
-from daemon.api.node_list import NODE_LIST
 from daemon.api.nodes import NODE_GET
 from daemon.api.operator import SCHEDULER_GET_CONFIG
 from daemon.cli.session import Session
@@ -26,7 +23,7 @@ def read_cluster(session: Session, now_ns: int) -> State:
     known, node_ids = {versions[0].key for versions in jobs}, {node.id for node in nodes}
     allocs = [
         alloc
-        for alloc in _allocs(session)
+        for alloc in session.allocations(namespace="*")
         if alloc.node_id in node_ids and (alloc.namespace, alloc.job_id) in known
     ]
     rows: list[Node | Job | Allocation] = [*nodes, *(versions[0] for versions in jobs), *allocs]
@@ -38,14 +35,10 @@ def read_cluster(session: Session, now_ns: int) -> State:
 
 
 def _nodes(session: Session) -> list[Node]:
-    ids = [stub.id for page in session.pages(NODE_LIST) for stub in page.nodes]
+    ids = [stub.id for stub in session.nodes()]
     return [session.call(NODE_GET, id=id_).node for id_ in ids]
 
 
 def _jobs(session: Session) -> list[tuple[Job, ...]]:
-    stubs = [stub for page in session.pages(JOB_LIST, namespace="*", children=True) for stub in page.jobs]
+    stubs = session.jobs(namespace="*", children=True)
     return [session.call(JOB_VERSIONS, id=stub.id, namespace=stub.namespace).versions for stub in stubs]
-
-
-def _allocs(session: Session) -> list[Allocation]:
-    return [each for page in session.pages(ALLOC_LIST, namespace="*") for each in page.allocations]

@@ -6,7 +6,6 @@ from contextlib import contextmanager
 from msgspec.structs import replace
 
 from daemon.api.jobs import JOB_GET, JOB_REGISTER
-from daemon.api.node_list import NODE_LIST
 from daemon.api.volumes import VOLUME_GET, VolumeSummary
 from daemon.cli.confirm import confirm_plan
 from daemon.cli.session import Session
@@ -79,9 +78,7 @@ def _pinned(session: Session, lost: VolumeSummary, job_ids: Collection[str]) -> 
 
 def _destination(session: Session, lost: VolumeSummary, job: Job, wanted: str) -> str:
     """The name of the chosen node, of a new one with the old name, or of the only one. Raises: InvalidInput."""
-    running = [
-        node for page in session.pages(NODE_LIST) for node in page.nodes if node.status == NodeStatus.READY
-    ]
+    running = [node for node in session.nodes() if node.status == NodeStatus.READY]
     if wanted:
         running = [node for node in running if node.name == wanted or node.id.startswith(wanted)]
     names = sorted({node.name for node in running})

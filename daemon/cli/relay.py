@@ -17,6 +17,7 @@ lazy import tty
 from daemon.api.alloc_files import ExecInput, ExecOutput
 from daemon.cli import signals
 from daemon.cli.console import write_raw
+from daemon.cli.framework import option
 from daemon.cli.session import Session, StreamPort
 from daemon.cli.tail import Escape
 from daemon.model.base import decode, encode
@@ -43,6 +44,28 @@ def escape_character(typed: str) -> bytes:
             "`env KEY=VALUE`"
         )
     return typed.encode(errors="surrogateescape")[:1]
+
+
+interactive_option = option(
+    "-i/-no-i", "interactive", default=True, help="Pass standard input to the command. Default: yes."
+)
+tty_option = option(
+    "-t/-no-t",
+    "tty",
+    default=None,
+    help="Run the command in a terminal. Default: yes, if encamp itself runs in one.",
+)
+it_option = option(
+    "-it", is_flag=True, expose_value=False, help="Accepted for the habits of Docker: both are the default."
+)
+
+
+def wants_terminal(session: Session, tty: bool | None, *, interactive: bool) -> bool:
+    """Whether the command gets a terminal. `tty`: the value of `tty_option`."""
+    is_in_terminal = sys.stdin.isatty() and sys.stdout.isatty()
+    if tty and not is_in_terminal:
+        session.console.warn("no terminal is available; continuing without one")
+    return is_in_terminal and interactive and tty is not False
 
 
 class Relay:

@@ -11,11 +11,11 @@ lazy import difflib
 
 from daemon.cli.session import Session
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
-lazy from daemon.api.allocs import ALLOC_LIST, EVAL_LIST
+lazy from daemon.api.allocs import EVAL_LIST
 lazy from daemon.api.deployments import DEPLOYMENT_LIST
 lazy from daemon.api.job_list import JOB_LIST, JobStub
 lazy from daemon.api.jobs import JOB_GET
-lazy from daemon.api.node_list import NODE_LIST, NodeStub
+lazy from daemon.api.node_list import NodeStub
 lazy from daemon.cli.text import render, table
 lazy from daemon.model.alloc import Allocation
 lazy from daemon.model.deployment import Deployment
@@ -91,12 +91,10 @@ def only_exact(session: Session, job_id: str, stubs: Sequence[JobStub]) -> JobSt
 def jobs_with_prefix(session: Session, prefix: str) -> list[JobStub]:
     """Launches only if no other job matches. A caller who may not list jobs gets only the one with exactly this id."""
     try:
-        stubs = [stub for page in session.pages(JOB_LIST, prefix=prefix) for stub in page.jobs]
+        stubs = session.jobs(prefix=prefix)
     except PermissionDenied:
         return _unlisted_job(session, prefix)
-    return stubs or [
-        stub for page in session.pages(JOB_LIST, prefix=prefix, children=True) for stub in page.jobs
-    ]
+    return stubs or session.jobs(prefix=prefix, children=True)
 
 
 def _unlisted_job(session: Session, job_id: str) -> list[JobStub]:
@@ -130,7 +128,7 @@ def _no_job(session: Session, typed: str) -> NotFound:
 def allocation(session: Session, typed: str) -> Allocation:
     """The allocation with that id or prefix, without its metrics."""
     check_prefix(typed, "allocation")
-    found = [each for page in session.pages(ALLOC_LIST, prefix=typed) for each in page.allocations]
+    found = session.allocations(prefix=typed)
     columns = {"ID": "id", "Job": "job_id", "Task Group": "task_group", "Status": "client_status"}
     alloc = pick(typed, found, columns, "allocation", "encamp job status JOB")
     session.settings.note_namespace(alloc.namespace)
@@ -158,8 +156,8 @@ def deployment(session: Session, typed: str) -> Deployment:
 def node(session: Session, typed: str) -> NodeStub:
     """The node with that id, prefix or name."""
     check_prefix(typed, "node")
-    found = [stub for page in session.pages(NODE_LIST, prefix=typed) for stub in page.nodes]
+    found = session.nodes(prefix=typed)
     if not found:
-        found = [stub for page in session.pages(NODE_LIST) for stub in page.nodes if stub.name == typed]
+        found = [stub for stub in session.nodes() if stub.name == typed]
     columns = {"ID": "id", "Name": "name", "DC": "datacenter", "Status": "status"}
     return pick(typed, found, columns, "node", "encamp node status")

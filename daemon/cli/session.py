@@ -17,10 +17,16 @@ from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.rpc.address import Address, split_addresses
 lazy from daemon.api.agent import AGENT_SELF
+lazy from daemon.api.allocs import ALLOC_LIST
 lazy from daemon.api.autopilot import SERVER_MEMBERS
+lazy from daemon.api.job_list import JOB_LIST, JobStub
+lazy from daemon.api.node_list import NODE_LIST, NodeStub
+lazy from daemon.api.volumes import VOLUME_LIST
 lazy from daemon.cli.text import Block
+lazy from daemon.model.alloc import Allocation
 lazy from daemon.model.levels import newest
 lazy from daemon.model.server import upgrade_advice
+lazy from daemon.model.volume import DynamicVolume
 
 PAGE = 1000
 CALL_S = 15.0
@@ -187,6 +193,19 @@ class Session:
             before, token = token, getattr(answer, "next_token", "")
             if not token or token == before:
                 return
+
+    def jobs(self, **fields: Any) -> list[JobStub]:
+        """Those of all pages, like the next three."""
+        return [stub for page in self.pages(JOB_LIST, **fields) for stub in page.jobs]
+
+    def allocations(self, **fields: Any) -> list[Allocation]:
+        return [alloc for page in self.pages(ALLOC_LIST, **fields) for alloc in page.allocations]
+
+    def nodes(self, **fields: Any) -> list[NodeStub]:
+        return [stub for page in self.pages(NODE_LIST, **fields) for stub in page.nodes]
+
+    def volumes(self, **fields: Any) -> list[DynamicVolume]:
+        return [volume for page in self.pages(VOLUME_LIST, **fields) for volume in page.volumes]
 
     def show[A](
         self, value: A, view: Callable[[A], Iterable[Block]] | Sequence[Block] | str, *, as_json: bool

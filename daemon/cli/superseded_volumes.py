@@ -1,11 +1,10 @@
 """`volume delete -superseded`: clears the copies that moves and restores have left."""
 
 from collections.abc import Sequence
-from contextlib import suppress
 
 from daemon.api.volumes import VOLUME_DELETE, VOLUME_SUMMARIES, VolumeSummary
 from daemon.cli.confirm import confirm_plan
-from daemon.cli.following.volume_follow import await_node
+from daemon.cli.following.volume_follow import await_deletion
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.model.errors import Conflict, InvalidInput, NotFound
@@ -63,11 +62,9 @@ def _delete(session: Session, copies: Sequence[VolumeSummary]) -> None:
         session.call(VOLUME_DELETE, id=copy.volume.id, force=copy.is_lost)
     failures = []
     for volume in (copy.volume for copy in copies):
-        # a successful deletion ends this wait with NotFound
-        with suppress(NotFound):
-            why = await_node(session, volume.id, session.namespace).state_description
-            failures.append(clean(f'volume "{volume.name}" is not deleted yet: {why}; its node will retry'))
-            continue
-        session.console.line(clean(f'Deleted volume "{volume.name}".'))
+        if failure := await_deletion(session, volume):
+            failures.append(f"{failure}; its node will retry")
+        else:
+            session.console.line(clean(f'Deleted volume "{volume.name}".'))
     if failures:
         raise Conflict("\n".join(failures))

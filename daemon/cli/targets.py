@@ -12,7 +12,6 @@ from daemon.cli import resolve
 from daemon.cli.session import Session
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job, TaskGroup
-lazy from daemon.api.allocs import ALLOC_LIST
 lazy from daemon.api.job_list import JobStub
 lazy from daemon.api.jobs import JOB_GET
 lazy from daemon.model.alloc import Allocation
@@ -118,7 +117,7 @@ def allocation_meant(session: Session, typed: str) -> Allocation | None:
 def allocations_with_prefix(session: Session, typed: str) -> list[Allocation]:
     if not _ALLOCATION_PREFIX.fullmatch(typed):
         return []
-    return [alloc for page in session.pages(ALLOC_LIST, prefix=typed) for alloc in page.allocations]
+    return session.allocations(prefix=typed)
 
 
 def _exactly(session: Session, job_id: str) -> JobStub | None:

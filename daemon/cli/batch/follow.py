@@ -7,18 +7,20 @@ import sys
 import tempfile
 import time
 from contextlib import ExitStack
+from functools import partial
 from typing import Any
 
 from daemon.api.batch import BATCH_STATUS, RESULT_READ, BatchStatus, ResultStub
 from daemon.api.operation import Operation
 from daemon.cli.batch.live_output import LiveOutput
 from daemon.cli.meter import Meter
+from daemon.cli.outage import OUTAGE, insist
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.cli.views import batch as views
 from daemon.folders import FolderError
 from daemon.folders.results import Origin, OutputFolder
-from daemon.model.errors import DeadlineExceeded, EncampError, InvalidInput, NotLeader, PeerFault, Unavailable
+from daemon.model.errors import DeadlineExceeded, EncampError, InvalidInput, PeerFault, Unavailable
 from daemon.rpc.pieces import READ_BYTES, unpack
 
 FAILED = 2
@@ -26,7 +28,6 @@ _INTERRUPTED = 130
 _POLL_S = 0.25
 #: how long the cluster may be out of reach, as while a laptop changes its network.
 _PATIENCE_S = 900.0
-_AGAIN_S = 1.0
 _IDLE_S = 3.0
 _IN_MEMORY_BYTES = 8 << 20
 
@@ -173,16 +174,10 @@ class BatchFollower:
         raise InvalidInput("the servers have only a damaged copy")
 
     def _call[A](self, operation: Operation[Any, A], **fields: Any) -> A:
-        until = None
-        while True:
-            try:
-                return self._session.call(operation, **fields)
-            except (NotLeader, Unavailable, DeadlineExceeded, PeerFault) as error:
-                if until is None:
-                    until = time.monotonic() + _PATIENCE_S
-                    self._say_once(
-                        until, [f"The cluster is out of reach ({error.message}); the job continues."]
-                    )
-                if time.monotonic() > until:
-                    raise
-                time.sleep(_AGAIN_S)
+        outage = object()
+
+        def report(error: EncampError) -> None:
+            self._say_once(outage, [f"The cluster is out of reach ({error.message}); the job continues."])
+
+        ask = partial(self._session.call, operation, **fields)
+        return insist(ask, _PATIENCE_S, errors=(*OUTAGE, PeerFault), on_retry=report)

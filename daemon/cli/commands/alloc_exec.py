@@ -1,6 +1,5 @@
 """`encamp alloc exec`: runs a command inside a task, with a terminal if there is one."""
 
-import sys
 from typing import Any
 
 import click
@@ -8,7 +7,14 @@ import click
 from daemon.api.alloc_files import ALLOC_EXEC
 from daemon.cli import alloc_choice, complete
 from daemon.cli.framework import command, option
-from daemon.cli.relay import Relay, escape_character
+from daemon.cli.relay import (
+    Relay,
+    escape_character,
+    interactive_option,
+    it_option,
+    tty_option,
+    wants_terminal,
+)
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
@@ -23,16 +29,9 @@ from daemon.model.errors import InvalidInput
 @click.argument(
     "words", nargs=-1, metavar="JOB[/GROUP]|ALLOC COMMAND [ARGS]...", shell_complete=complete.jobs_and_allocs
 )
-@option("-i/-no-i", "interactive", default=True, help="Pass standard input to the command. Default: yes.")
-@option(
-    "-t/-no-t",
-    "tty",
-    default=None,
-    help="Run the command in a terminal. Default: yes, if encamp itself runs in one.",
-)
-@option(
-    "-it", is_flag=True, expose_value=False, help="Accepted for the habits of Docker: both are the default."
-)
+@interactive_option
+@tty_option
+@it_option
 @option("-task", default="", help="Task to use, if the allocation has several.")
 @option(
     "-job",
@@ -76,10 +75,7 @@ def exec_(
     else:
         chosen, spec = alloc_choice.choose_instance(session, typed, group=group, task=task)
     name = alloc_choice.choose_task(chosen, spec, task)
-    here = sys.stdin.isatty() and sys.stdout.isatty()
-    if tty and not here:
-        session.console.warn("no terminal is available; continuing without one")
-    terminal = here and interactive and tty is not False
+    terminal = wants_terminal(session, tty, interactive=interactive)
     return run(session, chosen, name, terminal=terminal, interactive=interactive, escape=char, command=argv)
 
 

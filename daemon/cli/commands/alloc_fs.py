@@ -10,8 +10,7 @@ from daemon.cli import alloc_choice, complete
 from daemon.cli.commands.alloc_logs import bytes_option, job_option, lines_option, tail_option
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.logs.options import TAIL_LINES
-from daemon.cli.logs.pump import Source, pump, read_tail
-from daemon.cli.node_stream import NodeStream
+from daemon.cli.logs.pump import open_source, pump, read_tail
 from daemon.cli.session import Session
 from daemon.cli.text import Report, iso, size, table
 from daemon.cli.with_session import with_session
@@ -82,7 +81,6 @@ def _content(
     if lines is not None and not follow:
         show(read_tail(session, FS_STREAM, lines, **at))
         return
-    window = max(64 * 1024, lines * 1024) if lines is not None else count_bytes
-    place = {} if window is None else {"offset": window, "origin": "end"}
-    with NodeStream(session, FS_STREAM, follow=follow, **at, **place) as stream:
-        pump([Source(stream, show=show, tail=lines, window=window or 0)])
+    source = open_source(session, FS_STREAM, show, lines, count_bytes, follow=follow, **at)
+    with source.stream:
+        pump([source])

@@ -20,6 +20,7 @@ from daemon.cli.logs.options import (
     split_count,
     timestamps_option,
 )
+from daemon.cli.logs.pump import open_source
 from daemon.cli.node_stream import NodeStream
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
@@ -195,24 +196,11 @@ def _follow(
     sources: list[Source] = []
     try:
         for kind in kinds:
-            sources.append(_source(session, {**at, "type": kind}, lines, count_bytes))
-            sources[-1].show = _writer(kind, kinds)
+            show = _writer(kind, kinds)
+            sources.append(
+                open_source(session, FS_LOGS, show, lines, count_bytes, follow=True, type=kind, **at)
+            )
         pump(sources)
     finally:
         for source in sources:
             source.stream.__exit__(None, None, None)
-
-
-def _source(
-    session: Session, at: dict[str, str], lines: int | None, count_bytes: int | None = None
-) -> Source:
-    """Follow a log from its start, or from its last bytes or lines."""
-    if lines is not None:
-        window = max(64 * 1024, lines * 1024)
-        stream = NodeStream(session, FS_LOGS, follow=True, offset=window, origin="end", **at)
-        return Source(stream, show=lambda data: None, tail=lines, window=window)
-    if count_bytes is not None:
-        stream = NodeStream(session, FS_LOGS, follow=True, offset=count_bytes, origin="end", **at)
-    else:
-        stream = NodeStream(session, FS_LOGS, follow=True, **at)
-    return Source(stream, show=lambda data: None)

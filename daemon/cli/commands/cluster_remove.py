@@ -164,8 +164,7 @@ def _unplaceable_jobs(session: Session, plan: RemovalPlan) -> Iterator[tuple[str
 
 def _groups_on(session: Session, node_id: str, job: Job) -> set[str]:
     """The groups that would have to move. Another one may lack its node already."""
-    pages = session.pages(api.ALLOC_LIST, job=job.id, namespace=job.namespace)
-    allocs = (alloc for page in pages for alloc in page.allocations)
+    allocs = session.allocations(job=job.id, namespace=job.namespace)
     return {alloc.task_group for alloc in allocs if alloc.node_id == node_id and not alloc.terminal}
 
 
@@ -188,8 +187,9 @@ def _services_on(session: Session, plan: RemovalPlan) -> list[JobStub]:
 
 
 def _stub(session: Session, namespace: str, job_id: str) -> JobStub | None:
-    pages = session.pages(api.JOB_LIST, prefix=job_id, namespace=namespace)
-    return next((stub for page in pages for stub in page.jobs if stub.id == job_id), None)
+    return next(
+        (stub for stub in session.jobs(prefix=job_id, namespace=namespace) if stub.id == job_id), None
+    )
 
 
 def _warn_of_unwell(session: Session, plan: RemovalPlan) -> None:

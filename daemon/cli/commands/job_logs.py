@@ -10,8 +10,6 @@ from typing import Any
 
 import click
 
-from daemon.api.allocs import ALLOC_LIST
-from daemon.api.job_list import JOB_LIST
 from daemon.api.jobs import JOB_GET, JobResponse
 from daemon.cli import alloc_choice, complete
 from daemon.cli.framework import command, option
@@ -266,16 +264,17 @@ class _Logs:
 
     def _allocs(self, job_id: str) -> list[Allocation]:
         with suppress(NotFound):
-            pages = self._session.pages(ALLOC_LIST, job=job_id, namespace=self._namespace)
-            return [each for page in pages for each in page.allocations]
+            return self._session.allocations(job=job_id, namespace=self._namespace)
         return []
 
     def _launches(self) -> dict[str, bool]:
         """Whether each has ended, by its id. Without list-jobs, only the latest are known."""
         if not self._follows_schedules:
             with suppress(PermissionDenied):
-                pages = self._session.pages(JOB_LIST, parent=self._job_id, namespace=self._namespace)
-                return {launch.id: launch.status == JobStatus.DEAD for page in pages for launch in page.jobs}
+                return {
+                    launch.id: launch.status == JobStatus.DEAD
+                    for launch in self._session.jobs(parent=self._job_id, namespace=self._namespace)
+                }
         return {run.job_id: bool(run.ended_ns) for run in self._runs() if run.job_id}
 
     def _runs(self) -> Sequence[Run]:

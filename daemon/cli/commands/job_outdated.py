@@ -4,7 +4,6 @@ from collections.abc import Iterator
 
 import click
 
-from daemon.api.job_list import JOB_LIST
 from daemon.api.jobs import JOB_GET
 from daemon.api.outdated import CHECK_S, ImageStatus, advice_for, image_status, tasks_to_check, unanswered
 from daemon.api.pins import IMAGE_CHECK
@@ -30,7 +29,7 @@ def outdated(session: Session, job: str | None, as_json: bool) -> int:
     Exits 0 when all images are current, 2 when any is listed, and 1 on an error.
     """
     if job is None:
-        listed = (stub for page in session.pages(JOB_LIST) for stub in page.jobs)
+        listed = session.jobs()
         stubs = [stub for stub in listed if not (stub.stop or stub.parent_id)]
     else:
         stubs = [resolve.job(session, job)]

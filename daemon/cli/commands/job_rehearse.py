@@ -3,6 +3,7 @@
 import shlex
 import time
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import click
@@ -12,11 +13,12 @@ from daemon.api.rehearsals import REHEARSAL_CANCEL, REHEARSAL_LIST, REHEARSE
 from daemon.cli import complete, connect, job_file, resolve
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, current_console, current_settings, json_option, option
+from daemon.cli.outage import OUTAGE, insist
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.cli.views import rehearsals as view
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import Conflict, DeadlineExceeded, InvalidInput, NotFound, NotLeader, Unavailable
+from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job
 from daemon.model.rehearsal import DEFAULT_TIMEOUT_NS, Rehearsal, Result, Stage
 lazy from daemon.cli.release.choice import release_of
@@ -138,19 +140,16 @@ def _follow(session: Session, job_id: str, create_index: int) -> Rehearsal:
     """Until its copy is deleted. Raises: NotFound, and what the servers have raised for too long."""
     index = 0
     stage = None
-    heard_s = time.monotonic()
     while True:
+        ask = partial(
+            session.call, REHEARSAL_LIST, job_id=job_id, min_query_index=index, max_query_time_ns=_WAIT_NS
+        )
         try:
-            answer = session.call(
-                REHEARSAL_LIST, job_id=job_id, min_query_index=index, max_query_time_ns=_WAIT_NS
-            )
-        except NotLeader, Unavailable, DeadlineExceeded:
-            if time.monotonic() > heard_s + _PATIENCE_S:
-                session.console.note("The servers go on with the rehearsal; -status follows it again.")
-                raise
-            time.sleep(1)
-            continue
-        index, heard_s = answer.index, time.monotonic()
+            answer = insist(ask, _PATIENCE_S)
+        except OUTAGE:
+            session.console.note("The servers go on with the rehearsal; -status follows it again.")
+            raise
+        index = answer.index
         known = {rehearsal.create_index: rehearsal for row in answer.jobs for rehearsal in row.rehearsals}
         if (rehearsal := known.get(create_index)) is None:
             raise NotFound(f'job "{job_id}" was purged, and its rehearsal with it')

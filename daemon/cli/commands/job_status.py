@@ -74,7 +74,7 @@ def status(
 
 
 def _list(session: Session, as_json: bool) -> None:
-    stubs = filtered(stub for page in session.pages(JOB_LIST) for stub in page.jobs)
+    stubs = filtered(session.jobs())
     everywhere = session.settings.namespace == "*"
     session.show(stubs, partial(view.job_list, all_namespaces=everywhere), as_json=as_json)
     if not (stubs or everywhere or as_json):

@@ -6,7 +6,7 @@ from typing import Any
 import click
 
 from daemon.api.allocs import ALLOC_LIST
-from daemon.api.job_list import JOB_LIST, JobChildren, JobStub
+from daemon.api.job_list import JobChildren, JobStub
 from daemon.api.jobs import JOB_DEREGISTER, JOB_GET
 from daemon.cli import complete, resolve
 from daemon.cli.confirm import confirm
@@ -154,7 +154,7 @@ def _remove_remains(
     if session.settings.namespace == "*":
         return False
     common = common | {"namespace": session.namespace}
-    left = _launches(session, job_id, session.namespace) if launches else []
+    left = session.jobs(parent=job_id, namespace=session.namespace) if launches else []
     if left:
         _stop_launches(session, job_id, common)
         if purge:
@@ -171,11 +171,6 @@ def _remove_remains(
     return bool(left)
 
 
-def _launches(session: Session, parent: str, namespace: str) -> list[JobStub]:
-    pages = session.pages(JOB_LIST, parent=parent, namespace=namespace)
-    return [launch for page in pages for launch in page.jobs]
-
-
 def _warn_of_launches(session: Session, launches: JobChildren, *, purge: bool) -> None:
     if launches.running or launches.pending:
         session.console.warn(
@@ -190,7 +185,7 @@ def _warn_of_launches(session: Session, launches: JobChildren, *, purge: bool) -
 
 
 def _purge_launches(session: Session, parent: str, common: dict[str, Any]) -> None:
-    for launch in _launches(session, parent, common["namespace"]):
+    for launch in session.jobs(parent=parent, namespace=common["namespace"]):
         if launch.periodic:
             _purge_launches(session, launch.id, common)
         session.call(JOB_DEREGISTER, id=launch.id, purge=True, **common)
@@ -198,7 +193,7 @@ def _purge_launches(session: Session, parent: str, common: dict[str, Any]) -> No
 
 def _stop_launches(session: Session, parent: str, common: dict[str, Any]) -> list[str]:
     """Returns the ids of the launches that have not ended yet."""
-    found = _launches(session, parent, common["namespace"])
+    found = session.jobs(parent=parent, namespace=common["namespace"])
     started = []
     live = [each for each in found if each.status != JobStatus.DEAD]
     # from the end of the queue, so that no stop lets another launch start
@@ -212,7 +207,7 @@ def _stop_launches(session: Session, parent: str, common: dict[str, Any]) -> lis
             started += _stop_launches(session, each.id, common)
     return started + [
         launch.id
-        for launch in _launches(session, parent, common["namespace"])
+        for launch in session.jobs(parent=parent, namespace=common["namespace"])
         if any(group.running or group.starting for group in launch.job_summary.values())
     ]
 

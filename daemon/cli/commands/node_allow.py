@@ -8,10 +8,8 @@ from typing import Any, NamedTuple
 import click
 
 from daemon.api.agent import AGENT_HEALTH
-from daemon.api.job_list import JOB_LIST
 from daemon.api.jobs import JOB_GET
 from daemon.api.nodes import NODE_GET
-from daemon.api.volumes import VOLUME_LIST
 from daemon.cli import complete, connect, job_file, resolve
 from daemon.cli.cluster import allowances
 from daemon.cli.cluster.machine import Machine, replace_config_file, wait_until
@@ -153,8 +151,9 @@ def _of_cluster(session: Session, job_name: str) -> list[_Wish]:
     if job_name:
         stubs = [resolve.job(session, job_name)]
     else:
-        pages = session.pages(JOB_LIST, namespace=session.settings.namespace or "*")
-        stubs = [stub for page in pages for stub in page.jobs if not stub.parent_id]
+        stubs = [
+            stub for stub in session.jobs(namespace=session.settings.namespace or "*") if not stub.parent_id
+        ]
     volumes = {
         namespace: _volumes(session, namespace) for namespace in sorted({stub.namespace for stub in stubs})
     }
@@ -173,9 +172,7 @@ def _of_cluster(session: Session, job_name: str) -> list[_Wish]:
 
 def _volumes(session: Session, namespace: str) -> tuple[DynamicVolume, ...]:
     try:
-        return tuple(
-            volume for page in session.pages(VOLUME_LIST, namespace=namespace) for volume in page.volumes
-        )
+        return tuple(session.volumes(namespace=namespace))
     except PermissionDenied as error:
         session.console.warn(
             clean(f'the volumes of the namespace "{namespace}" are left out: {error.message}')

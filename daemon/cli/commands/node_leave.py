@@ -6,20 +6,18 @@ from contextlib import suppress
 from functools import partial
 
 from daemon.api.agent import AGENT_SUSPEND
-from daemon.api.node_list import NODE_LIST
 from daemon.api.nodes import NODE_DRAIN, NODE_GET, DrainSpec, NodeResponse
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, option
+from daemon.cli.outage import OUTAGE, insist
 from daemon.cli.session import Session
 from daemon.cli.text import many
 from daemon.cli.with_session import with_session
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import Eligibility, NodeStatus
 from daemon.model.errors import (
-    DeadlineExceeded,
     EncampError,
     NotFound,
-    NotLeader,
     PermissionDenied,
     Unavailable,
 )
@@ -33,7 +31,6 @@ RETURN_S = 60.0
 POLL_S = 0.5
 #: how long the servers may be without a leader before the node stops its tasks by itself.
 NO_LEADER_S = 15.0
-_NO_RESPONSE = (Unavailable, NotLeader, DeadlineExceeded)
 
 
 @command("leave", example="encamp node leave -deadline 2m\nencamp node leave -undo")
@@ -65,7 +62,7 @@ def leave(session: Session, deadline_s: float, undo: bool) -> int:
         code = _drain(session, node_id, deadline_s)
         if code == 0 or system_state() != "stopping":
             return code
-    except _NO_RESPONSE as error:
+    except OUTAGE as error:
         session.console.warn(f"The node cannot be drained, so it stops its tasks by itself: {error}")
     while not (progress := session.call(AGENT_SUSPEND)).is_over:
         time.sleep(POLL_S)
@@ -80,14 +77,7 @@ def leave(session: Session, deadline_s: float, undo: bool) -> int:
 
 def _insist[T](ask: Callable[[], T]) -> T:
     """Repeat a request for as long as an election may take."""
-    until_s = time.monotonic() + NO_LEADER_S
-    while True:
-        try:
-            return ask()
-        except _NO_RESPONSE:
-            if time.monotonic() > until_s:
-                raise
-            time.sleep(POLL_S)
+    return insist(ask, NO_LEADER_S, POLL_S)
 
 
 def _drain(session: Session, node_id: str, deadline_s: float) -> int:
@@ -123,15 +113,7 @@ def _return(session: Session, node_id: str) -> int:
     with suppress(EncampError):
         if session.call(AGENT_SUSPEND, undo=True).was_suspended:
             session.console.line("The tasks of this node start again")
-    until_s = time.monotonic() + RETURN_S
-    while True:
-        try:
-            node = _get(session, node_id).node
-            break
-        except NotFound, Unavailable:
-            if time.monotonic() > until_s:
-                raise
-            time.sleep(POLL_S)
+    node = insist(partial(_get, session, node_id), RETURN_S, POLL_S, errors=(NotFound, Unavailable)).node
     if not _left(node):
         session.console.line("The node was not drained by `node leave`: nothing to undo")
         return 0
@@ -157,7 +139,7 @@ def _get(session: Session, node_id: str) -> NodeResponse:
 def _has_others(session: Session, node_id: str) -> bool:
     """Whether another node takes work. Where the agent may not ask, there probably is one."""
     try:
-        nodes = [node for page in session.pages(NODE_LIST) for node in page.nodes]
+        nodes = session.nodes()
     except PermissionDenied:
         return True
     return any(

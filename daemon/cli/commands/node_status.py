@@ -4,7 +4,6 @@ from functools import partial
 
 import click
 
-from daemon.api.node_list import NODE_LIST
 from daemon.cli import complete
 from daemon.cli.framework import command, filter_option, json_option, option, verbose_option
 from daemon.cli.session import Session
@@ -38,5 +37,5 @@ def status(
     if node is not None:
         one_node.print_node(session, resolve.node(session, node).id, stats, verbose, as_json)
         return
-    stubs = filtered(stub for page in session.pages(NODE_LIST) for stub in page.nodes)
+    stubs = filtered(session.nodes())
     session.show(stubs, partial(view.node_list, verbose=verbose), as_json=as_json)

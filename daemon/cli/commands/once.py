@@ -16,7 +16,14 @@ from daemon.api.runs import ALLOC_ATTACH, RUN_ONCE, RUN_WITHDRAW, RunOnceRespons
 from daemon.cli import complete, signals, targets
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, option
-from daemon.cli.relay import Relay, escape_character
+from daemon.cli.relay import (
+    Relay,
+    escape_character,
+    interactive_option,
+    it_option,
+    tty_option,
+    wants_terminal,
+)
 from daemon.cli.session import Session, StreamPort
 from daemon.cli.text import clean, render
 from daemon.cli.variables import as_text, env_option, variables_of
@@ -62,17 +69,10 @@ _GRACE_S = CLIENT_GRACE_NS / NS_PER_S
 )
 @env_option
 @option("-volumes", "all_volumes", is_flag=True, help="Also mount the data that exactly one instance writes.")
-@option(
-    "-it", is_flag=True, expose_value=False, help="Accepted for the habits of Docker: both are the default."
-)
+@it_option
 @option("-task", default="", help="Task to use, if the group has several.")
-@option("-i/-no-i", "interactive", default=True, help="Pass standard input to the command. Default: yes.")
-@option(
-    "-t/-no-t",
-    "tty",
-    default=None,
-    help="Run the command in a terminal. Default: yes, if encamp itself runs in one.",
-)
+@interactive_option
+@tty_option
 @option(
     "-escape",
     default="~",
@@ -104,7 +104,9 @@ def once(
     if timeout_s is not None and timeout_s < 1:
         raise InvalidInput("-timeout must be at least 1s")
     char = escape_character(escape)
-    has_terminal = _wants_terminal(session, tty, interactive=interactive, detach=wishes["detach"])
+    if tty and wishes["detach"]:
+        raise InvalidInput("a detached run cannot have a terminal; leave out -t or -detach")
+    has_terminal = wants_terminal(session, tty, interactive=interactive) and not wishes["detach"]
     chosen = targets.find(session, target)
     namespace = chosen.job.namespace
     run = session.call(
@@ -147,15 +149,6 @@ def _exclusive_note(names: tuple[str, ...], *, is_mounted: bool) -> str:
 
 def _option_names() -> set[str]:
     return {name.lstrip("-") for param in click.get_current_context().command.params for name in param.opts}
-
-
-def _wants_terminal(session: Session, tty: bool | None, *, interactive: bool, detach: bool) -> bool:
-    if tty and detach:
-        raise InvalidInput("a detached run cannot have a terminal; leave out -t or -detach")
-    is_in_terminal = sys.stdin.isatty() and sys.stdout.isatty()
-    if tty and not is_in_terminal:
-        session.console.warn("no terminal is available; continuing without one")
-    return is_in_terminal and interactive and tty is not False and not detach
 
 
 @contextmanager

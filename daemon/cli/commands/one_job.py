@@ -7,7 +7,7 @@ import shlex
 import time
 from typing import Any
 
-from daemon.api.allocs import ALLOC_LIST, EVAL_GET, EVAL_LIST
+from daemon.api.allocs import EVAL_GET, EVAL_LIST
 from daemon.api.deployments import JOB_LATEST_DEPLOYMENT
 from daemon.api.jobs import JOB_GET
 from daemon.cli import targets
@@ -39,7 +39,7 @@ def show(
     stub, group = targets.locate(session, typed)
     at: dict[str, Any] = {"namespace": stub.namespace}
     answer = session.call(JOB_GET, id=stub.id, **at)
-    allocs = [each for page in session.pages(ALLOC_LIST, job=stub.id, **at) for each in page.allocations]
+    allocs = session.allocations(job=stub.id, **at)
     allocs = [alloc for alloc in allocs if group in ("", alloc.task_group)]
     evals = [each for page in session.pages(EVAL_LIST, job=stub.id, **at) for each in page.evaluations]
     latest = session.call(JOB_LATEST_DEPLOYMENT, id=stub.id, **at).deployment

@@ -2,7 +2,7 @@
 
 import time
 
-from daemon.api.allocs import ALLOC_LIST, ALLOC_STATS
+from daemon.api.allocs import ALLOC_STATS
 from daemon.api.nodes import NODE_GET, NODE_STATS, NodeResponse
 from daemon.cli.session import Session
 from daemon.cli.text import size, table
@@ -16,9 +16,7 @@ from daemon.model.errors import EncampError
 def print_node(session: Session, node_id: str, stats: bool, verbose: bool, as_json: bool) -> None:
     """Print the node with its allocations. Raises: EncampError."""
     answer = session.call(NODE_GET, id=node_id)
-    allocs = [
-        each for page in session.pages(ALLOC_LIST, node=node_id, namespace="*") for each in page.allocations
-    ]
+    allocs = session.allocations(node=node_id, namespace="*")
     console = session.console
     if as_json:
         console.json({"Node": answer.node, "Allocations": allocs})

@@ -197,7 +197,7 @@ def _has_others(session: Session, config: AgentConfig) -> bool:
         session.call(api.NODE_GET, id=own_id)
         return True
     servers = session.call(api.SERVER_MEMBERS, allow_stale=False).servers
-    nodes = (node for page in session.pages(api.NODE_LIST) for node in page.nodes)
+    nodes = session.nodes()
     return len(servers) > 1 or any(node.id != own_id for node in nodes)
 
 

@@ -7,7 +7,6 @@ from typing import Any
 
 import click
 
-from daemon.api.job_list import JOB_LIST
 from daemon.api.usage import FAILURE_USAGE, JOB_RECOMMEND, JOB_USAGE, NODE_USAGE
 from daemon.cli import complete, resolve, targets
 from daemon.cli.durations import SINCE
@@ -105,7 +104,7 @@ def recommend(session: Session, job: str | None, since: int | None, as_json: boo
         session.show(ask(id=stub.id, namespace=stub.namespace), view.recommendations, as_json=as_json)
         return
     found = []
-    for stub in [each for page in session.pages(JOB_LIST) for each in page.jobs]:
+    for stub in session.jobs():
         if not stub.parent_id and stub.status != "dead":
             try:
                 found.append(ask(id=stub.id, namespace=stub.namespace))

@@ -501,8 +501,7 @@ def _reasons_to_skip(
 def _restore_lost(session: Session, restore_set: Callable[[DynamicVolume], None]) -> None:
     _await_node_statuses(session, "*")
     summaries = _summaries_with_copies(session, "*")
-    kept = (summary for summary in summaries if summary.volume.state != DELETING)
-    lost = [summary for summary in kept if summary.is_lost and not summary.volume.copy_of]
+    lost = [summary for summary in summaries if summary.is_lost and not summary.volume.copy_of]
     if not lost:
         session.console.line("No volume is on a node that is down or gone.")
     reasons = _reasons_to_skip(session, lost, summaries)

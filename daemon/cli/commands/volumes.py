@@ -10,12 +10,11 @@ from msgspec.structs import replace
 
 from daemon.api.backups import REPOSITORY_LIST
 from daemon.api.csi import CSI_GET, CSI_LIST, CSIVolumeResponse
-from daemon.api.nodes import NODE_GET
 from daemon.api.volume_data import VOLUME_RESTORE
-from daemon.api.volumes import VOLUME_DELETE, VOLUME_GET, VOLUME_LIST, VOLUME_PUT
+from daemon.api.volumes import VOLUME_DELETE, VOLUME_GET, VOLUME_PUT
 from daemon.cli import complete, resolve
 from daemon.cli.commands import csi
-from daemon.cli.following.volume_follow import await_node, follow
+from daemon.cli.following.volume_follow import await_deletion, await_node, follow, node_label
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.text import clean, short
@@ -141,7 +140,7 @@ def _put(session: Session, file: str, volume_id: str, *, detach: bool, register:
 
 def _warn_of_same_name(session: Session, new: DynamicVolume, namespace: str) -> None:
     with suppress(PermissionDenied):
-        rows = (each for page in session.pages(VOLUME_LIST, namespace=namespace) for each in page.volumes)
+        rows = session.volumes(namespace=namespace)
         if other := next((each for each in rows if each.name == new.name and each.id != new.id), None):
             session.console.warn(
                 f'node {short(other.node_id)} has another volume "{new.name}", and no data is copied from it. '
@@ -205,10 +204,7 @@ def _report_ready(session: Session, volume: DynamicVolume, namespace: str) -> No
     """Print where the volume is, with any warnings about its file system and its backups."""
     if volume.identity and not is_stable(volume.identity) and not volume.plugin_id:
         session.console.warn(f'volume "{volume.name}": {view.weak_identity(volume)}')
-    node = short(volume.node_id)
-    with suppress(EncampError):  # the token may not read nodes
-        node += f" ({clean(session.call(NODE_GET, id=volume.node_id).node.name)})"
-    place = f"node {node} at {clean(volume.host_path)}"
+    place = f"node {node_label(session, volume.node_id)} at {clean(volume.host_path)}"
     session.console.progress([f'Volume "{volume.name}" with ID {volume.id} is {volume.state} on {place}.'])
     if volume.backup:
         problem = session.call(VOLUME_GET, id=volume.id, namespace=namespace).backup_problem
@@ -241,7 +237,7 @@ def _list(session: Session, node: str, kind: str | None, verbose: bool, as_json:
     host_volumes = []
     if kind != "csi":
         try:
-            rows = (row for page in session.pages(VOLUME_LIST) for row in page.volumes)
+            rows = session.volumes()
             host_volumes = [row for row in rows if row.node_id.startswith(node)]
         except PermissionDenied:
             if not csi_volumes:
@@ -348,12 +344,8 @@ def delete(
     if detach and not force:
         session.console.line(f'Volume "{found.name}" is being deleted.')
         return
-    with suppress(NotFound):
-        # a successful deletion ends this wait with NotFound
-        why = clean(await_node(session, found.id, session.namespace).state_description)
-        raise Conflict(
-            f'volume "{found.name}" is not deleted yet: {why}; its node will retry, or -force deregisters it'
-        )
+    if failure := await_deletion(session, found):
+        raise Conflict(f"{failure}; its node will retry, or -force deregisters it")
     directory_stays = found.host_path and (force or not found.plugin_id)
     rest = f"; {clean(found.host_path)} stays on its node" if directory_stays else ""
     session.console.line(f'Deleted volume "{found.name}"{rest}.')

@@ -8,7 +8,6 @@ end.
 import time
 from collections.abc import Callable
 
-from daemon.api.allocs import ALLOC_LIST
 from daemon.api.node_list import NodeStub
 from daemon.api.nodes import NODE_GET
 from daemon.cli.following.drain_watch import DrainWatch
@@ -42,7 +41,8 @@ def follow(
     first: list[Allocation] = []
     while True:
         found = follower.changed(NODE_GET, id=node.id).node
-        follower.say(watch.step(found, allocs := _allocs(session, node.id), time.time_ns()))
+        allocs = session.allocations(node=node.id, namespace="*")
+        follower.say(watch.step(found, allocs, time.time_ns()))
         first = first or allocs
         follower.say([Line(each, info=True) for each in moves.news(found)])
         if while_waiting is not None:
@@ -69,12 +69,7 @@ def follow(
 
 
 def _is_replaced(session: Session, alloc: Allocation) -> bool:
-    pages = session.pages(ALLOC_LIST, job=alloc.job_id, namespace=alloc.namespace)
     return any(
-        each.overlaps == alloc.id and not each.server_terminal for page in pages for each in page.allocations
+        each.overlaps == alloc.id and not each.server_terminal
+        for each in session.allocations(job=alloc.job_id, namespace=alloc.namespace)
     )
-
-
-def _allocs(session: Session, node_id: str) -> list[Allocation]:
-    pages = session.pages(ALLOC_LIST, node=node_id, namespace="*")
-    return [alloc for page in pages for alloc in page.allocations]

@@ -32,13 +32,14 @@ from daemon.cli.following.judge import (
     with_oom_kills,
 )
 from daemon.cli.following.watch import AllocWatch, EvalWatch, Line
+from daemon.cli.outage import insist
 from daemon.cli.session import Session
 from daemon.cli.text import clean, iso, many, short, span
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.deployment import Deployment
 from daemon.model.enums import ClientStatus, DeploymentStatus
-from daemon.model.errors import DeadlineExceeded, EncampError, NotFound, NotLeader, Unavailable
+from daemon.model.errors import EncampError, NotFound
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.route import UPSTREAMS_REFRESH_MS
@@ -117,18 +118,12 @@ class Follower:
 
         Raises: a temporary failure that lasts longer than PATIENCE_S; any other error, at once.
         """
-        until = None
-        while True:
-            try:
-                return self._session.call(method, namespace=self._namespace, **fields)
-            except (NotLeader, Unavailable, DeadlineExceeded) as error:
-                # from the first failure on, because one call may wait longer than that for a lost response
-                if until is None:
-                    until = time.monotonic() + PATIENCE_S
-                if time.monotonic() > until:
-                    raise
-                self.say([Line(f"The agent is unavailable ({error.message}); retrying")])
-                time.sleep(POLL_S)
+        return insist(
+            lambda: self._session.call(method, namespace=self._namespace, **fields),
+            PATIENCE_S,
+            POLL_S,
+            on_retry=lambda error: self.say([Line(f"The agent is unavailable ({error.message}); retrying")]),
+        )
 
     def changed[A](self, method: Operation[Any, A], **fields: Any) -> A:
         """Read what has changed: waits for an index newer than the last one, for `POLL_S` at most."""

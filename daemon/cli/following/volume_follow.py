@@ -9,9 +9,10 @@ from msgspec.structs import asdict, replace
 from daemon.api.backups import REPOSITORY_LIST
 from daemon.api.jobs import JOB_GET
 from daemon.api.nodes import NODE_GET
-from daemon.api.volumes import VOLUME_GET, VOLUME_LIST, VolumeResponse
+from daemon.api.volumes import VOLUME_GET, VolumeResponse
 from daemon.cli.following.volume_users import await_lost_jobs, await_users
 from daemon.cli.meter import Meter
+from daemon.cli.outage import insist
 from daemon.cli.session import Session
 from daemon.cli.text import clean, iso, short
 from daemon.cli.vacant_volumes import vacant_ids
@@ -24,9 +25,7 @@ from daemon.model.errors import (
     DeadlineExceeded,
     EncampError,
     NotFound,
-    NotLeader,
     PermissionDenied,
-    Unavailable,
 )
 from daemon.model.node import Node
 from daemon.model.snapshots import Release
@@ -64,8 +63,7 @@ class DrainMoves:
             return
         self._unmoved.clear()
         with suppress(PermissionDenied, NotFound):
-            pages = self._session.pages(VOLUME_LIST, namespace="*")
-            volumes = [volume for page in pages for volume in page.volumes]
+            volumes = self._session.volumes(namespace="*")
             for volume in volumes:
                 is_or_was_here = volume.node_id == node.id or volume.id in self._last_texts
                 if volume.copy_of or not is_or_was_here:
@@ -119,20 +117,29 @@ def await_node(session: Session, volume_id: str, namespace: str, wanted: str = R
     index = 0
     with session.console.patience("the volume's node"):
         while time.monotonic() < until_s:
-            response = session.call(
-                VOLUME_GET,
-                id=volume_id,
-                namespace=namespace,
-                allow_stale=False,
-                min_query_index=index,
-                max_query_time_ns=5 * NS_PER_S,
-            )
+            response = _volume_after(session, namespace, volume_id, index, 5 * NS_PER_S)
             if response.volume.state in (READY, wanted) or response.volume.state_description:
                 return response.volume
             index = response.index
     raise DeadlineExceeded(
         f"the node has not finished yet; `encamp volume status {short(volume_id)}` shows the result"
     )
+
+
+def await_deletion(session: Session, volume: DynamicVolume) -> str:
+    """Why the volume is not deleted yet; "" when it is gone. Raises: DeadlineExceeded."""
+    try:
+        why = await_node(session, volume.id, session.namespace).state_description
+    except NotFound:
+        return ""
+    return clean(f'volume "{volume.name}" is not deleted yet: {why}')
+
+
+def node_label(session: Session, node_id: str) -> str:
+    """The node's short id, with its name if the token may read nodes."""
+    with suppress(EncampError):
+        return f"{short(node_id)} ({clean(session.call(NODE_GET, id=node_id).node.name)})"
+    return short(node_id)
 
 
 def follow(session: Session, name: str, *, detach: bool, namespace: str = "") -> None:
@@ -210,9 +217,7 @@ def _report_success(
         session.console.warn(lost(latest.repository))
     if operation.warning:
         session.console.warn(clean(operation.warning))
-    node = short(latest.volume.node_id)
-    with suppress(EncampError):  # the token may lack the right to read nodes
-        node += f" ({clean(session.call(NODE_GET, id=latest.volume.node_id).node.name)})"
+    node = node_label(session, latest.volume.node_id)
     session.console.progress(_result(latest, operation, node))
     vacant = vacant_ids(session, initial.companions, latest.volume.namespace)
     for name in initial.companions if operation.kind != MOVE else ():
@@ -272,8 +277,7 @@ def _report_retention(session: Session, initial: VolumeResponse, latest: VolumeR
 
 def _is_of_volume(session: Session, row: BackupRepository) -> bool:
     """False for the repository of a deleted volume of the same name."""
-    pages = session.pages(VOLUME_LIST, namespace=row.namespace)
-    return any(each.id == row.volume_id for page in pages for each in page.volumes)
+    return any(each.id == row.volume_id for each in session.volumes(namespace=row.namespace))
 
 
 def _result(latest: VolumeResponse, operation: VolumeOperation, node: str) -> list[str]:
@@ -295,18 +299,15 @@ def _result(latest: VolumeResponse, operation: VolumeOperation, node: str) -> li
 
 def _await_change(session: Session, namespace: str, name: str, index: int) -> VolumeResponse:
     """The volume once it has changed after `index`, or after half a second. Retries during an outage."""
-    until_s = time.monotonic() + _OUTAGE_S
-    while True:
-        try:
-            return session.call(
-                VOLUME_GET,
-                id=name,
-                namespace=namespace,
-                allow_stale=False,
-                min_query_index=index,
-                max_query_time_ns=NS_PER_S // 2,
-            )
-        except Unavailable, NotLeader, DeadlineExceeded:
-            if time.monotonic() > until_s:
-                raise
-            time.sleep(1)
+    return insist(lambda: _volume_after(session, namespace, name, index, NS_PER_S // 2), _OUTAGE_S)
+
+
+def _volume_after(session: Session, namespace: str, name: str, index: int, wait_ns: int) -> VolumeResponse:
+    return session.call(
+        VOLUME_GET,
+        id=name,
+        namespace=namespace,
+        allow_stale=False,
+        min_query_index=index,
+        max_query_time_ns=wait_ns,
+    )

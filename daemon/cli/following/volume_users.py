@@ -5,7 +5,6 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 
-from daemon.api.allocs import ALLOC_LIST
 from daemon.api.jobs import JOB_GET
 from daemon.api.volumes import VOLUME_SUMMARIES
 from daemon.cli.session import Session
@@ -44,8 +43,7 @@ def await_lost_jobs(session: Session, namespace: str, job_ids: Sequence[str]) ->
         }
         for job_id in sorted(set(job_ids) - lacking):
             if not session.call(JOB_GET, id=job_id, namespace=namespace).job.stop:
-                listed = session.pages(ALLOC_LIST, job=job_id, namespace=namespace, allow_stale=False)
-                allocs += (alloc for page in listed for alloc in page.allocations)
+                allocs += session.allocations(job=job_id, namespace=namespace, allow_stale=False)
     lost = {alloc.name: alloc for alloc in allocs if alloc.client_status == ClientStatus.LOST}
     _await_successors(session, list(lost.values()))
 
@@ -80,8 +78,11 @@ def _successors(session: Session, allocs: Sequence[Allocation]) -> list[Allocati
     """The current version of each allocation or, if it has ended, the newest allocation with its name."""
     successors = []
     for alloc in allocs:
-        pages = session.pages(ALLOC_LIST, job=alloc.job_id, namespace=alloc.namespace, allow_stale=False)
-        named = [other for page in pages for other in page.allocations if other.name == alloc.name]
+        named = [
+            other
+            for other in session.allocations(job=alloc.job_id, namespace=alloc.namespace, allow_stale=False)
+            if other.name == alloc.name
+        ]
         same = [other for other in named if other.id == alloc.id and not other.terminal]
         if same:
             successors += same

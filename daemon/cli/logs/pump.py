@@ -107,3 +107,17 @@ def read_tail(session: Session, method: Operation[Any, Any], lines: int, **field
         if enough_lines(data, lines, window) or window >= WINDOW_BYTES_MAX:
             return last_lines(data, lines)
         window *= 4
+
+
+def open_source(
+    session: Session,
+    method: Operation[Any, Any],
+    show: Callable[[bytes], None],
+    lines: int | None,
+    count_bytes: int | None,
+    **fields: Any,
+) -> Source:
+    """A log or file from its start, or from its last lines or bytes. `pump` closes it at its end."""
+    window = count_bytes if lines is None else max(WINDOW_BYTES, lines * 1024)
+    place = {} if window is None else {"offset": window, "origin": "end"}
+    return Source(NodeStream(session, method, **fields, **place), show, tail=lines, window=window or 0)

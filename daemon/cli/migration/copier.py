@@ -156,7 +156,7 @@ class Copier(NamedTuple):
     def _drivers(self) -> set[str] | None:
         """Those that work on a node; None: the token may not list the nodes."""
         try:
-            nodes = [node for page in self.session.pages(api.NODE_LIST) for node in page.nodes]
+            nodes = self.session.nodes()
         except PermissionDenied:
             return None
         return {name for node in nodes for name, driver in node.drivers.items() if driver.healthy}

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
+from daemon.cli import outage
 from daemon.cli.batch import follow
 from daemon.model.condition import Cause, Condition, Phase
 from daemon.model.enums import ClientStatus, TaskStateName
@@ -76,7 +77,8 @@ def project(tmp_path, monkeypatch, servers):
     for name in "ab":
         (folder / "inputs" / name).write_text(name)
     monkeypatch.chdir(folder)
-    monkeypatch.setattr(follow, "time", SimpleNamespace(sleep=servers.sleep, monotonic=servers.loop.time))
+    for module in (follow, outage):
+        monkeypatch.setattr(module, "time", SimpleNamespace(sleep=servers.sleep, monotonic=servers.loop.time))
     return folder
 
 

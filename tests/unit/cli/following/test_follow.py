@@ -3,6 +3,7 @@
 from types import SimpleNamespace
 
 from daemon.api.restarts import JOB_RESTART
+from daemon.cli import outage
 from daemon.cli.following import follow
 from daemon.model.errors import DeadlineExceeded
 
@@ -16,7 +17,7 @@ def test_a_call_that_has_waited_long_for_a_lost_response_is_repeated(monkeypatch
             raise DeadlineExceeded("no response within 60 s")
         return "answer"
 
-    clock = SimpleNamespace(monotonic=lambda: 60.0 * len(calls), sleep=lambda _: None, time_ns=lambda: 0)
-    monkeypatch.setattr(follow, "time", clock)
+    clock = SimpleNamespace(monotonic=lambda: 60.0 * len(calls), sleep=lambda _: None)
+    monkeypatch.setattr(outage, "time", clock)
     session = SimpleNamespace(call=call, console=SimpleNamespace(progress=print))
     assert follow.Follower(session, "default", verbose=False).fetch(JOB_RESTART) == "answer"
