@@ -6,6 +6,7 @@ lazy from datetime import datetime
 
 import click
 
+from daemon.cli.framework import Decorator, option
 lazy from plugins.durations import seconds_of
 
 
@@ -29,6 +30,12 @@ class _Duration(click.ParamType[float]):
 
 
 DURATION = _Duration()
+
+
+def duration_option(name: str, help_: str, default_s: float | None = None, *, to: str = "") -> Decorator:
+    """An option that takes a duration, in seconds. Its parameter is `to`, or for `-batch-wait`, `batch_wait_s`."""
+    parameter = to or f"{name.lstrip('-').replace('-', '_')}_s"
+    return option(name, parameter, type=DURATION, default=default_s, help=help_)
 
 
 class _Since(click.ParamType[int]):

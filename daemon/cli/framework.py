@@ -29,6 +29,9 @@ GLOBAL_HELP = (
 )
 
 
+Decorator = Callable[[Callable[..., Any]], Callable[..., Any]]
+
+
 class _QuickOption(click.Option):
     """Its help is one line. To dedent that, click would import `inspect`, which is slow."""
 
@@ -64,7 +67,7 @@ def _without_twins(names: Sequence[str]) -> list[str]:
     return [name for name in names if not name.startswith("--") or name[1:] not in names]
 
 
-def option(*names: str, **settings: Any) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+def option(*names: str, **settings: Any) -> Decorator:
     """Declare `-name` and `--name`; a word without a dash at the end is the parameter's name."""
     declared: list[str] = []
     for name in names:
@@ -72,6 +75,17 @@ def option(*names: str, **settings: Any) -> Callable[[Callable[..., Any]], Calla
         if name.startswith("-") and len(name) > 2:
             declared.append("/".join(f"-{part}" for part in name.split("/")))
     return click.option(*declared, cls=Option, **settings)
+
+
+def option_group(*declared: Decorator) -> Decorator:
+    """One decorator for several options, in the order of the help."""
+
+    def decorate(function: Callable[..., Any]) -> Callable[..., Any]:
+        for each in reversed(declared):
+            function = each(function)
+        return function
+
+    return decorate
 
 
 def json_option(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -430,6 +444,6 @@ def command(
     return click.command(name, cls=Command, example=example, error_code=error_code, **settings)
 
 
-def wan_option(help_: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+def wan_option(help_: str) -> Decorator:
     """`-wan`: the command is about other regions, too."""
     return option("-wan", is_flag=True, help=help_)

@@ -17,7 +17,7 @@ import msgspec
 lazy from click.shell_completion import CompletionItem
 
 from daemon.cli.console import Console
-from daemon.cli.framework import option
+from daemon.cli.framework import option, option_group
 from daemon.cli.settings import Settings
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.job import Job, JobSource
@@ -73,13 +73,12 @@ var_file_option = option(
 
 def file_options(function: Callable[..., Any], *, is_required: bool = True) -> Callable[..., Any]:
     """The options of all commands that read a job file."""
-    for wrap in (
-        option("-hcl1", "hcl1", is_flag=True, help="Parse the file in the classic dialect (HCL1)."),
-        option("-json", "json_input", is_flag=True, help="Parse the file as JSON."),
+    of_job_files = option_group(
         var_file_option,
-    ):
-        function = wrap(function)
-    return compose_options(function, is_required=is_required)
+        option("-json", "json_input", is_flag=True, help="Parse the file as JSON."),
+        option("-hcl1", "hcl1", is_flag=True, help="Parse the file in the classic dialect (HCL1)."),
+    )
+    return compose_options(of_job_files(function), is_required=is_required)
 
 
 def compose_options(function: Callable[..., Any], *, is_required: bool = True) -> Callable[..., Any]:
@@ -94,40 +93,38 @@ def compose_options(function: Callable[..., Any], *, is_required: bool = True) -
     return file_argument(project_options(function))
 
 
-def project_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Those of `compose_options` without the argument FILE."""
-    repeated: dict[str, Any] = {"multiple": True, "metavar": "FILE"}
-    for wrap in (
-        option(
-            "-profile",
-            "profiles",
-            multiple=True,
-            metavar="NAME",
-            help="Compose: enable a profile. Can be repeated.",
-        ),
-        option(
-            "-env-file",
-            "env_files",
-            help="Compose: read variables from this file, not from .env.",
-            **repeated,
-        ),
-        option(
-            "-name",
-            default="",
-            metavar="NAME",
-            help="Compose: name of the project, and so of the job.",
-        ),
-        option(
-            "-f",
-            "overrides",
-            help="Compose: a file that overrides FILE, or stands for it. Can be repeated.",
-            is_eager=True,
-            **repeated,
-        ),
-        var_option,
-    ):
-        function = wrap(function)
-    return function
+#: those of `compose_options` without the argument FILE.
+project_options = option_group(
+    var_option,
+    option(
+        "-f",
+        "overrides",
+        help="Compose: a file that overrides FILE, or stands for it. Can be repeated.",
+        is_eager=True,
+        multiple=True,
+        metavar="FILE",
+    ),
+    option(
+        "-name",
+        default="",
+        metavar="NAME",
+        help="Compose: name of the project, and so of the job.",
+    ),
+    option(
+        "-env-file",
+        "env_files",
+        help="Compose: read variables from this file, not from .env.",
+        multiple=True,
+        metavar="FILE",
+    ),
+    option(
+        "-profile",
+        "profiles",
+        multiple=True,
+        metavar="NAME",
+        help="Compose: enable a profile. Can be repeated.",
+    ),
+)
 
 
 def _main_file(

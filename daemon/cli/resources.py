@@ -7,7 +7,7 @@ import click
 
 from daemon.api.resource import Resource, payload, with_payload
 from daemon.cli import complete
-from daemon.cli.framework import command, json_option
+from daemon.cli.framework import Decorator, command, json_option
 from daemon.cli.session import CALL_S, Session
 from daemon.cli.text import Report, clean
 from daemon.cli.with_session import with_session
@@ -51,7 +51,7 @@ def delete(session: Session, resource: Resource[Any], key: str) -> None:
     session.call(resource.delete, **with_payload(resource.delete.request, key))
 
 
-def name_argument(resource: Resource[Any]) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+def name_argument(resource: Resource[Any]) -> Decorator:
     """The argument NAME, with completion."""
     return click.argument("name", shell_complete=complete.names(resource))
 

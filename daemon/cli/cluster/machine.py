@@ -16,9 +16,12 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
+import click
+
 from daemon.agent.socket_claim import WellKnownName, socket_path
 from daemon.cli import connect
 from daemon.cli.console import Console
+from daemon.cli.framework import option
 from daemon.cli.session import Session
 from daemon.cli.settings import Settings
 from daemon.config.load import load_config
@@ -38,6 +41,15 @@ _UNITS, _STARTING = "units", "starting"
 _REMOVED = "removed from its cluster\n"
 _ENVIRONMENT = Path("/etc/default/encamp")
 _LOG_LINES = 8
+
+
+folder_option = option(
+    "-dir",
+    "folder",
+    type=click.Path(path_type=Path),
+    metavar="DIR",
+    help="The -dir of `cluster init` or `join`.",
+)
 
 
 class StartFailed(Unavailable):

@@ -1,7 +1,6 @@
 """`encamp acl auth-method ...` and `encamp acl binding-rule ...`: manage who can log in, and with which rights."""
 
 import sys
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +10,7 @@ from msgspec.structs import replace
 from daemon.api import login as api
 from daemon.cli import resources
 from daemon.cli.durations import DURATION
-from daemon.cli.framework import command, json_option, option
+from daemon.cli.framework import Decorator, command, json_option, option, option_group
 from daemon.cli.session import Session
 from daemon.cli.text import Report, clean, iso, pairs, table
 from daemon.cli.with_session import with_session
@@ -20,7 +19,6 @@ from daemon.model.base import NS_PER_S
 from daemon.model.login import AuthMethod, AuthMethodStub, BindingRule
 from daemon.model.text import text_of
 
-_Decorator = Callable[[Callable[..., Any]], Callable[..., Any]]
 _TTL_S_MAX = 10**9
 
 
@@ -31,15 +29,6 @@ def given_text(value: str) -> str:
     if value == "-":
         return text_of("standard input", sys.stdin.buffer.read())
     return text_of(value[1:], Path(value[1:]).read_bytes())
-
-
-def _all(*options: _Decorator) -> _Decorator:
-    def decorate(function: Callable[..., Any]) -> Callable[..., Any]:
-        for each in reversed(options):
-            function = each(function)
-        return function
-
-    return decorate
 
 
 def _choice(*words: str) -> click.Choice[str]:
@@ -56,9 +45,9 @@ def _given(fields: dict[str, Any]) -> dict[str, Any]:
 # ---- auth methods ----
 
 
-def _method_options(*, required: bool) -> _Decorator:
+def _method_options(*, required: bool) -> Decorator:
     # fmt: off
-    return _all(
+    return option_group(
         option("-type", type=_choice("JWT", "OIDC"), required=required,
                help="JWT for programs, or OIDC for people with a browser."),
         option("-max-token-ttl", "ttl_s", type=DURATION, required=required, help="Lifetime of the tokens."),
@@ -175,9 +164,9 @@ method_delete = resources.delete_command(
 # ---- binding rules ----
 
 
-def _rule_options(*, required: bool) -> _Decorator:
+def _rule_options(*, required: bool) -> Decorator:
     # fmt: off
-    return _all(
+    return option_group(
         option("-description", metavar="TEXT", help="A human-readable description."),
         option("-selector", metavar="EXPRESSION",
                help="Condition on the claims, such as 'web in list.groups'. An empty one matches every login."),

@@ -2,9 +2,7 @@
 
 import re
 import time
-from collections.abc import Callable
 from contextlib import suppress
-from functools import partial
 from typing import Any, Literal
 
 import click
@@ -12,8 +10,8 @@ from msgspec.structs import replace
 
 from daemon.api import acl as api
 from daemon.cli import resources
-from daemon.cli.durations import DURATION
-from daemon.cli.framework import command, json_option, option
+from daemon.cli.durations import duration_option
+from daemon.cli.framework import command, json_option, option, option_group
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.cli.views import acl as view
@@ -27,28 +25,25 @@ lazy from daemon.cli.token_descendants import descendants, revoke_all
 TokenType = Literal["client", "management"]
 
 
-def _token_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    for each in (
-        json_option,
-        option(
-            "-role-name",
-            "role_names",
-            multiple=True,
-            metavar="NAME",
-            help="A role, by name. Can be repeated.",
-        ),
-        option("-role-id", "role_ids", multiple=True, metavar="ID", help="A role, by id. Can be repeated."),
-        option("-policy", "policies", multiple=True, metavar="NAME", help="A policy. Can be repeated."),
-        option(
-            "-type",
-            "type_",
-            type=click.Choice(["client", MANAGEMENT]),
-            help="A client token has the rights of its policies and roles; a management token has all.",
-        ),
-        option("-name", metavar="NAME", help="A human-readable name; the audit log and job history show it."),
-    ):
-        function = each(function)
-    return function
+_token_options = option_group(
+    option("-name", metavar="NAME", help="A human-readable name; the audit log and job history show it."),
+    option(
+        "-type",
+        "type_",
+        type=click.Choice(["client", MANAGEMENT]),
+        help="A client token has the rights of its policies and roles; a management token has all.",
+    ),
+    option("-policy", "policies", multiple=True, metavar="NAME", help="A policy. Can be repeated."),
+    option("-role-id", "role_ids", multiple=True, metavar="ID", help="A role, by id. Can be repeated."),
+    option(
+        "-role-name",
+        "role_names",
+        multiple=True,
+        metavar="NAME",
+        help="A role, by name. Can be repeated.",
+    ),
+    json_option,
+)
 
 
 @command("bootstrap", example="encamp acl bootstrap")
@@ -69,7 +64,7 @@ def bootstrap(session: Session, file: Any, as_json: bool) -> None:
 @command("create", example="encamp acl token create -name shop-ci -policy shop-deploy -ttl 8h")
 @_token_options
 @option("-global", "is_global", is_flag=True, help="Make the token valid in all regions.")
-@option("-ttl", "ttl_s", type=DURATION, help="Lifetime of the token, such as 8h. Default: unlimited.")
+@duration_option("-ttl", "Lifetime of the token, such as 8h. Default: unlimited.")
 @with_session
 def create(
     session: Session,
@@ -232,10 +227,6 @@ def self_(session: Session, as_json: bool) -> None:
     session.show(session.call(api.TOKEN_SELF).token, view.token_lines, as_json=as_json)
 
 
-@command("list", example="encamp acl token list")
-@json_option
-@with_session
-def list_(session: Session, as_json: bool) -> None:
-    """List the tokens, without their secrets."""
-    rows = resources.all_of(session, api.TOKENS)
-    session.show(rows, partial(view.token_list, now_ns=time.time_ns()), as_json=as_json)
+list_ = resources.list_command(
+    api.TOKENS, lambda rows: view.token_list(rows, time.time_ns()), "List the tokens, without their secrets."
+)

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from daemon.api import alerts as api
 from daemon.cli import resources, spec_file
-from daemon.cli.durations import DURATION
+from daemon.cli.durations import duration_option
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.text import clean, many, span
@@ -51,7 +51,7 @@ _node_option = option(
 @click.argument("pattern", default="")
 @_job_option
 @_node_option
-@option("-for", "duration_s", type=DURATION, default=3600.0, help="Duration of the silence. Default: 1h.")
+@duration_option("-for", "Duration of the silence. Default: 1h.", default_s=3600.0, to="duration_s")
 @option("-m", "comment", default="", metavar="TEXT", help="Reason for the silence. `encamp alerts` shows it.")
 @with_session
 def silence(session: Session, pattern: str, job_id: str, node: str, duration_s: float, comment: str) -> None:

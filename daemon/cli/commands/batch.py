@@ -3,7 +3,6 @@
 import glob
 import os
 import shlex
-import sys
 import time
 from pathlib import Path, PurePath
 from typing import Any
@@ -15,7 +14,7 @@ from daemon.api.batch import BATCH_JOB, BATCH_STATUS, JOB_RETRY
 from daemon.api.jobs import JOB_DEREGISTER, JOB_GET, JOB_REGISTER
 from daemon.cli import complete, resolve
 from daemon.cli.batch.follow import BatchFollower
-from daemon.cli.durations import DURATION
+from daemon.cli.durations import duration_option
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.megabytes import MEGABYTES
 from daemon.cli.session import Session
@@ -53,14 +52,7 @@ memory_option = option(
     metavar="MB",
     help="Memory for each input, and its limit.",
 )
-timeout_option = option(
-    "-timeout",
-    "timeout_s",
-    type=DURATION,
-    default=None,
-    metavar="TIME",
-    help="Fail an input after this time.",
-)
+timeout_option = duration_option("-timeout", "Fail an input after this time.")
 max_running_option = option(
     "-max-running", type=click.IntRange(1), default=None, metavar="N", help="Run at most so many at a time."
 )
@@ -204,9 +196,7 @@ def _inputs(pattern: str | None, list_file: str | None, output: str) -> list[str
             return matching_files(".", pattern, output)
         if list_file is None:
             return []
-        with open(
-            sys.stdin.fileno() if list_file == "-" else list_file, "rb", closefd=list_file != "-"
-        ) as file:
+        with click.open_file(list_file, "rb") as file:
             content = file.read(_LIST_BYTES_MAX + 1)
         if len(content) > _LIST_BYTES_MAX:
             raise InvalidInput(f"{list_file} is too large for a list of inputs; split it")

@@ -14,7 +14,7 @@ from daemon.api.agent import AGENT_HEALTH, AGENT_SELF, STATUS_LEADER, AgentSelfR
 from daemon.api.namespaces import NAMESPACE_GET, NAMESPACE_LIST
 from daemon.api.rights import Rights
 from daemon.cli import contexts
-from daemon.cli.durations import DURATION
+from daemon.cli.durations import duration_option
 from daemon.cli.failover import siblings
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
@@ -41,7 +41,7 @@ lazy from daemon.jobspec.policy_file import read_policy
 )
 @option("-role", type=click.Choice(["node", "server"]), help="Role of the new machine. Default: node.")
 @option("-pool", metavar="POOL", help="The only node pool that the machine can join. Default: default.")
-@option("-ttl", "ttl_s", type=DURATION, help="How long the token is valid. Default: 1h.")
+@duration_option("-ttl", "How long the token is valid. Default: 1h.")
 @option(
     "-uses",
     type=click.IntRange(1, 10**6),
@@ -145,7 +145,7 @@ def _ns(seconds: float) -> int:
 @option("-login", is_flag=True, help="Create no token: the user gets one with `encamp login -save`.")
 @option("-link", is_flag=True, help="Print a link that signs in to the web UI once, within ten minutes.")
 @option("-management", is_flag=True, help="Give the user all rights.")
-@option("-ttl", "ttl_s", type=DURATION, help="Lifetime of the user's token. Default: unlimited.")
+@duration_option("-ttl", "Lifetime of the user's token. Default: unlimited.")
 @option(
     "-url",
     "urls",

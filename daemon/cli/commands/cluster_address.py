@@ -10,7 +10,7 @@ import click
 from daemon.agent.advertise import is_missing
 from daemon.cli import contexts
 from daemon.cli.cluster import configure
-from daemon.cli.cluster.machine import Machine
+from daemon.cli.cluster.machine import Machine, folder_option
 from daemon.cli.console import Console
 from daemon.cli.framework import command, current_console, option
 from daemon.cli.settings import contexts_path
@@ -34,13 +34,7 @@ from plugins.private import replace_private_file
     metavar="IP",
     help="The address to replace. Default: this server's, or a node's only server.",
 )
-@option(
-    "-dir",
-    "folder",
-    type=click.Path(path_type=Path),
-    metavar="DIR",
-    help="The -dir of `cluster init` or `join`.",
-)
+@folder_option
 def set_address(address: str, old: str, folder: Path | None) -> None:
     """Replace a server's address in this machine's configuration and in your contexts, and restart the agent.
 

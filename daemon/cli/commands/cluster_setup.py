@@ -3,7 +3,7 @@
 import os
 import socket
 import sys
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
@@ -21,7 +21,7 @@ from daemon.cli.cluster.configure import Choices
 from daemon.cli.cluster.joiner import Joiner, address_warning, read_ticket
 from daemon.cli.cluster.machine import Machine, StartFailed, has_files, replace_config_file, wait_until
 from daemon.cli.console import Console
-from daemon.cli.framework import command, current_console, option, settings_of
+from daemon.cli.framework import command, current_console, option, option_group, settings_of
 from daemon.cli.session import Session
 from daemon.cli.settings import contexts_path
 from daemon.config.generated import MARK, SECURE, WILDCARD
@@ -42,19 +42,16 @@ from plugins.python_command import find_program
 _READY_S = 120.0
 
 
-def _machine_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    for add_option in (
-        option("-dir", "folder", type=click.Path(path_type=Path), metavar="DIR",
-               help="Write everything below DIR, and start the agent in the background instead of as a service."),
-        option("-raw-exec", is_flag=True, help="Enable the driver raw_exec, which runs programs without isolation."),
-        option("-server-only", is_flag=True, help="Run no tasks on this server, which then needs no privileges."),
-        option("-dc", "datacenter", default="", metavar="NAME", help="The datacenter. Default: the leader's, or dc1."),
-        option("-name", default="", metavar="NAME", help="The name of this machine. Default: its host name."),
-        option("-advertise", default="", metavar="IP",
-               help="The address or interface for other machines. With `init`, mapped ports respond only there."),
-    ):  # fmt: skip
-        function = add_option(function)
-    return function
+_machine_options = option_group(
+    option("-advertise", default="", metavar="IP",
+           help="The address or interface for other machines. With `init`, mapped ports respond only there."),
+    option("-name", default="", metavar="NAME", help="The name of this machine. Default: its host name."),
+    option("-dc", "datacenter", default="", metavar="NAME", help="The datacenter. Default: the leader's, or dc1."),
+    option("-server-only", is_flag=True, help="Run no tasks on this server, which then needs no privileges."),
+    option("-raw-exec", is_flag=True, help="Enable the driver raw_exec, which runs programs without isolation."),
+    option("-dir", "folder", type=click.Path(path_type=Path), metavar="DIR",
+           help="Write everything below DIR, and start the agent in the background instead of as a service."),
+)  # fmt: skip
 
 
 @command("init", example="sudo encamp cluster init\nencamp cluster init -dir ~/cluster -advertise 10.0.0.1")

@@ -19,6 +19,7 @@ from daemon.cli import complete, resolve
 from daemon.cli.following.follow import Follower
 from daemon.cli.following.judge import why_bad
 from daemon.cli.framework import command, filter_option, json_option, option, verbose_option
+from daemon.cli.registry import Entry
 from daemon.cli.session import Session
 from daemon.cli.shaping import filtered
 from daemon.cli.views import deployments as view
@@ -133,63 +134,53 @@ def promoted(
     return Follower(session, row.namespace, verbose=verbose).deployment(row.id).exit_code
 
 
-def _steered(
-    session: Session,
-    deployment: str,
-    as_json: bool,
-    method: Operation[Any, DeploymentUpdateResponse],
-    word: str,
-    **fields: Any,
-) -> None:
-    row = resolve.deployment(session, deployment)
-    answer = session.call(method, deployment_id=row.id, namespace=row.namespace, **fields)
-    if as_json:
-        session.console.json(answer)
-        return
-    session.console.line(f'Deployment "{row.id[:8]}" of job "{row.job_id}" {word}')
-    if answer.reverted_job_version is not None:
-        version = answer.reverted_job_version
-        session.console.line(f'Job "{row.job_id}" was reverted; its new version is {version}')
+def _steering(
+    name: str, help_: str, method: Operation[Any, DeploymentUpdateResponse], done: str, **fields: Any
+) -> click.Command:
+    """`encamp deployment NAME`. `done`: the end of the sentence that it prints."""
+
+    @command(name, help=help_, example=f"encamp deployment {name} 5f3a")
+    @click.argument("deployment", shell_complete=complete.deployments)
+    @json_option
+    @with_session
+    def steer(session: Session, deployment: str, as_json: bool) -> None:
+        row = resolve.deployment(session, deployment)
+        answer = session.call(method, deployment_id=row.id, namespace=row.namespace, **fields)
+        lines = [f'Deployment "{row.id[:8]}" of job "{row.job_id}" {done}']
+        if answer.reverted_job_version is not None:
+            lines.append(f'Job "{row.job_id}" was reverted; its new version is {answer.reverted_job_version}')
+        session.show(answer, lines, as_json=as_json)
+
+    return steer
 
 
-@command("fail", example="encamp deployment fail 5f3a")
-@click.argument("deployment", shell_complete=complete.deployments)
-@json_option
-@with_session
-def fail(session: Session, deployment: str, as_json: bool) -> None:
-    """Mark a deployment as failed. With auto_revert, the job returns to its newest stable version."""
-    _steered(session, deployment, as_json, DEPLOYMENT_FAIL, "was marked as failed")
+fail = _steering(
+    "fail",
+    "Mark a deployment as failed. With auto_revert, the job returns to its newest stable version.",
+    DEPLOYMENT_FAIL,
+    "was marked as failed",
+)
+pause = _steering(
+    "pause",
+    "Pause a deployment: it replaces no more allocations until it is resumed. Its deadline is suspended too.",
+    DEPLOYMENT_PAUSE,
+    "is paused; `encamp deployment resume` resumes it",
+    pause=True,
+)
+resume = _steering(
+    "resume",
+    "Resume a paused deployment; its progress deadline restarts.",
+    DEPLOYMENT_PAUSE,
+    "was resumed",
+    pause=False,
+)
 
 
-@command("unblock", example="encamp deployment unblock 5f3a")
-@click.argument("deployment", shell_complete=complete.deployments)
-@json_option
-@with_session
-def unblock(session: Session, deployment: str, as_json: bool) -> None:
-    """Mark the blocked deployment of a multiregion job as successful, in every region in which it is blocked."""
-    _steered(session, deployment, as_json, DEPLOYMENT_UNBLOCK, "is unblocked")
-
-
-@command("pause", example="encamp deployment pause 5f3a")
-@click.argument("deployment", shell_complete=complete.deployments)
-@json_option
-@with_session
-def pause(session: Session, deployment: str, as_json: bool) -> None:
-    """Pause a deployment: it replaces no more allocations until it is resumed. Its deadline is suspended too."""
-    _steered(
-        session,
-        deployment,
-        as_json,
-        DEPLOYMENT_PAUSE,
-        "is paused; `encamp deployment resume` resumes it",
-        pause=True,
+def unblock(_: Entry) -> click.Command:
+    """Made when it is called, so that the other commands do not load the messages of regions."""
+    return _steering(
+        "unblock",
+        "Mark the blocked deployment of a multiregion job as successful, in every region in which it is blocked.",
+        DEPLOYMENT_UNBLOCK,
+        "is unblocked",
     )
-
-
-@command("resume", example="encamp deployment resume 5f3a")
-@click.argument("deployment", shell_complete=complete.deployments)
-@json_option
-@with_session
-def resume(session: Session, deployment: str, as_json: bool) -> None:
-    """Resume a paused deployment; its progress deadline restarts."""
-    _steered(session, deployment, as_json, DEPLOYMENT_PAUSE, "was resumed", pause=False)

@@ -16,7 +16,6 @@ from daemon.rpc.keys import KEY_BYTES
 #: seconds to wait: silent servers are asked several times.
 STEP_S = 60.0
 
-_key_argument = click.argument("key", metavar="KEY|-")
 _wan_option = wan_option("Use the keyring of the WAN gossip pool.")
 
 
@@ -39,43 +38,33 @@ def list_(session: Session, wan: bool, as_json: bool) -> None:
     _show(session, session.call(GOSSIP_KEYRING, wan=wan, timeout_s=STEP_S), as_json)
 
 
-@command("install", example="encamp operator gossip keyring install - < new.key")
-@_key_argument
-@_wan_option
-@json_option
-@with_session
-def install(session: Session, key: str, wan: bool, as_json: bool) -> None:
-    """Install a new key on all servers.
+def _step(name: str, help_: str, file: str) -> click.Command:
+    """The command for one step of a key's rotation. `file`: the key in its example."""
 
-    `-` reads it from standard input, so that other users of this machine cannot see it.
-    """
-    _step(session, "install", key, wan, as_json)
+    @command(name, help=help_, example=f"encamp operator gossip keyring {name} - < {file}")
+    @click.argument("key", metavar="KEY|-")
+    @_wan_option
+    @json_option
+    @with_session
+    def step(session: Session, key: str, wan: bool, as_json: bool) -> None:
+        text = sys.stdin.read().strip() if key == "-" else key
+        _show(session, session.call(GOSSIP_KEYRING, step=name, key=text, wan=wan, timeout_s=STEP_S), as_json)
 
-
-@command("use", example="encamp operator gossip keyring use - < new.key")
-@_key_argument
-@_wan_option
-@json_option
-@with_session
-def use(session: Session, key: str, wan: bool, as_json: bool) -> None:
-    """Make all servers encrypt with an installed key. `-` reads it from standard input."""
-    _step(session, "use", key, wan, as_json)
+    return step
 
 
-@command("remove", example="encamp operator gossip keyring remove - < old.key")
-@_key_argument
-@_wan_option
-@json_option
-@with_session
-def remove(session: Session, key: str, wan: bool, as_json: bool) -> None:
-    """Remove a key that no server encrypts with. `-` reads it from standard input."""
-    _step(session, "remove", key, wan, as_json)
-
-
-def _step(session: Session, step: str, key: str, wan: bool, as_json: bool) -> None:
-    text = sys.stdin.read().strip() if key == "-" else key
-    answer = session.call(GOSSIP_KEYRING, step=step, key=text, wan=wan, timeout_s=STEP_S)
-    _show(session, answer, as_json)
+install = _step(
+    "install",
+    "Install a new key on all servers.\n\n"
+    "`-` reads it from standard input, so that other users of this machine cannot see it.",
+    "new.key",
+)
+use = _step(
+    "use", "Make all servers encrypt with an installed key. `-` reads it from standard input.", "new.key"
+)
+remove = _step(
+    "remove", "Remove a key that no server encrypts with. `-` reads it from standard input.", "old.key"
+)
 
 
 def _show(session: Session, answer: GossipKeyringResponse, as_json: bool) -> None:

@@ -7,7 +7,7 @@ from typing import BinaryIO
 import click
 
 from daemon.api import ingress as api
-from daemon.cli.durations import DURATION
+from daemon.cli.durations import duration_option
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.text import Report, clean
@@ -62,7 +62,7 @@ def route_status(session: Session, host: str, as_json: bool) -> None:
 
 @command("usage", example="encamp route usage -since 2h shop.example.com/api")
 @click.argument("url", metavar="HOST[/PATH]")
-@option("-since", "period_s", type=DURATION, default=86400.0, help="How far to look back. Default: 24h.")
+@duration_option("-since", "How far to look back. Default: 24h.", default_s=86400.0, to="period_s")
 @json_option
 @with_session
 def usage(session: Session, url: str, period_s: float, as_json: bool) -> None:

@@ -1,6 +1,7 @@
 """`encamp job allocs`: the allocations of all versions of a job."""
 
 import time
+from functools import partial
 
 import click
 
@@ -26,9 +27,7 @@ def allocs(session: Session, job: str, all_: bool, verbose: bool, as_json: bool)
         each for page in pages for each in page.allocations if all_ or each.create_index >= stub.create_index
     ]
     rows = [alloc for alloc in rows if group in ("", alloc.task_group)]
-    console = session.console
-    if as_json:
-        console.json(rows)
-        return
-    table = view.alloc_table(rows, time.time_ns(), by_name=console.is_terminal, verbose=verbose)
-    console.lines(table or ["No allocations placed"])
+    table = partial(
+        view.alloc_table, now_ns=time.time_ns(), by_name=session.console.is_terminal, verbose=verbose
+    )
+    session.show(rows, table if rows else "No allocations placed", as_json=as_json)

@@ -1,14 +1,12 @@
 """`encamp job dispatch` and `encamp job periodic force`: launch parameterized and periodic jobs."""
 
 import shlex
-import sys
-from pathlib import Path
 
 import click
 
 from daemon.api.jobs import JOB_DISPATCH, JOB_GET, PERIODIC_FORCE
 from daemon.cli import complete, resolve, targets
-from daemon.cli.durations import DURATION
+from daemon.cli.durations import duration_option
 from daemon.cli.following import follow
 from daemon.cli.following.judge import Outcome, is_under_way
 from daemon.cli.framework import command, json_option, meta_of, option, verbose_option
@@ -45,14 +43,7 @@ TURN_S = 10.0
 )
 @option("-detach", is_flag=True, help="Do not follow the new job.")
 @option("-wait", is_flag=True, help="Wait until the new job is complete. Exits 2 if it fails.")
-@option(
-    "-timeout",
-    "timeout_s",
-    type=DURATION,
-    default=FOLLOW_S,
-    metavar="TIME",
-    help="Maximum time to follow the new job. Default: 24h.",
-)
+@duration_option("-timeout", "Maximum time to follow the new job. Default: 24h.", default_s=FOLLOW_S)
 @verbose_option
 @json_option
 @with_session
@@ -150,11 +141,8 @@ def _payload(source: str | None) -> bytes:
     if source is None:
         return b""
     try:
-        if source == "-":
-            data = sys.stdin.buffer.read(PAYLOAD_BYTES_MAX + 1)
-        else:
-            with Path(source).open("rb") as file:
-                data = file.read(PAYLOAD_BYTES_MAX + 1)
+        with click.open_file(source, "rb") as file:
+            data: bytes = file.read(PAYLOAD_BYTES_MAX + 1)
     except OSError as error:
         raise InvalidInput(f"the payload {source} cannot be read: {error.strerror}") from error
     if len(data) > PAYLOAD_BYTES_MAX:

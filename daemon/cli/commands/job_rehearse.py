@@ -11,7 +11,7 @@ import click
 from daemon.api.jobs import JOB_GET
 from daemon.api.rehearsals import REHEARSAL_CANCEL, REHEARSAL_LIST, REHEARSE
 from daemon.cli import complete, connect, job_file, resolve
-from daemon.cli.durations import DURATION
+from daemon.cli.durations import duration_option
 from daemon.cli.framework import command, current_console, current_settings, json_option, option
 from daemon.cli.outage import OUTAGE, insist
 from daemon.cli.session import Session
@@ -49,13 +49,10 @@ _DOING = {
 @job_file.project_options
 @job_file.pull_option
 @option("-node", default="", metavar="NODE", help="Where the copy runs. Default: the node of the volumes.")
-@option(
+@duration_option(
     "-timeout",
-    "timeout_s",
-    type=DURATION,
-    default=DEFAULT_TIMEOUT_NS / NS_PER_S,
-    metavar="TIME",
-    help="Maximum time from the end of the restore to the end of the action. Default: 30m.",
+    "Maximum time from the end of the restore to the end of the action. Default: 30m.",
+    default_s=DEFAULT_TIMEOUT_NS / NS_PER_S,
 )
 @option("-status", is_flag=True, help="Begin none, but follow or show the job's latest rehearsal.")
 @option("-cancel", is_flag=True, help="End the job's rehearsal, and delete its copy.")

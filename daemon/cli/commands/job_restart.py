@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from daemon.api.restarts import JOB_RESTART, JobRestartRequest, JobRestartResponse
 from daemon.cli import complete, targets
-from daemon.cli.durations import DURATION
+from daemon.cli.durations import duration_option
 from daemon.cli.following.follow import Follower
 from daemon.cli.following.watch import Line
 from daemon.cli.framework import command, option, verbose_option
@@ -35,21 +35,11 @@ _FIELDS = ("job_id", "cursor", "skip_batch", "batch_size", "group", "task", "all
     metavar="N|N%",
     help="Number or percentage of allocations to restart at a time. Default: 1.",
 )
-@option(
-    "-batch-wait",
-    "batch_wait_s",
-    type=DURATION,
-    default=0.0,
-    metavar="TIME",
-    help="Pause between two batches. Default: none.",
-)
-@option(
+@duration_option("-batch-wait", "Pause between two batches. Default: none.", default_s=0.0)
+@duration_option(
     "-timeout",
-    "timeout_s",
-    type=DURATION,
-    default=300.0,
-    metavar="TIME",
-    help="Timeout for a batch to pass its checks again, and for the disruption budget to allow the next. Default: 5m.",
+    "Timeout for a batch to pass its checks again, and for the disruption budget to allow the next. Default: 5m.",
+    default_s=300.0,
 )
 @option("-group", default="", help="Restart only allocations of this group.")
 @option("-task", default="", help="Restart only this task of each allocation.")

@@ -69,9 +69,6 @@ def events(session: Session, job: str, verbose: bool, as_json: bool) -> None:
     """List the latest changes to the counts of a job's groups, newest first."""
     stub = resolve.job(session, job)
     answer = session.call(JOB_SCALE_STATUS, id=stub.id, namespace=stub.namespace)
-    if as_json:
-        session.console.json(answer)
-        return
     rows = [
         [
             clean(group),
@@ -86,7 +83,4 @@ def events(session: Session, job: str, verbose: bool, as_json: bool) -> None:
         for event in found
     ]
     header = ("Task Group", "Count", "PrevCount", "Error", "Message", "Eval ID", "Date")
-    if rows:
-        session.console.lines(table(header, rows))
-    else:
-        session.console.line("No events found")
+    session.show(answer, table(header, rows) if rows else "No events found", as_json=as_json)

@@ -8,21 +8,19 @@ import click
 
 from daemon.api.deployments import JOB_DEPLOYMENTS, JOB_LATEST_DEPLOYMENT, JOB_REVERT, JOB_TAG
 from daemon.api.job_list import JobStub
-from daemon.api.jobs import JOB_GET, JOB_VERSIONS
+from daemon.api.jobs import JOB_VERSIONS
 from daemon.cli import complete, resolve
 from daemon.cli.following.follow import Follower
 from daemon.cli.framework import command, json_option, option, verbose_option
+from daemon.cli.release.submission import follow_restored
 from daemon.cli.session import Session
 from daemon.cli.text import boolean, iso, render, table
 from daemon.cli.views import deployments as view
 from daemon.cli.with_session import with_session
-from daemon.model.enums import JobType
 from daemon.model.errors import EncampError, InvalidInput, NotFound, PermissionDenied
 lazy from daemon.cli.commands.deployments import promoted
 lazy from daemon.cli.images.shipment import fetch_for_revert
 lazy from daemon.state.job_versions import version_to_start
-
-REVERT_S = 24 * 3600.0
 
 
 @command("promote", example="encamp job promote web")
@@ -167,15 +165,7 @@ def _bring_back(
         if not as_json:
             session.console.line(f"Evaluation ID: {answer.eval_id or '<none>'}")
         return 0
-    follower = Follower(session, stub.namespace, verbose=verbose)
-    verdict = follower.evaluation(answer.eval_id)
-    if verdict.exit_code:
-        return follower.end(verdict).exit_code
-    now = follower.fetch(JOB_GET, id=stub.id).job
-    if now.type not in (JobType.SERVICE, JobType.SYSTEM):
-        return follower.end(verdict).exit_code
-    since = answer.eval_create_index
-    return follower.health(now, answer.version, REVERT_S, since_index=since).exit_code
+    return follow_restored(Follower(session, stub.namespace, verbose=verbose), stub.id, answer).exit_code
 
 
 def _tagged(session: Session, job_id: str, tag: str, at: dict[str, Any]) -> int:

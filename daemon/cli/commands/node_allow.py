@@ -5,14 +5,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import click
-
 from daemon.api.agent import AGENT_HEALTH
 from daemon.api.jobs import JOB_GET
 from daemon.api.nodes import NODE_GET
 from daemon.cli import complete, connect, job_file, resolve
 from daemon.cli.cluster import allowances
-from daemon.cli.cluster.machine import Machine, replace_config_file, wait_until
+from daemon.cli.cluster.machine import Machine, folder_option, replace_config_file, wait_until
 from daemon.cli.confirm import confirm
 from daemon.cli.console import Console
 from daemon.cli.framework import command, current_console, current_settings, option
@@ -63,13 +61,7 @@ class _Wish(NamedTuple):
 )
 @option("-yes", is_flag=True, help="Do not ask for confirmation.")
 @option("-dry-run", is_flag=True, help="Only show the settings.")
-@option(
-    "-dir",
-    "folder",
-    type=click.Path(path_type=Path),
-    metavar="DIR",
-    help="The -dir of `cluster init` or `join`.",
-)
+@folder_option
 def allow(
     file: str | None,
     job_name: str,

@@ -7,7 +7,7 @@ from daemon.api.nodes import NODE_DRAIN, DrainSpec, NodeDrainResponse
 from daemon.api.removal import DRAIN_PREFLIGHT
 from daemon.cli import complete, resolve
 from daemon.cli.confirm import confirm
-from daemon.cli.durations import DURATION
+from daemon.cli.durations import duration_option
 from daemon.cli.following import drain_follow
 from daemon.cli.framework import command, json_option, meta_of, option, verbose_option
 from daemon.cli.session import Session
@@ -28,13 +28,8 @@ _PREFLIGHT_S = 30.0
 @option("-enable", is_flag=True, help="Start a drain. The node becomes ineligible for new allocations.")
 @option("-disable", is_flag=True, help="Cancel the drain. The node becomes eligible again.")
 @option("-monitor", is_flag=True, help="Follow a drain that is in progress.")
-@option(
-    "-deadline",
-    "deadline_s",
-    type=DURATION,
-    default=None,
-    metavar="TIME",
-    help="Time after which all remaining allocations are migrated or stopped. Default: 1h.",
+@duration_option(
+    "-deadline", "Time after which all remaining allocations are migrated or stopped. Default: 1h."
 )
 @option(
     "-force",

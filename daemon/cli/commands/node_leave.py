@@ -7,7 +7,7 @@ from functools import partial
 
 from daemon.api.agent import AGENT_SUSPEND
 from daemon.api.nodes import NODE_DRAIN, NODE_GET, DrainSpec, NodeResponse
-from daemon.cli.durations import DURATION
+from daemon.cli.durations import duration_option
 from daemon.cli.framework import command, option
 from daemon.cli.outage import OUTAGE, insist
 from daemon.cli.session import Session
@@ -34,13 +34,8 @@ NO_LEADER_S = 15.0
 
 
 @command("leave", example="encamp node leave -deadline 2m\nencamp node leave -undo")
-@option(
-    "-deadline",
-    "deadline_s",
-    type=DURATION,
-    default=120.0,
-    metavar="TIME",
-    help="Time after which the remaining allocations are stopped. Default: 2m.",
+@duration_option(
+    "-deadline", "Time after which the remaining allocations are stopped. Default: 2m.", default_s=120.0
 )
 @option("-undo", is_flag=True, help="Make the node eligible again after the machine has started.")
 @with_session

@@ -14,7 +14,7 @@ import click
 from daemon.api.allocs import ALLOC_GET, ALLOC_LIST, EVAL_GET
 from daemon.api.runs import ALLOC_ATTACH, RUN_ONCE, RUN_WITHDRAW, RunOnceResponse
 from daemon.cli import complete, signals, targets
-from daemon.cli.durations import DURATION
+from daemon.cli.durations import duration_option
 from daemon.cli.framework import command, option
 from daemon.cli.relay import (
     Relay,
@@ -51,14 +51,7 @@ _GRACE_S = CLIENT_GRACE_NS / NS_PER_S
 @click.argument("target", metavar="JOB[/GROUP]", shell_complete=complete.jobs)
 @click.argument("words", nargs=-1, metavar="[COMMAND [ARGS]...]")
 @option("-detach", is_flag=True, help="Do not wait for the command. Its output goes to the logs.")
-@option(
-    "-timeout",
-    "timeout_s",
-    type=DURATION,
-    default=None,
-    metavar="TIME",
-    help="End the run after this time. Default: 24h.",
-)
+@duration_option("-timeout", "End the run after this time. Default: 24h.")
 @option(
     "-memory",
     "memory_mb",

@@ -6,7 +6,7 @@ import click
 from msgspec.structs import replace
 
 from daemon.api.autopilot import AUTOPILOT_GET_CONFIG, AUTOPILOT_SET_CONFIG, SERVER_HEALTH
-from daemon.cli.durations import DURATION
+from daemon.cli.durations import duration_option
 from daemon.cli.framework import (
     changes_to,
     check_settings_option,
@@ -40,34 +40,30 @@ def get_config(session: Session, as_json: bool) -> None:
     metavar="true|false",
     help="Remove dead servers.",
 )
-@option(
+@duration_option(
     "-last-contact-threshold",
-    "last_contact_threshold_ns",
-    type=DURATION,
-    help="A server is unhealthy after this time without contact with the leader.",
+    "A server is unhealthy after this time without contact with the leader.",
+    to="last_contact_threshold_ns",
 )
 @option(
     "-max-trailing-logs",
     type=click.IntRange(1),
     help="A server is unhealthy if it is more than this many log entries behind.",
 )
-@option(
+@duration_option(
     "-server-stabilization-time",
-    "server_stabilization_time_ns",
-    type=DURATION,
-    help="A new server becomes a voter after it has been healthy for this time.",
+    "A new server becomes a voter after it has been healthy for this time.",
+    to="server_stabilization_time_ns",
 )
-@option(
+@duration_option(
     "-replaced-server-threshold",
-    "replaced_server_threshold_ns",
-    type=DURATION,
-    help="A dead server that was replaced is removed after this time.",
+    "A dead server that was replaced is removed after this time.",
+    to="replaced_server_threshold_ns",
 )
-@option(
+@duration_option(
     "-dead-server-last-contact-threshold",
-    "dead_server_last_contact_threshold_ns",
-    type=DURATION,
-    help="A dead server that was not replaced is removed after this time.",
+    "A dead server that was not replaced is removed after this time.",
+    to="dead_server_last_contact_threshold_ns",
 )
 @option(
     "-min-quorum",

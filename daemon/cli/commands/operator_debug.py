@@ -12,7 +12,7 @@ import click
 from daemon.api.agent import AGENT_METRICS, AGENT_MONITOR, AGENT_SELF, AGENT_STACKS
 from daemon.api.autopilot import AUTOPILOT_GET_CONFIG, SERVER_HEALTH, SERVER_MEMBERS
 from daemon.api.operator import SCHEDULER_GET_CONFIG
-from daemon.cli.durations import DURATION
+from daemon.cli.durations import duration_option
 from daemon.cli.framework import command, option
 from daemon.cli.session import Session
 from daemon.cli.text import many
@@ -22,14 +22,7 @@ from daemon.model.errors import EncampError
 
 
 @command("debug", example="encamp operator debug -duration 30s")
-@option(
-    "-duration",
-    "duration_s",
-    type=DURATION,
-    default=5.0,
-    metavar="TIME",
-    help="How long to capture the log. Default: 5s.",
-)
+@duration_option("-duration", "How long to capture the log. Default: 5s.", default_s=5.0)
 @option(
     "-output",
     type=click.Path(path_type=Path, dir_okay=False),

@@ -1,14 +1,13 @@
 """`encamp operator scheduler get-config` and `set-config`."""
 
-from collections.abc import Callable
 from typing import Any
 
 import click
 from msgspec.structs import replace
 
 from daemon.api.operator import SCHEDULER_GET_CONFIG, SCHEDULER_SET_CONFIG
-from daemon.cli.durations import DURATION
-from daemon.cli.framework import changes_to, check_settings_option, command, json_option, option
+from daemon.cli.durations import duration_option
+from daemon.cli.framework import Decorator, changes_to, check_settings_option, command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.text import Report, boolean, pairs, span
 from daemon.cli.with_session import with_session
@@ -19,7 +18,7 @@ from daemon.model.scheduler_config import ALGORITHMS, QUARANTINE_MODES, Schedule
 KINDS = ("system", "sysbatch", "batch", "service")
 
 
-def _switch(name: str, field: str, help_: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+def _switch(name: str, field: str, help_: str) -> Decorator:
     return option(name, field, type=bool, default=None, metavar="true|false", help=help_)
 
 
@@ -90,12 +89,7 @@ def get_config(session: Session, as_json: bool) -> None:
     type=click.IntRange(0, 100),
     help="Largest share of a pool's nodes in quarantine, in percent.",
 )
-@option(
-    "-quarantine-half-life",
-    "half_life_ns",
-    type=DURATION,
-    help="Half-life of a failure's weight.",
-)
+@duration_option("-quarantine-half-life", "Half-life of a failure's weight.", to="half_life_ns")
 @option(
     "-mass-loss-share",
     "mass_loss_share_percent",

@@ -20,13 +20,13 @@ from daemon.cli import complete, resolve
 from daemon.cli.confirm import confirm
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.images.shipment import fetch_for_revert
-from daemon.cli.release.submission import FOLLOW_S, follower_for
+from daemon.cli.release.submission import follow_restored, follower_for
 from daemon.cli.session import Session
 from daemon.cli.text import age, clean, iso
 from daemon.cli.views.plan import diff_lines
 from daemon.cli.with_session import with_session
 from daemon.jobspec.hidden import hidden_in_diff
-from daemon.model.enums import JobType, Trigger
+from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job
 lazy from daemon.cli.following.volume_follow import follow
@@ -110,14 +110,7 @@ def rollback(
         console.progress([f"==> It is restored as version {answer.version}"])
         return 0
     follower = follower_for(session, stub.namespace, verbose=verbose, is_brief=True)
-    has_health = target.type in (JobType.SERVICE, JobType.SYSTEM)
-    # after a switch of data, the first evaluation meets the ports of instances whose end is not reported yet
-    if not (with_data and has_health):
-        verdict = follower.evaluation(answer.eval_id)
-        if verdict.exit_code or not has_health:
-            return follower.end(verdict).exit_code
-    restored = follower.fetch(JOB_GET, id=stub.id).job
-    return follower.health(restored, answer.version, FOLLOW_S, since_index=answer.eval_create_index).exit_code
+    return follow_restored(follower, stub.id, answer, has_switched_data=with_data).exit_code
 
 
 def _check_expected(plan: RollbackPlan, version: int | None, prior: int | None) -> None:

@@ -18,7 +18,7 @@ from daemon.api.variables import (
     VARIABLE_RENEW,
 )
 from daemon.cli import complete, variable_file
-from daemon.cli.durations import DURATION
+from daemon.cli.durations import duration_option
 from daemon.cli.framework import command, option
 from daemon.cli.lock_guard import FORWARDED, Guard, Outcome, now_s
 from daemon.cli.session import Session
@@ -44,19 +44,13 @@ _WAIT_NS = 60 * NS_PER_S
 )
 @click.argument("path", shell_complete=complete.variables)
 @click.argument("words", nargs=-1, required=True, metavar="[@FILE] COMMAND...")
-@option(
-    "-ttl",
-    "ttl_s",
-    type=DURATION,
-    default=TTL_NS / NS_PER_S,
-    help="How long the lock lasts without a renewal. Default: 15s.",
+@duration_option(
+    "-ttl", "How long the lock lasts without a renewal. Default: 15s.", default_s=TTL_NS / NS_PER_S
 )
-@option(
+@duration_option(
     "-delay",
-    "delay_s",
-    type=DURATION,
-    default=DELAY_NS / NS_PER_S,
-    help="How long others must wait for the lock after it has expired. Default: 15s.",
+    "How long others must wait for the lock after it has expired. Default: 15s.",
+    default_s=DELAY_NS / NS_PER_S,
 )
 @option(
     "-max-retry",

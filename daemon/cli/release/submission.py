@@ -182,6 +182,20 @@ def follow_submission(
     )
 
 
+def follow_restored(
+    follower: follow.Follower, job_id: str, answer: JobRegisterResponse, *, has_switched_data: bool = False
+) -> Verdict:
+    """Follow an earlier version that was registered again: its evaluation, then the health of a service."""
+    job = follower.fetch(JOB_GET, id=job_id).job
+    has_health = job.type in (JobType.SERVICE, JobType.SYSTEM)
+    # after a switch of data, the first evaluation meets the ports of instances whose end is not reported yet
+    if not (has_switched_data and has_health):
+        verdict = follower.evaluation(answer.eval_id)
+        if verdict.exit_code or not has_health:
+            return follower.end(verdict)
+    return follower.health(job, answer.version, FOLLOW_S, since_index=answer.eval_create_index)
+
+
 def follow_revert(
     session: Session, job: Job, failed_version: int, *, verbose: bool, timeout_s: float
 ) -> bool:

@@ -2,7 +2,6 @@
 
 import shlex
 from collections.abc import Mapping
-from datetime import tzinfo
 
 from daemon.api.allocs import TaskUsage
 from daemon.cli.text import Cell, Report, Section, age, clean, iso, pairs, short, size, status, table, title
@@ -14,13 +13,11 @@ from daemon.model.job import Job
 from daemon.model.tasks import START_FAILURES, EventType, TaskEvent, TaskState
 
 
-def alloc_pairs(
-    alloc: Allocation, now_ns: int, *, verbose: bool = False, zone: tzinfo | None = None
-) -> Report:
+def alloc_pairs(alloc: Allocation, now_ns: int, *, verbose: bool = False) -> Report:
     """The facts of an allocation."""
 
     def when(at_ns: int) -> str:
-        return iso(at_ns, zone) if verbose else age(at_ns, now_ns)
+        return iso(at_ns) if verbose else age(at_ns, now_ns)
 
     items: list[tuple[str, Cell]] = [
         ("ID", alloc.id),
@@ -88,13 +85,7 @@ def addresses(alloc: Allocation, job: Job | None) -> Report:
     return table(("Label", "Dynamic", "Address"), rows) if rows else []
 
 
-def tasks(
-    alloc: Allocation,
-    job: Job | None,
-    usage: Mapping[str, TaskUsage] | None = None,
-    *,
-    zone: tzinfo | None = None,
-) -> Report:
+def tasks(alloc: Allocation, job: Job | None, usage: Mapping[str, TaskUsage] | None = None) -> Report:
     """All tasks with their resources, start and end times, and latest events."""
     lines: Report = []
     for name in _task_names(alloc, job):
@@ -104,8 +95,8 @@ def tasks(
         resources = _resources(alloc, name, (usage or {}).get(name))
         lines += [
             Section(title(f'Task "{clean(name)}" is "{word}"{extra}'), resources),
-            Section("Task Events:", _task_times(state, zone)),
-            Section("Recent Events:", events(state.events, zone=zone)),
+            Section("Task Events:", _task_times(state)),
+            Section("Recent Events:", events(state.events)),
         ]
         if wrote := quoted(state):
             command = f"encamp job logs -stderr -all {shlex.quote(clean(alloc.job_id))}"
@@ -145,23 +136,23 @@ def _resources(alloc: Allocation, name: str, used: TaskUsage | None) -> Report:
     ]
 
 
-def _task_times(state: TaskState, zone: tzinfo | None) -> Report:
+def _task_times(state: TaskState) -> Report:
     return pairs(
         [
-            ("Started At", iso(state.started_at_ns, zone) or "N/A"),
-            ("Finished At", iso(state.finished_at_ns, zone) or "N/A"),
+            ("Started At", iso(state.started_at_ns) or "N/A"),
+            ("Finished At", iso(state.finished_at_ns) or "N/A"),
             ("Total Restarts", str(state.restarts)),
-            ("Last Restart", iso(state.last_restart_ns, zone) or "N/A"),
+            ("Last Restart", iso(state.last_restart_ns) or "N/A"),
         ]
     )
 
 
-def events(listed: tuple[TaskEvent, ...], *, zone: tzinfo | None = None) -> Report:
+def events(listed: tuple[TaskEvent, ...]) -> Report:
     """Events of a task, newest first."""
     rows: list[list[Cell]] = []
     for event in sorted(listed, key=lambda event: event.time_ns)[::-1]:
         first, *rest = event_text(event).splitlines() or [""]
-        rows.append([iso(event.time_ns, zone), event.type, first])
+        rows.append([iso(event.time_ns), event.type, first])
         rows += [[" ", " ", line] for line in rest if line]
     return table(("Time", "Type", "Description"), rows) if rows else ["(none yet)"]
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from daemon.cli.text import Cell, Report, Section, clean, iso, job_name, pairs, short, status, table
+from daemon.cli.text import Cell, Report, Section, boolean, clean, iso, job_name, pairs, short, status, table
 from daemon.model.alloc import Allocation
 from daemon.model.deployment import Deployment
 
@@ -45,35 +45,24 @@ def deployment_pairs(row: Deployment, *, verbose: bool = False) -> Report:
 
 def group_table(row: Deployment, *, verbose: bool = False) -> Report:
     """The progress of each group. Columns without content are left out; deadlines appear only with `verbose`."""
-    groups = sorted(row.task_groups.items())
-    if not groups:
-        return []
-    canaries = any(group.desired_canaries for _, group in groups)
-    header = ["Task Group", "Desired", "Placed", "Healthy", "Unhealthy"]
-    cells: list[list[Cell]] = [
-        [
-            name,
-            str(group.desired_total),
-            str(group.placed_allocs),
-            str(group.healthy_allocs),
-            str(group.unhealthy_allocs),
-        ]
-        for name, group in groups
-    ]
-    if canaries:
-        header[1:1] = ["Promoted", "Canaries"]
-        for cell, (_, group) in zip(cells, groups, strict=True):
-            promoted = str(group.promoted).lower() if group.desired_canaries else "N/A"
-            cell[1:1] = [promoted, str(group.desired_canaries)]
-    if any(group.auto_revert for _, group in groups):
-        header[1:1] = ["Auto Revert"]
-        for cell, (_, group) in zip(cells, groups, strict=True):
-            cell[1:1] = [str(group.auto_revert).lower()]
-    if verbose:
-        header.append("Progress Deadline")
-        for cell, (_, group) in zip(cells, groups, strict=True):
-            cell.append(iso(group.require_progress_by_ns) if row.active else "")
-    return table(header, cells)
+    has_auto_revert = any(group.auto_revert for group in row.task_groups.values())
+    has_canaries = any(group.desired_canaries for group in row.task_groups.values())
+    rows = []
+    for name, group in sorted(row.task_groups.items()):
+        cells = {"Task Group": name}
+        if has_auto_revert:
+            cells["Auto Revert"] = boolean(group.auto_revert)
+        if has_canaries:
+            cells["Promoted"] = boolean(group.promoted) if group.desired_canaries else "N/A"
+            cells["Canaries"] = str(group.desired_canaries)
+        cells["Desired"] = str(group.desired_total)
+        cells["Placed"] = str(group.placed_allocs)
+        cells["Healthy"] = str(group.healthy_allocs)
+        cells["Unhealthy"] = str(group.unhealthy_allocs)
+        if verbose:
+            cells["Progress Deadline"] = iso(group.require_progress_by_ns) if row.active else ""
+        rows.append(cells)
+    return table(list(rows[0]), [list(cells.values()) for cells in rows]) if rows else []
 
 
 def unready_canaries(

@@ -1,7 +1,6 @@
 """Evaluations as tables: the list, and one evaluation. Pure."""
 
 from collections.abc import Sequence
-from datetime import tzinfo
 
 from daemon.cli.text import Cell, Report, boolean, iso, job_name, pairs, short, status, table
 from daemon.model.evaluation import Evaluation
@@ -40,12 +39,12 @@ def failures_word(each: Evaluation) -> str:
     return boolean(each.failed_tg_allocs)
 
 
-def eval_pairs(each: Evaluation, *, verbose: bool = False, zone: tzinfo | None = None) -> Report:
+def eval_pairs(each: Evaluation, *, verbose: bool = False) -> Report:
     """The facts of one evaluation."""
     items: list[tuple[str, Cell]] = [
         ("ID", each.id),
-        ("Create Time", iso(each.create_time_ns, zone)),
-        ("Modify Time", iso(each.modify_time_ns, zone)),
+        ("Create Time", iso(each.create_time_ns)),
+        ("Modify Time", iso(each.modify_time_ns)),
         ("Status", status(each.status)),
         ("Status Description", each.status_description or str(each.status)),
         ("Type", each.type),
@@ -57,7 +56,7 @@ def eval_pairs(each: Evaluation, *, verbose: bool = False, zone: tzinfo | None =
     ]
     optional = [
         ("Node ID", each.node_id),
-        ("Wait Until", iso(each.wait_until_ns, zone)),
+        ("Wait Until", iso(each.wait_until_ns)),
         ("Previous Eval", each.previous_eval),
         ("Next Eval", each.next_eval),
         ("Blocked Eval", each.blocked_eval),

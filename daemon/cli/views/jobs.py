@@ -1,7 +1,6 @@
 """Jobs as tables: the list, and one job with its groups and allocations. Pure."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from datetime import tzinfo
 
 from daemon.cli.text import Cell, Report, age, boolean, iso, job_name, pairs, short, status, table
 from daemon.model.enums import ClientStatus, JobHealth
@@ -23,7 +22,7 @@ def status_word(word: str, stop: bool, health: str) -> Cell:
     return status(word) if health == JobHealth.HEALTHY else str(word)
 
 
-def job_list(stubs: Sequence[JobStub], *, all_namespaces: bool, zone: tzinfo | None = None) -> Report:
+def job_list(stubs: Sequence[JobStub], *, all_namespaces: bool) -> Report:
     """The table of jobs. A launch is listed only if its parent is not."""
     listed = {(stub.namespace, stub.id) for stub in stubs}
     shown = [stub for stub in stubs if (stub.namespace, stub.parent_id) not in listed]
@@ -36,7 +35,7 @@ def job_list(stubs: Sequence[JobStub], *, all_namespaces: bool, zone: tzinfo | N
             stub.type,
             str(stub.priority),
             status_word(stub.status, stub.stop, stub.health),
-            iso(stub.submit_time_ns, zone),
+            iso(stub.submit_time_ns),
         ]
         for stub in shown
     ]
@@ -52,12 +51,12 @@ def job_list(stubs: Sequence[JobStub], *, all_namespaces: bool, zone: tzinfo | N
     return table(header, rows)
 
 
-def job_pairs(answer: JobResponse, *, zone: tzinfo | None = None) -> Report:
+def job_pairs(answer: JobResponse) -> Report:
     job = answer.job
     items: list[tuple[str, Cell]] = [
         ("ID", job.id),
         ("Name", job.name or job.id),
-        ("Submit Date", iso(job.submit_time_ns, zone)),
+        ("Submit Date", iso(job.submit_time_ns)),
         ("Type", job.type),
         ("Priority", str(job.priority)),
         ("Datacenters", ",".join(job.datacenters)),

@@ -2,7 +2,6 @@
 
 import shlex
 from collections.abc import Sequence
-from datetime import tzinfo
 
 from msgspec.structs import asdict
 
@@ -16,21 +15,19 @@ lazy from daemon.api.launches import LaunchStub
 _COVERAGE = "Launches that were garbage collected are not counted."
 
 
-def next_launch(at_ns: int, now_ns: int, zone: tzinfo | None = None) -> str:
+def next_launch(at_ns: int, now_ns: int) -> str:
     """`2026-03-01T02:00:00Z (in 3h)`."""
     if not at_ns:
         return "none"
     left_s = (at_ns - now_ns) / NS_PER_S
-    return f"{iso(at_ns, zone)} ({f'in {span(left_s)}' if left_s > 0 else 'due now'})"
+    return f"{iso(at_ns)} ({f'in {span(left_s)}' if left_s > 0 else 'due now'})"
 
 
-def launches(
-    answer: JobResponse, outcomes: LaunchCounts | None, now_ns: int, *, zone: tzinfo | None = None
-) -> Report:
+def launches(answer: JobResponse, outcomes: LaunchCounts | None, now_ns: int) -> Report:
     """The time of the next launch, and the numbers of child jobs."""
     items: list[tuple[str, Cell]] = []
     if answer.job.periodic is not None and answer.job.parameterized_job is None:
-        items.append(("Next Periodic Launch", next_launch(answer.next_launch_ns, now_ns, zone)))
+        items.append(("Next Periodic Launch", next_launch(answer.next_launch_ns, now_ns)))
     if answer.children is not None:
         counts = answer.children
         text = f"{counts.pending} pending, {counts.running} running, {counts.dead} dead"
@@ -73,19 +70,19 @@ def _meta_words(meta: dict[str, str]) -> str:
     return shlex.join(f"{key}={value}" for key, value in sorted(meta.items()))
 
 
-def runs(answer: JobResponse, *, all_: bool = False, zone: tzinfo | None = None) -> Report:
+def runs(answer: JobResponse, *, all_: bool = False) -> Report:
     """The last launches, newest first."""
-    return run_table(answer.launches.runs if answer.launches is not None else (), all_=all_, zone=zone)
+    return run_table(answer.launches.runs if answer.launches is not None else (), all_=all_)
 
 
-def run_table(launched: Sequence[Run], *, all_: bool, zone: tzinfo | None) -> Report:
+def run_table(launched: Sequence[Run], *, all_: bool) -> Report:
     shown = launched if all_ else launched[:10]
     rows: list[list[Cell]] = [
         [
             run.job_id or "<none>",
-            iso(run.launch_ns, zone),
+            iso(run.launch_ns),
             status(_outcome(run)),
-            iso(run.ended_ns, zone) if run.ended_ns else "",
+            iso(run.ended_ns) if run.ended_ns else "",
             run.reason or ("forced" if run.forced else ""),
         ]
         for run in shown

@@ -1,7 +1,6 @@
 """Nodes: the list, and one node with drivers, resources and events. Pure."""
 
 from collections.abc import Mapping, Sequence
-lazy from datetime import tzinfo
 
 from daemon.api.node_list import NodeStub
 from daemon.cli.text import Cell, Report, clean, iso, pairs, short, size, span, status, table
@@ -50,12 +49,7 @@ def _eligibility(stub: NodeStub) -> str:
 
 
 def node_pairs(
-    node: Node,
-    *,
-    volumes: Sequence[str] = (),
-    private_subnet: str = "",
-    time_ns: int = 0,
-    zone: tzinfo | None = None,
+    node: Node, *, volumes: Sequence[str] = (), private_subnet: str = "", time_ns: int = 0
 ) -> Report:
     """The facts of a node; `volumes` are its dynamic ones, and `time_ns` is the current time."""
     drivers = ",".join(sorted(name for name, info in node.drivers.items() if info.healthy))
@@ -89,11 +83,11 @@ def node_pairs(
         items.append(("Private Network", private_subnet + where))
     mark = node.quarantine
     if mark is not None:
-        items.append(("Quarantine", clean(_quarantine(mark, zone))))
+        items.append(("Quarantine", clean(_quarantine(mark))))
     if node.drain_strategy is not None:
         items.append(("Drain Deadline", deadline_words(node.drain_strategy, time_ns)))
     if node.last_drain is not None:
-        items.append(("Last Drain", _last_drain(node.last_drain, zone)))
+        items.append(("Last Drain", _last_drain(node.last_drain)))
     networks = node.node_resources.host_networks
     if networks:
         items.append(
@@ -106,16 +100,16 @@ def node_pairs(
     return pairs(items)
 
 
-def _quarantine(mark: NodeQuarantine, zone: tzinfo | None) -> str:
+def _quarantine(mark: NodeQuarantine) -> str:
     """Whether the quarantine is in effect, since when, and why."""
     word = f"no ({mark.held_back}), but suspect since" if mark.held_back else "since"
-    return f"{word} {iso(mark.since_ns, zone)}: {mark.reason}"
+    return f"{word} {iso(mark.since_ns)}: {mark.reason}"
 
 
-def _last_drain(last: DrainMetadata, zone: tzinfo | None) -> str:
-    text = f"{last.status}, from {iso(last.started_at_ns, zone)}"
+def _last_drain(last: DrainMetadata) -> str:
+    text = f"{last.status}, from {iso(last.started_at_ns)}"
     if last.status != "draining":
-        text += f" to {iso(last.updated_at_ns, zone)}"
+        text += f" to {iso(last.updated_at_ns)}"
     notes = ", ".join(f"{key}={value}" for key, value in sorted(last.meta.items()))
     return clean(f"{text} ({notes})" if notes else text)
 
@@ -139,10 +133,10 @@ def plugin_problems(node: Node) -> list[str]:
     return [clean(text) for key, text in sorted(node.attributes.items()) if key.startswith(PLUGIN_PROBLEM)]
 
 
-def node_events(node: Node, *, zone: tzinfo | None = None) -> Report:
+def node_events(node: Node) -> Report:
     """The events of a node, newest first."""
     rows: list[list[Cell]] = [
-        [iso(event.timestamp_ns, zone), event.subsystem, event.message]
+        [iso(event.timestamp_ns), event.subsystem, event.message]
         for event in sorted(node.events, key=lambda event: -event.timestamp_ns)
     ]
     return table(("Time", "Subsystem", "Message"), rows) if rows else []

@@ -2,7 +2,6 @@
 
 import shlex
 from collections.abc import Sequence
-from datetime import tzinfo
 
 from daemon.api.jobs import JobResponse
 from daemon.cli.text import Cell, Report, iso, pairs, section, status, table
@@ -14,22 +13,20 @@ lazy from daemon.model.run_result import result_of
 _COMMAND_CHARS = 60
 
 
-def of_job(answer: JobResponse, now_ns: int, *, all_: bool = False, zone: tzinfo | None = None) -> Report:
+def of_job(answer: JobResponse, now_ns: int, *, all_: bool = False) -> Report:
     """A section for each schedule, and one for the one-off runs."""
     report: Report = []
     for row in answer.schedules:
         facts: list[tuple[str, Cell]] = [
             ("Cron", str(answer.job.schedules[row.group])),
-            ("Next Run", next_launch(row.next_ns, now_ns, zone)),
+            ("Next Run", next_launch(row.next_ns, now_ns)),
         ]
-        report += section(
-            f"Schedule of {row.group}", [*pairs(facts), *run_table(row.runs, all_=all_, zone=zone)]
-        )
+        report += section(f"Schedule of {row.group}", [*pairs(facts), *run_table(row.runs, all_=all_)])
     rows: list[list[Cell]] = [
         [
             run.job_id,
             run.group,
-            iso(run.submit_time_ns, zone),
+            iso(run.submit_time_ns),
             status(run.outcome or run.status),
             _command(run.command)[:_COMMAND_CHARS],
         ]

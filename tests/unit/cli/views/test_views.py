@@ -1,7 +1,5 @@
 """What is shown: golden lines, and that they fit eighty columns."""
 
-from datetime import UTC
-
 import pytest
 
 from daemon.api.allocs import TaskUsage
@@ -56,7 +54,7 @@ def test_job_list() -> None:
         make_stub(id="nightly", type="batch", status="dead", stop=True),
         make_stub(parent_id="web"),
     ]
-    lines = render(jobs.job_list(stubs, all_namespaces=False, zone=UTC))
+    lines = render(jobs.job_list(stubs, all_namespaces=False))
     assert lines == [
         "ID       Type     Priority  Status          Submit Date",
         "web      service  50        running         2026-01-02T03:04:05Z",
@@ -67,7 +65,7 @@ def test_job_list() -> None:
 
 
 def test_one_job() -> None:
-    assert render(jobs.job_pairs(JobResponse(job=make_job()), zone=UTC)) == [
+    assert render(jobs.job_pairs(JobResponse(job=make_job()))) == [
         "ID          = web",
         "Name        = web",
         "Submit Date = 2026-01-02T03:04:05Z",
@@ -118,7 +116,7 @@ def test_what_a_task_was_given_by_the_piece_is_shown() -> None:
     device = AllocatedDevice(vendor="nvidia", type="gpu", name="t4", device_ids=("0", "2"))
     task = AllocatedTask(cpu_shares=4000, memory_mb=64, reserved_cores=(1, 3), devices=(device,))
     given = AllocatedResources(tasks={"server": task}, shared=AllocatedShared(disk_mb=300))
-    assert render(allocs.tasks(failed(allocated_resources=given), make_job(), zone=UTC))[2:6] == [
+    assert render(allocs.tasks(failed(allocated_resources=given), make_job()))[2:6] == [
         "Task Resources:",
         "CPU                   Memory  Disk",
         "4000 MHz (cores 1,3)  64 MiB  300 MiB",
@@ -193,7 +191,7 @@ def test_allocation_facts_and_tasks() -> None:
         "Label  Dynamic  Address",
         "http   yes      127.0.0.1:21000 -> 80",
     ]
-    assert render(allocs.tasks(alloc, make_job(), zone=UTC)) == [
+    assert render(allocs.tasks(alloc, make_job())) == [
         "",
         'Task "server" is "failed" (dead)',
         "Task Resources:",
@@ -255,7 +253,7 @@ def test_nodes() -> None:
         "docker    false     false    no engine responds at /var/run/docker.sock",
         "raw_exec  true      true     <none>",
     ]
-    assert render(nodes.node_events(node, zone=UTC))[1] == "2026-01-02T03:04:05Z  Cluster    registered"
+    assert render(nodes.node_events(node))[1] == "2026-01-02T03:04:05Z  Cluster    registered"
     answer = NodeResponse(node=node, allocated_cpu=500, allocated_memory_mb=256, allocations=1)
     assert render(nodes.allocated(answer))[1] == "500/4000 MHz  256/8000 MiB  0/90000 MiB  1"
     usage = HostStatsResponse(
