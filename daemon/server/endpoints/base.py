@@ -1,12 +1,13 @@
 """The base of the classes of handlers, and what they get of their server."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial, wraps
+from typing import Any
 
-from daemon.api.base import Empty
+from daemon.api.base import Answer, Empty, Query
 from daemon.consensus.log import Log
-from daemon.rpc.dispatch import Dispatcher
+from daemon.rpc.dispatch import Call, Dispatcher
 from daemon.server.auth.acl import Acl
 from daemon.server.auth.keyring import Keyring
 from daemon.server.auth.methods import MethodStore
@@ -24,12 +25,14 @@ from daemon.server.nodes.connections import NodeConnections
 from daemon.server.nodes.handover import Handover
 from daemon.server.nodes.network_maps import NetworkMaps
 from daemon.server.nodes.watch import NodeWatch
+from daemon.server.queries import blocking
 from daemon.server.routing.to_node import NodeRouter
 from daemon.server.routing.to_region import RegionRouter
 from daemon.server.submission import AdmissionParts
 from daemon.server.uploads.on_demand import Blobs
 from daemon.server.variables.encrypted_values import EncryptedValues
 from daemon.server.variables.registry_logins import RegistryLogins
+from daemon.server.waiters import Topic
 from daemon.state.commands import Command
 
 
@@ -91,3 +94,18 @@ class Endpoints:
         """Write a command to the log, and answer with its index. Raises: as `ServerContext.propose`."""
         changes = await self._context.propose(command)
         return Empty(index=changes.index)
+
+
+def blocks_on[E: Endpoints, Q: Query, A: Answer](
+    *topics: Topic,
+) -> Callable[[Callable[[E, Q, Call], A]], Callable[[E, Q, Call], Coroutine[Any, Any, A]]]:
+    """Make a handler that only reads the state a blocking query: it runs again whenever one of the topics changes."""
+
+    def wrap(read: Callable[[E, Q, Call], A]) -> Callable[[E, Q, Call], Coroutine[Any, Any, A]]:
+        @wraps(read)
+        async def handler(self: E, request: Q, call: Call) -> A:
+            return await blocking(self._context, request, partial(read, self, request, call), *topics)
+
+        return handler
+
+    return wrap

@@ -18,7 +18,7 @@ from daemon.model.volume import READY, UNAVAILABLE
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.controllers.csi import results
-from daemon.server.endpoints.base import Endpoints
+from daemon.server.endpoints.base import Endpoints, blocks_on
 from daemon.server.queries import blocking, check_namespace, in_list, listed, namespace_of, page
 from daemon.state.csi import row_key
 
@@ -187,32 +187,26 @@ class CSIEndpoints(Endpoints):
         return await blocking(self._context, request, read, "csi")
 
     @handles(api.CSI_GET)
-    async def volume(self, request: api.IdQuery, call: Call) -> api.CSIVolumeResponse:
+    @blocks_on("csi")
+    def volume(self, request: api.IdQuery, call: Call) -> api.CSIVolumeResponse:
         """One volume by its id. Raises: NotFound."""
-
-        def read() -> api.CSIVolumeResponse:
-            records = self._records(_key(request))
-            ids = (each.alloc_id for row in records.attachments.values() for each in row.claims)
-            return api.CSIVolumeResponse(
-                index=records.volume.modify_index,
-                status=_status(records, self._plugin(records.volume.plugin_id)),
-                allocations=self._allocations(ids, call),
-            )
-
-        return await blocking(self._context, request, read, "csi")
+        records = self._records(_key(request))
+        ids = (each.alloc_id for row in records.attachments.values() for each in row.claims)
+        return api.CSIVolumeResponse(
+            index=records.volume.modify_index,
+            status=_status(records, self._plugin(records.volume.plugin_id)),
+            allocations=self._allocations(ids, call),
+        )
 
     @handles(api.CSI_PLUGIN_LIST)
-    async def plugins(self, request: api.Query, call: Call) -> api.CSIPluginsResponse:
+    @blocks_on("csi", "nodes")
+    def plugins(self, request: api.Query, call: Call) -> api.CSIPluginsResponse:
         """The plugins that have a task or a volume."""
         state = self._context.state
-
-        def read() -> api.CSIPluginsResponse:
-            ids = {each.plugin_id for each in state.volumes.csi.all()}
-            ids |= {info.plugin_id for _, info in state.volumes.csi.instances()}
-            found = tuple(self._plugin(each) for each in sorted(ids) if each.startswith(request.prefix))
-            return api.CSIPluginsResponse(index=self._plugin_index(), plugins=found)
-
-        return await blocking(self._context, request, read, "csi", "nodes")
+        ids = {each.plugin_id for each in state.volumes.csi.all()}
+        ids |= {info.plugin_id for _, info in state.volumes.csi.instances()}
+        found = tuple(self._plugin(each) for each in sorted(ids) if each.startswith(request.prefix))
+        return api.CSIPluginsResponse(index=self._plugin_index(), plugins=found)
 
     @handles(api.CSI_PLUGIN_GET)
     async def plugin(self, request: api.IdQuery, call: Call) -> api.CSIPluginResponse:

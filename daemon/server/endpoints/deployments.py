@@ -8,7 +8,7 @@ from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.controllers.deployments.rollback import failure_command
 from daemon.server.controllers.deployments.rules import Fail
-from daemon.server.endpoints.base import Endpoints
+from daemon.server.endpoints.base import Endpoints, blocks_on
 from daemon.server.queries import blocking, check_namespace, find, in_list, listed, namespace_of, page_by_age
 from daemon.state.apply.deployments import BY_HAND
 from daemon.state.changes import DeploymentChanged
@@ -63,44 +63,33 @@ class DeploymentEndpoints(Endpoints):
         return await blocking(self._context, request, read, ("deployments", id_))
 
     @handles(api.DEPLOYMENT_ALLOCS)
-    async def allocations(self, request: api.IdQuery, call: Call) -> api.AllocListResponse:
+    @blocks_on("allocs")
+    def allocations(self, request: api.IdQuery, call: Call) -> api.AllocListResponse:
         """The allocations that belong to a deployment."""
         state = self._context.state
         row: Deployment = call.target
-
-        def read() -> api.AllocListResponse:
-            mine = [a for a in state.allocs_by_job(row.namespace, row.job_id) if a.deployment_id == row.id]
-            mine.sort(key=lambda alloc: (-alloc.create_index, alloc.id))
-            return api.AllocListResponse(
-                index=state.table_index("allocs"),
-                allocations=in_list(state, mine),
-            )
-
-        return await blocking(self._context, request, read, "allocs")
+        mine = [a for a in state.allocs_by_job(row.namespace, row.job_id) if a.deployment_id == row.id]
+        mine.sort(key=lambda alloc: (-alloc.create_index, alloc.id))
+        return api.AllocListResponse(
+            index=state.table_index("allocs"),
+            allocations=in_list(state, mine),
+        )
 
     @handles(api.JOB_DEPLOYMENTS)
-    async def of_job(self, request: api.IdQuery, call: Call) -> api.DeploymentListResponse:
+    @blocks_on("deployments")
+    def of_job(self, request: api.IdQuery, call: Call) -> api.DeploymentListResponse:
         """The deployments of a job, newest first."""
         state = self._context.state
-
-        def read() -> api.DeploymentListResponse:
-            found = state.deployments_by_job(namespace_of(request.namespace), request.id)
-            return api.DeploymentListResponse(
-                index=state.table_index("deployments"), deployments=tuple(found)
-            )
-
-        return await blocking(self._context, request, read, "deployments")
+        found = state.deployments_by_job(namespace_of(request.namespace), request.id)
+        return api.DeploymentListResponse(index=state.table_index("deployments"), deployments=tuple(found))
 
     @handles(api.JOB_LATEST_DEPLOYMENT)
-    async def latest(self, request: api.IdQuery, call: Call) -> api.DeploymentResponse:
+    @blocks_on("deployments")
+    def latest(self, request: api.IdQuery, call: Call) -> api.DeploymentResponse:
         """The newest deployment of a job, if it has one."""
         state = self._context.state
-
-        def read() -> api.DeploymentResponse:
-            row = state.latest_deployment(namespace_of(request.namespace), request.id)
-            return api.DeploymentResponse(index=state.table_index("deployments"), deployment=row)
-
-        return await blocking(self._context, request, read, "deployments")
+        row = state.latest_deployment(namespace_of(request.namespace), request.id)
+        return api.DeploymentResponse(index=state.table_index("deployments"), deployment=row)
 
     # ---- writes ----
 

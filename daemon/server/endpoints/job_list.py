@@ -25,7 +25,7 @@ from daemon.model.summary import JobSummary
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.controllers.launches.periodic import next_ns
 from daemon.server.controllers.launches.schedules import planned
-from daemon.server.endpoints.base import Endpoints, Parts
+from daemon.server.endpoints.base import Endpoints, Parts, blocks_on
 from daemon.server.queries import (
     PAGE_MAX,
     blocking,
@@ -226,23 +226,16 @@ class JobListEndpoints(Endpoints):
         )
 
     @handles(api.JOB_SUMMARY)
-    async def summary(self, request: api.IdQuery, call: Call) -> api.JobResponse:
+    @blocks_on("jobs", "allocs", "evals")
+    def summary(self, request: api.IdQuery, call: Call) -> api.JobResponse:
         """One job with its counts; the index rises when they change."""
         state = self._context.state
         key = call.target.key
-
-        def read() -> api.JobResponse:
-            job = find_job(state, *key)
-            summary = state.summary(*key)
-            # the counts of children have no index of their own
-            index = (
-                state.table_index("jobs") if is_parent(job) else max(job.modify_index, summary.modify_index)
-            )
-            return api.JobResponse(
-                index=index, job=job, summary=summary.summary, children=self._children(job)
-            )
-
-        return await blocking(self._context, request, read, "jobs", "allocs", "evals")
+        job = find_job(state, *key)
+        summary = state.summary(*key)
+        # the counts of children have no index of their own
+        index = state.table_index("jobs") if is_parent(job) else max(job.modify_index, summary.modify_index)
+        return api.JobResponse(index=index, job=job, summary=summary.summary, children=self._children(job))
 
     @handles(api.JOB_GET)
     async def get(self, request: api.IdQuery, call: Call) -> api.JobResponse:

@@ -23,9 +23,8 @@ from daemon.rpc import probe
 from daemon.rpc.dispatch import Call, handles
 from daemon.rpc.keys import Kind, key_text
 from daemon.server.auth.node_secret import check_secret
-from daemon.server.endpoints.base import Endpoints
+from daemon.server.endpoints.base import Endpoints, blocks_on
 from daemon.server.endpoints.keys import checked_key, checked_name
-from daemon.server.queries import blocking
 from daemon.state.apply.join_tokens import refusal
 from daemon.state.commands.keys import JoinTokenPut, JoinTokenRevoke, JoinTokenUse
 
@@ -79,18 +78,15 @@ class JoinEndpoints(Endpoints):
         )
 
     @handles(api.JOIN_TOKEN_LIST)
-    async def list(self, request: api.Query, call: Call) -> api.JoinTokenListResponse:
+    @blocks_on("keys")
+    def list(self, request: api.Query, call: Call) -> api.JoinTokenListResponse:
         """The join tokens, without their secrets."""
         state = self._context.state
-
-        def read() -> api.JoinTokenListResponse:
-            rows = sorted(state.table(_TABLE).values(), key=lambda each: each.create_index)
-            return api.JoinTokenListResponse(
-                index=max(1, state.table_index("keys")),
-                join_tokens=tuple(_shown(each) for each in rows if each.id.startswith(request.prefix)),
-            )
-
-        return await blocking(self._context, request, read, "keys")
+        rows = sorted(state.table(_TABLE).values(), key=lambda each: each.create_index)
+        return api.JoinTokenListResponse(
+            index=max(1, state.table_index("keys")),
+            join_tokens=tuple(_shown(each) for each in rows if each.id.startswith(request.prefix)),
+        )
 
     @handles(api.JOIN_TOKEN_REVOKE)
     async def revoke(self, request: api.JoinTokenRevokeRequest, call: Call) -> api.Empty:

@@ -9,8 +9,8 @@ from daemon.api import catalog as api
 from daemon.model.errors import InvalidInput, NotFound, NotLeader, PermissionDenied
 from daemon.model.key import EnrolledKey, KeyRole
 from daemon.rpc.dispatch import Call, handles, require
-from daemon.server.endpoints.base import Endpoints
-from daemon.server.queries import ID_PREFIX_MIN, blocking
+from daemon.server.endpoints.base import Endpoints, blocks_on
+from daemon.server.queries import ID_PREFIX_MIN
 from daemon.state.commands.keys import KeyEnrol, KeysRevoke
 
 _KEY = re.compile(r"[0-9a-f]{64}")
@@ -77,14 +77,11 @@ class KeyEndpoints(Endpoints):
         return await self._commit(KeyEnrol(time_ns=self._context.clock.now_ns(), key=key))
 
     @handles(api.KEY_LIST)
-    async def list(self, request: api.Query, call: Call) -> api.KeyListResponse:
+    @blocks_on("keys")
+    def list(self, request: api.Query, call: Call) -> api.KeyListResponse:
         """All keys but the servers' own."""
-
-        def read() -> api.KeyListResponse:
-            keys = tuple(key for key in self._keyring.all() if key.id.startswith(request.prefix))
-            return api.KeyListResponse(index=max(1, self._context.state.table_index("keys")), keys=keys)
-
-        return await blocking(self._context, request, read, "keys")
+        keys = tuple(key for key in self._keyring.all() if key.id.startswith(request.prefix))
+        return api.KeyListResponse(index=max(1, self._context.state.table_index("keys")), keys=keys)
 
     @handles(api.KEY_REVOKE)
     async def revoke(self, request: api.KeyRevokeRequest, call: Call) -> api.KeyRevokeResponse:

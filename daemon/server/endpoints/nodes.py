@@ -23,7 +23,7 @@ from daemon.server.auth.node_secret import authenticate
 from daemon.server.controllers.disruptions.outages import drain_outages
 from daemon.server.controllers.drain.rules import marked_but_not_moved
 from daemon.server.controllers.volumes.placement import VolumesByNode
-from daemon.server.endpoints.base import Endpoints, Parts
+from daemon.server.endpoints.base import Endpoints, Parts, blocks_on
 from daemon.server.nodes import evals
 from daemon.server.nodes.reports import is_unchanged, with_cluster_times
 from daemon.server.nodes.watch import JOURNAL_FROM
@@ -50,15 +50,12 @@ class NodeEndpoints(Endpoints):
     # ---- for people ----
 
     @handles(api.NODE_LIST)
-    async def list(self, request: api.NodeListRequest, call: Call) -> api.NodeListResponse:
+    @blocks_on("nodes")
+    def list(self, request: api.NodeListRequest, call: Call) -> api.NodeListResponse:
         """Nodes in the order of their ids."""
         state = self._context.state
-
-        def read() -> api.NodeListResponse:
-            found = (node for node in state.nodes() if node.id.startswith(request.prefix))
-            return node_page(found, request, state.table_index("nodes"))
-
-        return await blocking(self._context, request, read, "nodes")
+        found = (node for node in state.nodes() if node.id.startswith(request.prefix))
+        return node_page(found, request, state.table_index("nodes"))
 
     @handles(api.NODE_GET)
     async def get(self, request: api.IdQuery, call: Call) -> api.NodeResponse:

@@ -2,8 +2,7 @@
 
 from daemon.api import catalog as api
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.endpoints.base import Endpoints
-from daemon.server.queries import blocking
+from daemon.server.endpoints.base import Endpoints, blocks_on
 from daemon.state.commands import SchedulerConfigSet
 
 
@@ -11,15 +10,12 @@ class OperatorEndpoints(Endpoints):
     """Handlers of Operator.Scheduler*."""
 
     @handles(api.SCHEDULER_GET_CONFIG)
-    async def get(self, request: api.Query, call: Call) -> api.SchedulerConfigResponse:
+    @blocks_on("settings")
+    def get(self, request: api.Query, call: Call) -> api.SchedulerConfigResponse:
         """The current settings."""
         state = self._context.state
-
-        def read() -> api.SchedulerConfigResponse:
-            config = state.scheduler_config
-            return api.SchedulerConfigResponse(index=max(config.modify_index, 1), scheduler_config=config)
-
-        return await blocking(self._context, request, read, "settings")
+        config = state.scheduler_config
+        return api.SchedulerConfigResponse(index=max(config.modify_index, 1), scheduler_config=config)
 
     @handles(api.SCHEDULER_SET_CONFIG)
     async def set(self, request: api.SchedulerConfigRequest, call: Call) -> api.SchedulerConfigResponse:

@@ -13,6 +13,7 @@ from daemon.model.base import encode
 from daemon.model.errors import InvalidInput
 from daemon.model.quota import QuotaSpec, QuotaUsage, StoredQuota, limit_faults, used_of
 from daemon.rpc.dispatch import Call, handles
+from daemon.server.endpoints.base import blocks_on
 from daemon.server.endpoints.resource import ResourceEndpoints
 from daemon.server.queries import blocking
 from daemon.state.commands import QuotaUpsert
@@ -62,27 +63,21 @@ class QuotaEndpoints(ResourceEndpoints):
         """Delete a quota that no namespace uses. The apply rule reports one that is missing."""
         return await self._delete(check_name("quota", request.name))
 
-    async def get(self, request: Any, call: Call) -> api.QuotaResponse:
+    @blocks_on(_SPECS)
+    def get(self, request: Any, call: Call) -> api.QuotaResponse:
         """One quota, with those of its namespaces in which the caller has rights."""
-
-        def read() -> api.QuotaResponse:
-            quota = self.shown(self.find(request.name, call))
-            names = tuple(self._attached(call).get(quota.name, ()))
-            return api.QuotaResponse(index=self._index, quota=quota, namespaces=names)
-
-        return await blocking(self._context, request, read, _SPECS)
+        quota = self.shown(self.find(request.name, call))
+        names = tuple(self._attached(call).get(quota.name, ()))
+        return api.QuotaResponse(index=self._index, quota=quota, namespaces=names)
 
     @handles(api.QUOTA_USAGE_LIST)
-    async def list_usages(self, request: api.Query, call: Call) -> api.QuotaUsageListResponse:
+    @blocks_on(_SPECS, _USAGE)
+    def list_usages(self, request: api.Query, call: Call) -> api.QuotaUsageListResponse:
         """The usage of the quotas that the caller may read."""
-
-        def read() -> api.QuotaUsageListResponse:
-            taken, token = self._page(self.visible(request, call), request)
-            usages = tuple(map(self._usage, taken))
-            index = max([self._index, *(each.modify_index for each in usages)])
-            return api.QuotaUsageListResponse(index=index, usages=usages, next_token=token)
-
-        return await blocking(self._context, request, read, _SPECS, _USAGE)
+        taken, token = self._page(self.visible(request, call), request)
+        usages = tuple(map(self._usage, taken))
+        index = max([self._index, *(each.modify_index for each in usages)])
+        return api.QuotaUsageListResponse(index=index, usages=usages, next_token=token)
 
     @handles(api.QUOTA_USAGE_GET)
     async def get_usage(self, request: api.NameQuery, call: Call) -> api.QuotaUsageResponse:

@@ -8,8 +8,8 @@ from daemon.api import catalog as api
 from daemon.model.errors import InvalidInput
 from daemon.model.rebalance import MOVES_MAX, check_goals
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.endpoints.base import Endpoints
-from daemon.server.queries import blocking, listed
+from daemon.server.endpoints.base import Endpoints, blocks_on
+from daemon.server.queries import listed
 from daemon.state.commands import RebalanceAutoSet, RebalanceCancel, RebalanceStart
 lazy from daemon.server.controllers.rebalance.rules import pause, setting
 
@@ -60,21 +60,18 @@ class RebalanceEndpoints(Endpoints):
         return await self._commit(RebalanceStart(time_ns=self._context.clock.now_ns(), moves=moves))
 
     @handles(api.REBALANCE_GET)
-    async def get(self, request: api.Query, call: Call) -> api.RebalanceResponse:
+    @blocks_on("rebalance")
+    def get(self, request: api.Query, call: Call) -> api.RebalanceResponse:
         """The progress, and the automatic setting."""
         state = self._context.state
-
-        def read() -> api.RebalanceResponse:
-            row = state.table("rebalance").get("")
-            moves_per_hour = setting(state).moves_per_hour
-            return api.RebalanceResponse(
-                index=max(1, state.table_index("rebalance")),
-                rebalance=replace(row, moves=()) if row is not None else None,
-                moves_per_hour=moves_per_hour,
-                paused=pause(state, self._context.clock.now_ns()) if moves_per_hour else "",
-            )
-
-        return await blocking(self._context, request, read, "rebalance")
+        row = state.table("rebalance").get("")
+        moves_per_hour = setting(state).moves_per_hour
+        return api.RebalanceResponse(
+            index=max(1, state.table_index("rebalance")),
+            rebalance=replace(row, moves=()) if row is not None else None,
+            moves_per_hour=moves_per_hour,
+            paused=pause(state, self._context.clock.now_ns()) if moves_per_hour else "",
+        )
 
     @handles(api.REBALANCE_CANCEL)
     async def cancel(self, request: api.Write, call: Call) -> api.Empty:

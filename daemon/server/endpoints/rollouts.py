@@ -20,8 +20,8 @@ from daemon.rpc.dispatch import Call, handles
 from daemon.server.controllers.multiregion.admission import as_written
 from daemon.server.controllers.multiregion.controller import advance
 from daemon.server.controllers.multiregion.rules import Step, own_step
-from daemon.server.endpoints.base import Endpoints, Parts
-from daemon.server.queries import blocking, namespace_of
+from daemon.server.endpoints.base import Endpoints, Parts, blocks_on
+from daemon.server.queries import namespace_of
 from daemon.state.commands import DeploymentStatusUpdate
 from daemon.state.commands.deployments import RolloutStage
 from daemon.state.write_table import Repeated
@@ -192,26 +192,23 @@ class RolloutEndpoints(Endpoints):
         return api.Empty(index=self._context.state.index)
 
     @handles(api.ROLLOUT_GET)
-    async def get(self, request: api.IdQuery, call: Call) -> api.RolloutResponse:
+    @blocks_on("rollouts")
+    def get(self, request: api.IdQuery, call: Call) -> api.RolloutResponse:
         """This region's part in the latest rollout of a job."""
         state = self._context.state
-
-        def read() -> api.RolloutResponse:
-            index = max(1, state.table_index("rollouts"))
-            row = self._row(request.namespace, request.id)
-            if row is None:
-                return api.RolloutResponse(index=index)
-            latest = state.latest_deployment(*row.key)
-            ids = [
-                each.id
-                for each in (latest, *state.deployments_by_job(*row.key))
-                if each and each.job_version == row.job_version
-            ]
-            return api.RolloutResponse(
-                index=index, rollout=replace(row, job=None, source=None), deployment_id=next(iter(ids), "")
-            )
-
-        return await blocking(self._context, request, read, "rollouts")
+        index = max(1, state.table_index("rollouts"))
+        row = self._row(request.namespace, request.id)
+        if row is None:
+            return api.RolloutResponse(index=index)
+        latest = state.latest_deployment(*row.key)
+        ids = [
+            each.id
+            for each in (latest, *state.deployments_by_job(*row.key))
+            if each and each.job_version == row.job_version
+        ]
+        return api.RolloutResponse(
+            index=index, rollout=replace(row, job=None, source=None), deployment_id=next(iter(ids), "")
+        )
 
     @handles(api.ROLLOUT_PHASES)
     async def phases(self, request: api.RolloutPhasesRequest, call: Call) -> api.RolloutPhasesResponse:

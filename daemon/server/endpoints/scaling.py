@@ -15,7 +15,7 @@ from daemon.model.scaling_policy import JobPolicy, policies_of
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.controllers.launches.periodic import next_ns
-from daemon.server.endpoints.base import Endpoints
+from daemon.server.endpoints.base import Endpoints, blocks_on
 from daemon.server.queries import blocking, find_job, listed, page
 from daemon.server.submission import Purpose
 from daemon.server.why.reasons import current_deployment
@@ -151,24 +151,21 @@ class ScalingPolicyEndpoints(Endpoints):
     """Handlers of Scaling.*."""
 
     @handles(api.SCALING_POLICY_LIST)
-    async def list(self, request: api.ScalingPolicyListRequest, call: Call) -> api.ScalingPolicyListResponse:
+    @blocks_on("jobs")
+    def list(self, request: api.ScalingPolicyListRequest, call: Call) -> api.ScalingPolicyListResponse:
         """The policies of a namespace, or of all of them (`*`)."""
         state = self._context.state
         is_listed = listed(request, call)
-
-        def read() -> api.ScalingPolicyListResponse:
-            jobs = (job for job in state.jobs() if request.job in ("", job.id) and is_listed(job.namespace))
-            found = [
-                each
-                for job in jobs
-                for each in policies_of(job)
-                if each.type.startswith(request.type) and each.id.startswith(request.prefix)
-            ]
-            taken, token = page(sorted(found, key=lambda each: each.id), lambda each: each.id, request)
-            index = max(state.table_index("jobs"), 1)
-            return api.ScalingPolicyListResponse(index=index, policies=tuple(taken), next_token=token)
-
-        return await blocking(self._context, request, read, "jobs")
+        jobs = (job for job in state.jobs() if request.job in ("", job.id) and is_listed(job.namespace))
+        found = [
+            each
+            for job in jobs
+            for each in policies_of(job)
+            if each.type.startswith(request.type) and each.id.startswith(request.prefix)
+        ]
+        taken, token = page(sorted(found, key=lambda each: each.id), lambda each: each.id, request)
+        index = max(state.table_index("jobs"), 1)
+        return api.ScalingPolicyListResponse(index=index, policies=tuple(taken), next_token=token)
 
     @handles(api.SCALING_POLICY_GET)
     async def get(self, request: api.IdQuery, call: Call) -> api.ScalingPolicyResponse:

@@ -6,7 +6,7 @@ from daemon.api import uploads as api
 from daemon.api.base import Empty, IdQuery, Query
 from daemon.model.upload import GRACE_NS, Upload, check_upload, content_id
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.endpoints.base import Endpoints
+from daemon.server.endpoints.base import Endpoints, blocks_on
 from daemon.server.queries import blocking, check_namespace, listed, namespace_of, page
 from daemon.server.uploads.limits import require_entries
 from daemon.state.commands import UploadDelete, UploadPut
@@ -52,15 +52,12 @@ class UploadEndpoints(Endpoints):
         )
 
     @handles(api.UPLOAD_GET)
-    async def get(self, request: IdQuery, call: Call) -> api.UploadResponse:
+    @blocks_on("uploads")
+    def get(self, request: IdQuery, call: Call) -> api.UploadResponse:
         """One upload, by its id or a name."""
         state = self._context.state
-
-        def read() -> api.UploadResponse:
-            upload = state.uploads.find(namespace_of(request.namespace), request.id)
-            return api.UploadResponse(index=state.table_index("uploads"), upload=upload)
-
-        return await blocking(self._context, request, read, "uploads")
+        upload = state.uploads.find(namespace_of(request.namespace), request.id)
+        return api.UploadResponse(index=state.table_index("uploads"), upload=upload)
 
     @handles(api.UPLOAD_DELETE)
     async def delete(self, request: api.UploadDeleteRequest, call: Call) -> Empty:

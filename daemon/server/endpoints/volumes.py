@@ -32,7 +32,7 @@ from daemon.server.controllers.volumes.moves import NO_RESTIC, backed_up_togethe
 from daemon.server.controllers.volumes.ownership import volumes_of_job
 from daemon.server.controllers.volumes.placement import changed, find_volume, out_of_reach, placed
 from daemon.server.controllers.volumes.repositories import find_target, stored_repository
-from daemon.server.endpoints.base import Endpoints, Parts
+from daemon.server.endpoints.base import Endpoints, Parts, blocks_on
 from daemon.server.nodes import evals
 from daemon.server.places import limited_volume
 from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
@@ -286,36 +286,33 @@ class VolumeEndpoints(Endpoints):
         )
 
     @handles(api.VOLUME_GET)
-    async def get(self, request: IdQuery, call: Call) -> api.VolumeResponse:
+    @blocks_on("volumes")
+    def get(self, request: IdQuery, call: Call) -> api.VolumeResponse:
         """One volume. Raises: NotFound, InvalidInput."""
         state = self._context.state
-
-        def read() -> api.VolumeResponse:
-            volume = find_volume(state, request.namespace, request.id)
-            operation_id = volume.operation.id if volume.operation else ""
-            parts = self._progress(operation_id, volume)
-            copies = (each for each in state.volumes.all() if each.is_copy_of(volume) and each.superseded_by)
-            row = stored_repository(state, volume)
-            return api.VolumeResponse(
-                bound_jobs=tuple(state.volumes.bound_jobs(volume)),
-                done_bytes=sum(done for done, _ in parts),
-                total_bytes=sum(total for _, total in parts),
-                companions=tuple(
-                    each.name
-                    for each in state.volumes.in_operation(operation_id)
-                    if each != volume and not each.copy_of
-                ),
-                superseded=tuple(each.name for each in sorted(copies, key=lambda each: each.modify_index)),
-                repository=replace(row, secret=None) if row else None,
-                backup_problem=self._backup_problem(volume),
-                backed_up_with=tuple(each.name for each in backed_up_together(state, volume)[1:]),
-                index=volume.modify_index,
-                volume=self._shown(volume),
-                allocations=tuple(state.volumes.users([volume], leaving=False)),
-                claims=tuple(state.volumes.claims_on(volume)),
-            )
-
-        return await blocking(self._context, request, read, "volumes")
+        volume = find_volume(state, request.namespace, request.id)
+        operation_id = volume.operation.id if volume.operation else ""
+        parts = self._progress(operation_id, volume)
+        copies = (each for each in state.volumes.all() if each.is_copy_of(volume) and each.superseded_by)
+        row = stored_repository(state, volume)
+        return api.VolumeResponse(
+            bound_jobs=tuple(state.volumes.bound_jobs(volume)),
+            done_bytes=sum(done for done, _ in parts),
+            total_bytes=sum(total for _, total in parts),
+            companions=tuple(
+                each.name
+                for each in state.volumes.in_operation(operation_id)
+                if each != volume and not each.copy_of
+            ),
+            superseded=tuple(each.name for each in sorted(copies, key=lambda each: each.modify_index)),
+            repository=replace(row, secret=None) if row else None,
+            backup_problem=self._backup_problem(volume),
+            backed_up_with=tuple(each.name for each in backed_up_together(state, volume)[1:]),
+            index=volume.modify_index,
+            volume=self._shown(volume),
+            allocations=tuple(state.volumes.users([volume], leaving=False)),
+            claims=tuple(state.volumes.claims_on(volume)),
+        )
 
     @handles(api.CLAIM_LIST)
     async def claims(self, request: api.ClaimListRequest, call: Call) -> api.ClaimListResponse:
