@@ -290,8 +290,8 @@ class Tui(ObjectActions):
 
     async def _count_alerts(self) -> None:
         try:
-            pages = await self.meter.runner.pages(ALERT_LIST, "*")
-            self.alerts = Counter(severity(alert) for page in pages for alert in page.alerts)
+            alerts = await self.meter.runner.rows(ALERT_LIST, "*")
+            self.alerts = Counter(map(severity, alerts))
         except EncampError:
             self.alerts = None
         finally:

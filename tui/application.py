@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import Any
 
 from msgspec.structs import replace
 from rich.text import Text
@@ -14,14 +13,12 @@ from daemon.api.batch import BATCH_STATUS
 from daemon.api.deployments import JOB_LATEST_DEPLOYMENT
 from daemon.api.ingress import ROUTE_LIST
 from daemon.api.jobs import JOB_GET
-from daemon.api.operation import Operation
 from daemon.api.rehearsals import REHEARSAL_LIST
-from daemon.api.resource import payload
 from daemon.api.views import ViewFrame, ViewSpec
 from daemon.api.volumes import VOLUME_SUMMARIES
 from daemon.cli.text import clean
 from daemon.model.enums import JobType
-from daemon.model.errors import EncampError, NotFound, PermissionDenied
+from daemon.model.errors import EncampError, NotFound
 from tui import frame as draw
 from tui.actions import by_id
 from tui.application_facts import Application, facts, failed_inputs, launches_others, ruled_out, services
@@ -41,32 +38,24 @@ _FOOT = {
 }  # fmt: skip
 
 
-async def _listed(app: Host, method: Operation[Any, Any], namespace: str, **fields: Any) -> list[Any]:
-    """Nothing, if the token may not read these."""
-    try:
-        pages = await app.runner.pages(method, namespace, **fields)
-    except PermissionDenied:
-        return []
-    return [item for page in pages for item in payload(page)]
-
-
 async def _read(app: Host, namespace: str, job_id: str) -> Application:
     """Raises: EncampError."""
     answer = await app.runner.ask(JOB_GET, namespace, id=job_id)
     job = answer.job
-    alerts = [alert for alert in await _listed(app, ALERT_LIST, namespace) if alert.job_id == job_id]
+    listed = app.runner.permitted_rows
+    alerts = [alert for alert in await listed(ALERT_LIST, namespace) if alert.job_id == job_id]
     if job.type is JobType.BATCH and (job.has_inputs or job.has_workspace) and not launches_others(job):
         batch = await app.runner.ask(BATCH_STATUS, namespace, id=job_id, failures=True)
         return Application(answer, alerts, batch=batch)
     has_volumes = any(group.has_storage for group in job.task_groups)
-    volumes = await _listed(app, VOLUME_SUMMARIES, namespace) if has_volumes else []
-    rehearsed = await _listed(app, REHEARSAL_LIST, namespace, job_id=job_id) if has_volumes else []
+    volumes = await listed(VOLUME_SUMMARIES, namespace) if has_volumes else []
+    rehearsed = await listed(REHEARSAL_LIST, namespace, job_id=job_id) if has_volumes else []
     return Application(
         answer,
         alerts,
-        allocs=await _listed(app, ALLOC_LIST, namespace, job=job_id),
+        allocs=await listed(ALLOC_LIST, namespace, job=job_id),
         deployment=(await app.runner.ask(JOB_LATEST_DEPLOYMENT, namespace, id=job_id)).deployment,
-        routes=await _listed(app, ROUTE_LIST, namespace, job=job_id) if job.claims else [],
+        routes=await listed(ROUTE_LIST, namespace, job=job_id) if job.claims else [],
         volumes=[summary for summary in volumes if job_id in summary.jobs and not summary.volume.copy_of],
         rehearsals=rehearsed[0] if rehearsed else None,
     )

@@ -2,7 +2,7 @@
 
 import re
 import shlex
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from importlib import import_module
 from os.path import expanduser
 
@@ -15,13 +15,12 @@ from tui.actions import Action
 from tui.dialogs import Ask, Confirm, Menu
 from tui.host import Host
 from tui.lines import styled_line
-from tui.targets import named, question_for
+from tui.targets import Target, named, question_for
 lazy from daemon.api.consequences import rollback_warnings
 lazy from daemon.api.deployments import JOB_REVERT_PLAN
 lazy from daemon.cli.views.plan import diff_lines
 lazy from daemon.jobspec.hidden import hidden_in_diff
 
-Target = Mapping[str, str]
 #: the question and the command; None if the user has cancelled.
 Prepared = tuple[Confirm, Sequence[str]] | None
 

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import click
 
 from daemon.api.operation import Operation
+from daemon.api.resource import payload
 from daemon.cli import connect
 from daemon.cli.console import Console
 from daemon.cli.framework import load
@@ -27,7 +28,7 @@ from daemon.cli.session import ConnectionPort, Session
 from daemon.cli.settings import TLS_OPTIONS, Settings
 from daemon.cli.text import Block, Pairs, Report, Section, Spans, Styled, render
 from daemon.model.base import to_json
-from daemon.model.errors import DeadlineExceeded, EncampError, Unavailable
+from daemon.model.errors import DeadlineExceeded, EncampError, PermissionDenied, Unavailable
 from plugins.python_command import python_command
 lazy from daemon.cli.access import port_pairs
 lazy from daemon.cli.access.destination import Destination
@@ -196,6 +197,17 @@ class Runner:
         return await self._in_thread(
             lambda: list(self._session(Recorder(), self._settings(namespace)).pages(method, **fields))
         )
+
+    async def rows(self, method: Operation[Any, Any], namespace: str = "", **fields: Any) -> list[Any]:
+        """The objects of all pages. Raises: EncampError."""
+        return [row for page in await self.pages(method, namespace, **fields) for row in payload(page)]
+
+    async def permitted_rows(self, method: Operation[Any, Any], namespace: str, **fields: Any) -> list[Any]:
+        """Like `rows`, but nothing if the token may not read these."""
+        try:
+            return await self.rows(method, namespace, **fields)
+        except PermissionDenied:
+            return []
 
     async def _in_thread[A](self, asking: Callable[[], A]) -> A:
         """The connection is not used again after an error of the network."""

@@ -1,7 +1,5 @@
 """The encrypted environment of a job: its page, and `encamp env set` and `unset`."""
 
-from collections.abc import Mapping
-
 from daemon.api.env import ENV_LIST, ENV_REVEAL, EnvEntry
 from daemon.cli.text import clean
 from daemon.model.env_overrides import check_name
@@ -14,9 +12,8 @@ from tui.host import Host
 from tui.listings import HIDDEN, SecretsPage
 from tui.services import job_of
 from tui.tables import Row
-from tui.targets import named, qualified
+from tui.targets import Target, named, qualified
 
-Target = Mapping[str, str]
 #: the choice of no single service. A group's name has no slash.
 _ALL = "/"
 

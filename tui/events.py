@@ -5,6 +5,7 @@ import threading
 import time
 from collections import defaultdict, deque
 from collections.abc import Mapping
+from contextlib import closing
 from copy import copy
 from typing import Any
 
@@ -110,8 +111,7 @@ class EventsPage(OwnRowsPage):
             # a server that no longer has the events after an index refuses it
             settings, start, self._start = copy(shared), self._start, 0
             try:
-                connection = connect.open_to(settings.address, settings)
-                try:
+                with closing(connect.open_to(settings.address, settings)) as connection:
                     request = EventStreamRequest(
                         region=settings.region, namespace=self._namespace, token=settings.token, index=start
                     )
@@ -128,8 +128,6 @@ class EventsPage(OwnRowsPage):
                                 self.take(data)
                             elif time.monotonic() - heard_at > IDLE_TIMEOUT_S:
                                 raise Unavailable("the agent has stopped responding")
-                finally:
-                    connection.close()
             except EncampError as error:
                 self._problem, self._has_new = str(error), True
             self._is_over.wait(1.0)

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections import deque
-from collections.abc import Mapping
 
 from daemon.cli.text import clean
 from daemon.model.errors import Conflict
@@ -13,22 +12,19 @@ from tui.host import Host
 from tui.listings import ListingPage
 from tui.services import choose_service, job_of
 from tui.tables import Row
-from tui.targets import qualified
+from tui.targets import Target, qualified
 lazy from daemon.cli.access.destination import Destination
 
-Target = Mapping[str, str]
 _FORWARDS_MAX = 20
 
 
 class ForwardsPage(ListingPage):
     """A forward can fail without a change of the state."""
 
+    is_polled = True
+
     def __init__(self) -> None:
         super().__init__("Forwards", "forwards", "forwards; the menu of a job starts one", _rows)
-
-    def _read_if_stale(self) -> None:
-        self._index = -1
-        super()._read_if_stale()
 
 
 async def _rows(app: Host) -> list[Row]:

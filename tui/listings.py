@@ -9,16 +9,14 @@ from daemon.api.allocs import ALLOC_GET
 from daemon.api.csi import CSI_LIST
 from daemon.api.namespaces import NAMESPACES
 from daemon.api.node_pools import NODE_POOLS
-from daemon.api.operation import Operation
 from daemon.api.quotas import QUOTA_USAGE_LIST, QUOTAS
-from daemon.api.resource import Resource, payload
 from daemon.api.variables import VARIABLE_GET, VARIABLE_LIST
 from daemon.api.volumes import VOLUME_SUMMARIES, VolumeSummary
 from daemon.cli.text import clean
 from daemon.cli.views.alerts import ALERTS
 from daemon.cli.views.listing import Listing
 from daemon.cli.views.listings import LISTINGS
-from daemon.model.errors import EncampError, NotFound, PermissionDenied
+from daemon.model.errors import EncampError, NotFound
 from daemon.model.quota import QuotaResources
 from tui.details import facts
 from tui.grid import Grid
@@ -35,6 +33,9 @@ HIDDEN = "••••••••"
 
 class ListingPage(OwnRowsPage):
     """Reads its rows again after the cluster has changed."""
+
+    #: its rows can also change without a change of the state.
+    is_polled = False
 
     def __init__(
         self,
@@ -58,7 +59,8 @@ class ListingPage(OwnRowsPage):
         self._read_now()
 
     def _read_if_stale(self) -> None:
-        if self._index != self.app.index and self.app.page is self and not self.app.is_paused:
+        is_due = self.is_polled or self._index != self.app.index
+        if is_due and self.app.page is self and not self.app.is_paused:
             self._read_now()
 
     def _read_now(self) -> None:
@@ -132,16 +134,14 @@ class VariablePage(SecretsPage):
 
 
 class PolledPage(ListingPage):
-    """The page of a `Listing`. Its rows can also change without a change of the state."""
+    """The page of a `Listing`."""
+
+    is_polled = True
 
     def __init__(self, listing: Listing[Any]) -> None:
         super().__init__(
             listing.plural.capitalize(), listing.name, listing.plural, partial(_rows_of, listing)
         )
-
-    def _read_if_stale(self) -> None:
-        self._index = -1
-        super()._read_if_stale()
 
 
 class AlertsPage(PolledPage):
@@ -156,22 +156,18 @@ class AlertsPage(PolledPage):
 
 
 async def _rows_of(listing: Listing[Any], app: Host) -> list[Row]:
-    pages = await app.runner.pages(listing.operation, app.namespace)
-    return [row_of(listing, item, app.now_ns()) for page in pages for item in payload(page)]
+    return [
+        row_of(listing, item, app.now_ns())
+        for item in await app.runner.rows(listing.operation, app.namespace)
+    ]
 
 
 async def _variables(app: Host) -> list[Row]:
     return [
         {"id": each.path, "namespace": each.namespace, "lock": "held" if each.lock else "",
          "jobs": ", ".join(each.jobs), "modified": each.modify_time_ns}
-        for page in await app.runner.pages(VARIABLE_LIST, app.namespace)
-        for each in page.variables
+        for each in await app.runner.rows(VARIABLE_LIST, app.namespace)
     ]  # fmt: skip
-
-
-async def volume_summaries(app: Host, namespace: str) -> list[VolumeSummary]:
-    pages = await _permitted(app, VOLUME_SUMMARIES, namespace)
-    return [each for page in pages for each in page.summaries]
 
 
 def _host_volume(summary: VolumeSummary) -> Row:
@@ -186,33 +182,21 @@ def _host_volume(summary: VolumeSummary) -> Row:
 
 
 async def _volumes(app: Host) -> list[Row]:
-    host = [_host_volume(each) for each in await volume_summaries(app, app.namespace)]
+    """A token may have the right to list only one type of volume."""
+    host = [_host_volume(each) for each in await app.runner.permitted_rows(VOLUME_SUMMARIES, app.namespace)]
     return host + [
         {"id": each.id, "name": each.name or each.id, "namespace": each.namespace, "type": "csi", "status": each.state,
          "plugin": each.plugin_id, "node": "", "size": each.capacity_bytes, "path": each.external_id, "jobs": "",
          "backup": 0, "snapshots": -1, "problem": "", "operation": "", "copy_of": ""}
-        for page in await _permitted(app, CSI_LIST, app.namespace)
-        for each in (found.volume for found in page.volumes)
+        for each in [found.volume for found in await app.runner.permitted_rows(CSI_LIST, app.namespace)]
     ]  # fmt: skip
-
-
-async def _permitted[A](app: Host, method: Operation[Any, A], namespace: str) -> list[A]:
-    """A token may have the right to list only one type of volume."""
-    try:
-        return await app.runner.pages(method, namespace)
-    except PermissionDenied:
-        return []
-
-
-async def _all(app: Host, resource: Resource[Any]) -> list[Any]:
-    return resource.rows(await app.runner.pages(resource.list))
 
 
 async def _namespaces(app: Host) -> list[Row]:
     return [
         {"id": each.name, "quota": each.quota, "description": each.description,
          "default_pool": each.node_pool_configuration.default if each.node_pool_configuration else ""}
-        for each in await _all(app, NAMESPACES)
+        for each in await app.runner.rows(NAMESPACES.list)
     ]  # fmt: skip
 
 
@@ -221,15 +205,15 @@ async def _pools(app: Host) -> list[Row]:
         {"id": each.name, "description": each.description,
          "join_key": "required" if each.require_join_key else "optional",
          "algorithm": each.scheduler_configuration.scheduler_algorithm if each.scheduler_configuration else ""}
-        for each in await _all(app, NODE_POOLS)
+        for each in await app.runner.rows(NODE_POOLS.list)
     ]  # fmt: skip
 
 
 async def _quotas(app: Host) -> list[Row]:
     """With the limits and the usage in the region that is shown."""
-    usages = {each.name: each for page in await app.runner.pages(QUOTA_USAGE_LIST) for each in page.usages}
+    usages = {each.name: each for each in await app.runner.rows(QUOTA_USAGE_LIST)}
     region, rows = app.frame.region if app.frame is not None else "", []
-    for quota in await _all(app, QUOTAS):
+    for quota in await app.runner.rows(QUOTAS.list):
         limit = next((each.region_limit for each in quota.limits if each.region == region), QuotaResources())
         counted = usages[quota.name].used.values() if quota.name in usages else ()
         used = next((each.region_limit for each in counted), QuotaResources())
@@ -245,7 +229,7 @@ async def _tokens(app: Host) -> list[Row]:
         {"id": each.accessor_id, "name": each.name, "type": each.type, "scope": "global" if each.global_ else "local",
          "policies": ", ".join(each.policies), "roles": ", ".join(role.name for role in each.roles),
          "created": each.create_time_ns, "expires": each.expiration_time_ns}
-        for each in sorted(await _all(app, TOKENS), key=lambda each: each.name)
+        for each in sorted(await app.runner.rows(TOKENS.list), key=lambda each: each.name)
     ]  # fmt: skip
 
 

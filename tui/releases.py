@@ -1,6 +1,6 @@
 """Actions on a job's releases and data. Each is a command, whose page shows the progress and the result."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 
 from daemon.api.deployments import JOB_PLAN_DATA_REVERT, JOB_ROLLBACK_PLAN
 from daemon.cli.text import Report, iso, render
@@ -12,9 +12,7 @@ from tui.host import Host
 from tui.output import Pane
 from tui.page import Page
 from tui.pages import text_page
-from tui.targets import named
-
-Target = Mapping[str, str]
+from tui.targets import Target, named
 
 
 async def history(app: Host, target: Target) -> None:

@@ -1,15 +1,11 @@
 """Runs again what has failed in a job. Inputs that have met a limit are offered a higher one."""
 
-from collections.abc import Mapping
-
 from daemon.api.batch import BATCH_STATUS
 from daemon.cli.text import clean
 from tui.dialogs import Ask, Confirm
 from tui.host import Host
 from tui.services import job_of
-from tui.targets import named
-
-Target = Mapping[str, str]
+from tui.targets import Target, named
 
 
 async def _higher_limits(app: Host, target: Target) -> list[str] | None:

@@ -1,7 +1,7 @@
 """Actions on one service of a job: a shell, a one-off run, a scheduled run, and its requests."""
 
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 
 from daemon.api.allocs import ALLOC_LIST
 from daemon.api.ingress import ROUTE_LIST
@@ -15,9 +15,7 @@ from tui.dialogs import Ask, Confirm, Menu
 from tui.host import Host
 from tui.output import Pane
 from tui.page import Page
-from tui.targets import named, qualified
-
-Target = Mapping[str, str]
+from tui.targets import Target, named, qualified
 
 
 async def job_of(app: Host, target: Target) -> Job:
@@ -42,10 +40,8 @@ async def choose_service(app: Host, target: Target, job: Job, names: Sequence[st
 
 async def shell(app: Host, target: Target) -> None:
     """In the newest running instance."""
-    pages = await app.runner.pages(ALLOC_LIST, target["namespace"], job=target["job"])
-    running = [
-        alloc for page in pages for alloc in page.allocations if alloc.client_status == ClientStatus.RUNNING
-    ]
+    allocs = await app.runner.rows(ALLOC_LIST, target["namespace"], job=target["job"])
+    running = [alloc for alloc in allocs if alloc.client_status == ClientStatus.RUNNING]
     names = sorted({alloc.task_group for alloc in running})
     if not names or target.get("group", names[0]) not in names:
         what = clean(target.get("group", "")) or named(target)
@@ -94,8 +90,8 @@ async def launch(app: Host, target: Target) -> None:
 
 async def requests(app: Host, target: Target) -> None:
     """Follow `encamp route logs`."""
-    pages = await app.runner.pages(ROUTE_LIST, target["namespace"], job=target["job"])
-    urls = list(dict.fromkeys(route.url for page in pages for route in page.routes))
+    routes = await app.runner.rows(ROUTE_LIST, target["namespace"], job=target["job"])
+    urls = list(dict.fromkeys(route.url for route in routes))
     if not urls:
         raise NotFound(f"job {named(target)} has no route")
     if url := await one_of(app, "Which URL?", urls):

@@ -19,7 +19,7 @@ _FIRST, _TYPED, _CONTEXT = "the first one", "a typed one", "context "
 async def choose_namespace(app: Host, page: str) -> None:
     """Ask for a namespace, and show this main page for it."""
     try:
-        names = [each.name for found in await app.runner.pages(NAMESPACE_LIST) for each in found.namespaces]
+        names = [each.name for each in await app.runner.rows(NAMESPACE_LIST)]
     except EncampError as error:
         app.toast(str(error), is_error=True)
         return

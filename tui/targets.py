@@ -7,6 +7,8 @@ from daemon.api.resources import PLAIN_RESOURCES
 from daemon.cli.text import clean, job_name
 from tui.actions import Action
 
+#: the objects that an action is for, by kind.
+Target = Mapping[str, str]
 #: names in a question about several objects.
 NAMED_MAX = 12
 #: table -> the kind of its rows, where a name alone identifies them.

@@ -4,7 +4,6 @@ Theory: each change reads the variable before its first dialog, and is written o
 index. So it never undoes what somebody else has written meanwhile. The values go into one call, and into no command.
 """
 
-from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -21,9 +20,7 @@ from tui.dialogs import Ask, AskSecret, Confirm
 from tui.host import Host
 from tui.page_view import PageView
 from tui.services import one_of
-from tui.targets import qualified
-
-Target = Mapping[str, str]
+from tui.targets import Target, qualified
 
 
 def _name(variable: Variable) -> str:
@@ -97,7 +94,7 @@ async def create(app: Host, target: Target) -> None:
     """Its index is 0, so an existing variable is not replaced."""
     namespace = app.namespace
     if namespace == "*":
-        names = [row.name for page in await app.runner.pages(NAMESPACE_LIST) for row in page.namespaces]
+        names = [row.name for row in await app.runner.rows(NAMESPACE_LIST)]
         namespace = await one_of(app, "In which namespace?", names)
     hint = "Its path, such as smtp/creds or nomad/jobs/web"
     path = await app.push_screen_wait(Ask("A new variable", hint, "")) if namespace else ""

@@ -9,7 +9,7 @@ import os
 import threading
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import closing, suppress
 from copy import copy
 
 from msgspec.structs import replace
@@ -120,8 +120,7 @@ class ViewStream:
             if self._must_reconnect:
                 return
             settings = copy(self.settings)
-        connection = connect.open_to(address, settings)
-        try:
+        with closing(connect.open_to(address, settings)) as connection:
             sent = self._spec
             request = ViewRequest(region=settings.region, token=settings.token, spec=sent)
             with connection.stream(VIEW_STREAM, request) as stream:
@@ -143,8 +142,6 @@ class ViewStream:
                         self._take(decode(data, ViewFrame), address)
                     elif time.monotonic() - heard_at > IDLE_TIMEOUT_S:
                         raise TimeoutError
-        finally:
-            connection.close()
 
     def close(self) -> None:
         """End the thread."""

@@ -13,9 +13,7 @@ from daemon.cli.text import clean
 from daemon.model.errors import Conflict, EncampError
 from tui.dialogs import Ask, Confirm
 from tui.host import Host
-from tui.targets import named, qualified
-
-Target = Mapping[str, str]
+from tui.targets import Target, named, qualified
 
 
 class _Change(NamedTuple):

@@ -8,13 +8,13 @@ from textual.app import ComposeResult
 from textual.widgets import Static
 
 from daemon.api.backups import REPOSITORY_LIST, RepositoryListResponse
-from daemon.api.volumes import VOLUME_GET, VolumeResponse
+from daemon.api.volumes import VOLUME_GET, VOLUME_SUMMARIES, VolumeResponse
 from daemon.cli.text import age, clean, iso
 from daemon.cli.views.volumes import STEPS, amount, lost
 from daemon.model.snapshots import by_writer
 from daemon.model.volume import DynamicVolume
 from tui.host import Host
-from tui.listings import ListingPage, volume_summaries
+from tui.listings import ListingPage
 from tui.output import Pane
 from tui.tables import Row
 from tui.targets import command_for, named
@@ -50,7 +50,7 @@ class VolumePage(ListingPage):
         self._is_due = False
         namespace, id_ = self.subject["namespace"], self.subject["volume"]
         found = await app.runner.ask(VOLUME_GET, namespace, id=id_)
-        for each in await volume_summaries(app, namespace):
+        for each in await app.runner.permitted_rows(VOLUME_SUMMARIES, namespace):
             if each.volume.id == id_:
                 self.subject["node_name"] = each.node_name or each.volume.node_id[:8]
         state = Text(clean(f"{found.volume.state.capitalize()} on node {self.subject['node_name']}"), "bold")

@@ -34,6 +34,7 @@ from daemon.model.tasks import TaskState
 from daemon.server.views.capacity import NODES_MAX
 from daemon.server.views.tables import TABLES
 from tui.app import Tui
+from tui.commands import Runner
 
 NOW_NS = 1_800_000_000 * 10**9
 _MINUTE = 60 * 10**9
@@ -362,6 +363,9 @@ class StageRunner:
         if method.name not in known and method.name.endswith("List"):
             return method.response()
         return known[method.name]
+
+    rows = Runner.rows
+    permitted_rows = Runner.permitted_rows
 
     async def pages(self, method: Operation[Any, Any], namespace: str = "", **fields: Any) -> list[Any]:
         """A list of one page."""
