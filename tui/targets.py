@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from daemon.api.resources import PLAIN_RESOURCES
-from daemon.cli.text import clean, job_name
+from daemon.cli.text import clean, first_of, job_name
 from tui.actions import Action
 
 #: the objects that an action is for, by kind.
@@ -25,9 +25,8 @@ def question_for(action: Action, targets: Sequence[Mapping[str, str]]) -> str:
         target = targets[0]
         names_by_kind = {kind: named(target, kind) for kind in ("job", "name") if kind in target}
         return action.asks.format_map({"name": "it", **target, **names_by_kind})
-    names = ", ".join(named(target, "name") for target in targets[:NAMED_MAX])
-    rest = len(targets) - NAMED_MAX
-    return f"For each of these {len(targets)}: {action.label}?\n\n{names}{f' and {rest} more' if rest > 0 else ''}"
+    names = first_of([named(target, "name") for target in targets], NAMED_MAX)
+    return f"For each of these {len(targets)}: {action.label}?\n\n{names}"
 
 
 def qualified(name: str, namespace: str) -> str:

@@ -10,7 +10,7 @@ import click
 
 from daemon.api.operation import Operation
 from daemon.cli import connect
-from daemon.cli.framework import settings_of
+from daemon.cli.framework import Decorator, option, settings_of
 from daemon.model.errors import EncampError
 lazy from daemon.api.allocs import ALLOC_LIST, EVAL_LIST
 lazy from daemon.api.autopilot import SERVER_MEMBERS
@@ -86,6 +86,11 @@ def servers(ctx: click.Context, param: click.Parameter, incomplete: str) -> list
     except EncampError, OSError:
         return []
     return [word for each in found for word in (each.name, each.id) if word and word.startswith(incomplete)]
+
+
+def job_option(help_: str, parameter: str = "job") -> Decorator:
+    """`-job JOB`, with completion."""
+    return option("-job", parameter, default="", metavar="JOB", help=help_, shell_complete=jobs)
 
 
 def _ids(

@@ -5,6 +5,7 @@ from contextlib import suppress
 from daemon.api.allocs import ALLOC_LIST
 from daemon.api.autopilot import FEATURES
 from daemon.cli.session import Session
+from daemon.cli.text import first_of
 from daemon.model.addresses import host_port
 from daemon.model.errors import EncampError
 from daemon.model.job import Job
@@ -37,9 +38,7 @@ def port_lines(session: Session, job: Job, index: int) -> list[str]:
                         has_older.add(key)
     lines = []
     for (group, label), found in sorted(places.items()):
-        listed = ", ".join(sorted(found)[:_LISTED_MAX])
-        if len(found) > _LISTED_MAX:
-            listed += f" and {len(found) - _LISTED_MAX} more"
+        listed = first_of(sorted(found), _LISTED_MAX)
         if declared[group, label].all_addresses:
             reach = "and at all other addresses"
         elif (group, label) in has_older:

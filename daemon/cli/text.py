@@ -176,6 +176,11 @@ def harmless(text: str) -> str:
     return re.sub(rf"(\x1b\[(?:{kept})m)|[\x00-\x08\x0b-\x1f\x7f-\x9f]", lambda found: found[1] or " ", text)
 
 
+def first_of(names: Sequence[str], count: int) -> str:
+    """The first `count` names, and how many more there are."""
+    return ", ".join(names[:count]) + (f" and {len(names) - count} more" if len(names) > count else "")
+
+
 def job_name(job_id: str, namespace: str, *, is_qualified: bool) -> str:
     """`is_qualified`: for a list of several namespaces. Commands take `web@shop` for a job."""
     return f"{job_id}@{namespace}" if is_qualified else job_id

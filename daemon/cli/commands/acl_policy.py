@@ -8,6 +8,7 @@ from daemon.api import acl as api
 from daemon.cli import complete, resources
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
+from daemon.cli.text import first_of
 from daemon.cli.views import acl as view
 from daemon.cli.with_session import with_session
 from daemon.model.acl import AclRole, Link, Policy, Workload
@@ -81,9 +82,8 @@ def delete(session: Session, name: str) -> None:
     users = [f"role {each.name}" for each in roles if any(link.name == name for link in each.policies)]
     users += [f"token {each.accessor_id[:8]}" for each in tokens if name in each.policies]
     if users:
-        more = f" and {len(users) - _USERS_MAX} more" if len(users) > _USERS_MAX else ""
         session.console.warn(
-            f"a new policy of this name would apply to those that still list it: {', '.join(users[:_USERS_MAX])}{more}"
+            f"a new policy of this name would apply to those that still list it: {first_of(users, _USERS_MAX)}"
         )
 
 

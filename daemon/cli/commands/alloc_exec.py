@@ -33,13 +33,7 @@ from daemon.model.errors import InvalidInput
 @tty_option
 @it_option
 @option("-task", default="", help="Task to use, if the allocation has several.")
-@option(
-    "-job",
-    default="",
-    metavar="JOB",
-    help="Use the newest running allocation of this job.",
-    shell_complete=complete.jobs,
-)
+@complete.job_option("Use the newest running allocation of this job.")
 @option("-group", default="", help="With a job: use an allocation of this group.")
 @option(
     "-e",

@@ -36,13 +36,7 @@ tail_option = option(
 )
 lines_option = option("-n", "lines", type=LINE_COUNT, help="Print only the last N lines.")
 bytes_option = option("-c", "count_bytes", type=click.IntRange(min=0), help="Print only the last N bytes.")
-job_option = option(
-    "-job",
-    default="",
-    metavar="JOB",
-    help="Use the newest allocation of this job, preferably a running one.",
-    shell_complete=complete.jobs,
-)
+job_option = complete.job_option("Use the newest allocation of this job, preferably a running one.")
 
 
 @command(

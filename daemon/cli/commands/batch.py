@@ -18,7 +18,7 @@ from daemon.cli.durations import duration_option
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.megabytes import MEGABYTES
 from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.text import clean, first_of
 from daemon.cli.variables import as_text, env_option, variables_of
 from daemon.cli.views import batch as views
 from daemon.cli.with_session import with_session
@@ -212,11 +212,8 @@ def _name_ignored_files(session: Session, inputs: list[str], output: str, includ
     except FolderError as error:
         raise InvalidInput(f"the folder cannot be uploaded: {error}") from None
     if paths:
-        more = f" and {len(paths) - _NAMED_MAX} more" if len(paths) > _NAMED_MAX else ""
-        named = ", ".join(paths[:_NAMED_MAX])
-        session.console.note(
-            clean(f"Not uploaded, because git ignores them: {named}{more}. -include adds them.")
-        )
+        named = first_of(paths, _NAMED_MAX)
+        session.console.note(clean(f"Not uploaded, because git ignores them: {named}. -include adds them."))
 
 
 def _name_environment(session: Session) -> None:

@@ -15,13 +15,7 @@ from daemon.model.errors import InvalidInput, NotFound
     example="encamp job action -job web flush-cache\nencamp action -allocation 8a1f -task server migrate",
 )
 @click.argument("action", default="")
-@option(
-    "-job",
-    default="",
-    metavar="JOB",
-    help="The job that has the action.",
-    shell_complete=complete.jobs,
-)
+@complete.job_option("The job that has the action.")
 @option("-group", default="", help="Use an allocation of this group.")
 @option("-task", default="", help="The task, if several have such an action.")
 @option(

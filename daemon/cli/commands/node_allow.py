@@ -46,14 +46,7 @@ class _Wish(NamedTuple):
 
 @command("allow", example="sudo encamp node allow compose.yaml\nsudo encamp node allow -job photos")
 @partial(job_file.file_options, is_required=False)
-@option(
-    "-job",
-    "job_name",
-    default="",
-    metavar="JOB",
-    shell_complete=complete.jobs,
-    help="A job of the cluster, in place of FILE.",
-)
+@complete.job_option("A job of the cluster, in place of FILE.", "job_name")
 @option(
     "-in-place",
     is_flag=True,

@@ -35,9 +35,7 @@ _UNHEARD_S = 300.0
 _FORCED = "`encamp volume restore -force -job JOB`"
 
 _volume_argument = click.argument("volume", default="", shell_complete=complete.volumes)
-_job_option = option(
-    "-job", default="", metavar="JOB", help="All volumes of this job.", shell_complete=complete.jobs
-)
+_job_option = complete.job_option("All volumes of this job.")
 _detach_option = option("-detach", is_flag=True, help="Do not wait for the result.")
 
 

@@ -307,7 +307,7 @@ def status(session: Session, volume: str, kind: str | None, verbose: bool, as_js
     is_flag=True,
     help="Instead, delete the copies that moves and restores have left: of VOLUME, of -job, or of all volumes.",
 )
-@option("-job", default="", metavar="JOB", help="With -superseded.", shell_complete=complete.jobs)
+@complete.job_option("With -superseded.")
 @option("-yes", is_flag=True, help="With -superseded: do not ask.")
 @option(
     "-force",

@@ -92,11 +92,8 @@ def pump(sources: list[Source], until_s: float | None = None) -> None:
 
 def read_all(session: Session, method: Operation[Any, Any], **fields: Any) -> bytes:
     """All data of a stream; only for requests with a limited answer."""
-    parts: list[bytes] = []
     with NodeStream(session, method, **fields) as stream:
-        while (data := stream.recv()) is not None:
-            parts.append(data)
-    return b"".join(parts)
+        return b"".join(iter(stream.recv, None))
 
 
 def read_tail(session: Session, method: Operation[Any, Any], lines: int, **fields: Any) -> bytes:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.operation import Operation
+from daemon.api.resource import payload
 from daemon.cli.migration.needs import needs
 from daemon.cli.migration.source import Nomad
 from daemon.cli.session import Session
@@ -78,12 +79,8 @@ class Copier(NamedTuple):
             except (InvalidInput, NotFound, PermissionDenied) as error:
                 yield Item(kind, name, "refused", error.message)
 
-    def _existing(self, operation: Operation[Any, Any], field: str, name: Callable[[Any], str]) -> set[str]:
-        return {
-            name(each)
-            for page in self.session.pages(operation, namespace="*")
-            for each in getattr(page, field)
-        }
+    def _existing(self, operation: Operation[Any, Any], name: Callable[[Any], str]) -> set[str]:
+        return {name(each) for page in self.session.pages(operation, namespace="*") for each in payload(page)}
 
     def _write(self, operation: Operation[Any, Any], **fields: Any) -> None:
         if not self.is_dry:
@@ -94,7 +91,7 @@ class Copier(NamedTuple):
             self._write(api.NODE_POOL_PUT, pool=_whole(found, NodePool))
             return ""
 
-        existing = self._existing(api.NODE_POOL_LIST, "node_pools", lambda each: each.name)
+        existing = self._existing(api.NODE_POOL_LIST, lambda each: each.name)
         return self._each(
             kind, existing, {each["Name"]: partial(copy, each) for each in self.nomad.listed("node/pools")}
         )
@@ -112,7 +109,7 @@ class Copier(NamedTuple):
             self._write(api.NAMESPACE_PUT, spec=space)
             return ""
 
-        existing = self._existing(api.NAMESPACE_LIST, "namespaces", lambda each: each.name)
+        existing = self._existing(api.NAMESPACE_LIST, lambda each: each.name)
         return self._each(
             kind, existing, {each["Name"]: partial(copy, each) for each in self.nomad.listed("namespaces")}
         )
@@ -130,7 +127,7 @@ class Copier(NamedTuple):
             yield Item(
                 kind, ANONYMOUS, "stays", "it applies to every request without a token; -anonymous copies it"
             )
-        existing = self._existing(api.POLICY_LIST, "policies", lambda each: each.name) if names else set()
+        existing = self._existing(api.POLICY_LIST, lambda each: each.name) if names else set()
         yield from self._each(kind, existing, {name: partial(copy, name) for name in names})
 
     def _variables(self, kind: str) -> Iterator[Item]:
@@ -140,14 +137,12 @@ class Copier(NamedTuple):
             self._write(api.VARIABLE_PUT, namespace=namespace, path=path, items=items, check_index=0)
             return "without its lock" if found.get("Lock") else ""
 
-        existing = self._existing(
-            api.VARIABLE_LIST, "variables", lambda each: f"{each.namespace}/{each.path}"
-        )
+        existing = self._existing(api.VARIABLE_LIST, lambda each: f"{each.namespace}/{each.path}")
         keys = [(each["Namespace"], each["Path"]) for each in self.nomad.listed("vars", namespace="*")]
         return self._each(kind, existing, {"/".join(key): partial(copy, *key) for key in keys})
 
     def _jobs(self, kind: str) -> Iterator[Item]:
-        existing = self._existing(api.JOB_LIST, "jobs", lambda each: f"{each.namespace}/{each.id}")
+        existing = self._existing(api.JOB_LIST, lambda each: f"{each.namespace}/{each.id}")
         stubs = [each for each in self.nomad.listed("jobs", namespace="*") if not each.get("ParentID")]
         keys = [(each["Namespace"], each["ID"]) for each in stubs]
         drivers = self._drivers()

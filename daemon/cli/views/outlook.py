@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Sequence
 
-from daemon.cli.text import Report, Styled, clean, table, title
+from daemon.cli.text import Report, Styled, clean, first_of, table, title
 from daemon.model.outlook import GroupOutlook, OnLoss
 
 _NODES_MAX = 5
@@ -27,8 +27,7 @@ def outlook(groups: Sequence[GroupOutlook]) -> Report:
 
 def _nodes(group: GroupOutlook) -> str:
     names = [name if count == 1 else f"{name} ({count})" for name, count in Counter(group.nodes).items()]
-    more = f" and {len(names) - _NODES_MAX} more" if len(names) > _NODES_MAX else ""
-    return ", ".join(names[:_NODES_MAX]) + more
+    return first_of(names, _NODES_MAX)
 
 
 def _volumes(group: GroupOutlook) -> str:

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from msgspec.structs import astuple
 
 from daemon.api.rebalance import RebalanceResponse
-from daemon.cli.text import Cell, Report, Styled, clean, many, pairs, section, short, status, table
+from daemon.cli.text import Cell, Report, Styled, clean, first_of, many, pairs, section, short, status, table
 from daemon.model.rebalance import NodeLoad, Rebalance, RebalancePlan
 
 #: rows of a table without -verbose.
@@ -25,8 +25,7 @@ def plan(found: RebalancePlan, *, verbose: bool) -> Report:
     if found.is_partial:
         lines.append("The planner has reached a limit; another run, or a higher -max-moves, may move more.")
     if alone := [clean(each.name) for each in found.moves if each.interrupts]:
-        names = ", ".join(alone[:5]) + (f" and {len(alone) - 5} more" if alone[5:] else "")
-        text = f"Without start-first, these single instances are down while they move: {names}."
+        text = f"Without start-first, these single instances are down while they move: {first_of(alone, 5)}."
         lines.append(Styled(text, "yellow"))
     return lines
 

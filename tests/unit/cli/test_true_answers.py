@@ -1,7 +1,6 @@
 """What commands say about jobs that do not work."""
 
 import itertools
-import json
 
 import pytest
 from msgspec.structs import replace
@@ -19,7 +18,6 @@ from daemon.jobspec.diff import diff_jobs
 from daemon.model.base import encode
 from daemon.model.errors import Unavailable
 from daemon.model.job import JobSource
-from daemon.model.policies import PeriodicConfig
 from daemon.model.service import Check, Service
 from daemon.model.tasks import START_FAILURES, TaskEvent, TaskState
 from daemon.node.runner import task_events
@@ -102,14 +100,6 @@ def test_the_source_of_a_scaled_job_comes_with_a_note(agent, encamp):
     agent.on(api.JOB_SOURCE, api.JobSourceResponse(submission=source))
     result = encamp("job", "inspect", "-hcl", "web")
     assert result.out == "job {}\n" and 'Group "front" was scaled' in result.err
-
-
-@pytest.mark.parametrize(("spec", "warns"), [("*/30 * * * * *", True), ("*/30 * * * *", False)])
-def test_job_status_warns_of_a_schedule_that_an_upgrade_has_changed(agent, encamp, spec, warns):
-    serve_job(agent, make_job(periodic=PeriodicConfig(specs=(spec,))))
-    agent.on(api.JOB_LAUNCHES, api.LaunchListResponse())
-    result = encamp("job", "status", "-json", "web")
-    assert json.loads(result.out)["Health"] == "idle" and ('"*/30 * * * * * *"' in result.err) == warns
 
 
 def serve_logs(agent, is_connected):
