@@ -13,12 +13,13 @@ from daemon.api import catalog as api
 from daemon.jobspec.diagnostics import render
 from daemon.jobspec.volume_file import read_volume
 from daemon.model.enums import JobType, NodeStatus
-from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
+from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.model.job import VolumeMount, VolumeRequest
 from daemon.model.volume import SINGLE_WRITER, VolumeOutcome
 from daemon.node.agent import NodeAgent
 from daemon.node.disk import volume_disks
 from daemon.node.volumes import manager, plugins
+from daemon.rpc.dispatch import handles
 from daemon.state.commands import NodeStatusUpdate, VolumesPut
 from plugins.fingerprint.base import Fingerprinter, NodeResources, ProbeResult
 from plugins.mock_driver.driver import MockDriver
@@ -393,7 +394,14 @@ async def test_over_http_a_deleted_claim_frees_its_group_and_the_node_answers_ab
     await http.delete(f"/v1/volumes/claim/{claim['ID']}")
     assert [each.node_id for each in await site.running()] == [second.node_id]
 
-    site.kit.server.to_node.use_local(second.node_id, second.endpoints)
+    class Agent:
+        """The survey of the alerts may ask at any time."""
+
+        @handles(api.NODE_DIAGNOSE)
+        async def diagnose(self, request, call):
+            raise Unavailable("this node has no agent around it")
+
+    site.kit.server.to_node.use_local(second.node_id, second.endpoints, Agent())
     stats = await http.get(f"/v1/client/stats?node_id={second.node_id}")
     assert stats["AllocDirStats"]["Available"] > 0 and all(
         0 <= each["Idle"] <= 100.01 for each in stats["CPU"]
