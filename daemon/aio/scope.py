@@ -10,7 +10,7 @@ Not here: retries after expected errors (see retry.py), threads, processes.
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from typing import Any
 
 from plugins.loops import keep_running
@@ -99,3 +99,11 @@ class Scope:
             self._tasks.pop(task, None)
         if impatience is not None:
             raise impatience
+
+
+async def run_all[T](name: str, works: Iterable[Coroutine[Any, Any, T]]) -> list[asyncio.Task[T]]:
+    """Run them at the same time, in a scope of their own. Returns their tasks, when all have ended."""
+    async with Scope(name) as scope:
+        tasks = [scope.spawn(work, str(number)) for number, work in enumerate(works)]
+        await scope.drain()
+        return tasks

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from daemon.aio.retry import backoff_s
-from daemon.aio.scope import Scope
+from daemon.aio.scope import run_all
 from daemon.api import catalog as api
 from daemon.consensus.bootstrap import InitialLog
 from daemon.consensus.log import Log
@@ -146,10 +146,7 @@ class Bootstrap:
             except EncampError as error:
                 log.debug("server %s does not respond: %s", address, error)
 
-        async with Scope("bootstrap") as scope:
-            for address in answers:
-                scope.spawn(ask(address), address)
-            await scope.drain()
+        await run_all("bootstrap", map(ask, answers))
         return answers
 
     async def _found(self, step: Found) -> None:

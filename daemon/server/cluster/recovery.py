@@ -11,7 +11,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from daemon.aio.retry import retry
-from daemon.aio.scope import Scope
+from daemon.aio.scope import run_all
 from daemon.api import catalog as api
 from daemon.consensus.log import Log
 from daemon.model.errors import Conflict, EncampError
@@ -90,10 +90,7 @@ class Recovery:
             if answer.server.id == server.id and answer.cluster_id == self._log.cluster_id:
                 found[server.id] = replace(server, status=ALIVE, last_index=answer.index)
 
-        async with Scope("recovery") as scope:
-            for server in list(found.values()):
-                scope.spawn(ask(server), server.id)
-            await scope.drain()
+        await run_all("recovery", map(ask, found.values()))
         return tuple(found.values())
 
     def _check_best(self, servers: tuple[ServerHealth, ...]) -> None:

@@ -1,6 +1,5 @@
 """Node.FetchDisk: passes the data of an allocation on to the node of its replacement, and to no other."""
 
-from daemon.api.access import Caller, Role
 from daemon.api.disks import (
     ALLOC_READ_DISK,
     NODE_FETCH_DISK,
@@ -34,7 +33,5 @@ class DiskEndpoints(Endpoints):
         if node.status in (NodeStatus.DOWN, NodeStatus.DISCONNECTED):
             raise NotFound(f"its node {node.name} is {node.status}")
         # ask in this server's name: one node has no right to read the data of another
-        server = Caller(Role.LOCAL, is_forwarded=call.caller.is_from_server)
         read = ReadDiskRequest(id=previous.id, start=request.start)
-        page: DiskPage = await self._to_node.forward(read, Call(ALLOC_READ_DISK, server, target=previous))
-        return page
+        return await self._to_node.ask(ALLOC_READ_DISK, read, previous, call)

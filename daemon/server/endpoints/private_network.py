@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from daemon.aio.scope import Scope
+from daemon.aio.scope import run_all
 from daemon.api import catalog as api
 from daemon.api.operation import Operation
 from daemon.model.addresses import parse_ip
@@ -153,10 +153,7 @@ class PrivateNetworkEndpoints(Endpoints):
                     problem = f"its agent does not respond: {str(error) or 'the time is up'}"
             answers[node.id] = api.NodeNetworkResponse(problem=problem)
 
-        async with Scope("private network") as scope:
-            for node in nodes:
-                scope.spawn(ask(node), "ask")
-            await scope.drain()
+        await run_all("private network", map(ask, nodes))
         return answers
 
     # for nodes

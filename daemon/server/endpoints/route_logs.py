@@ -5,7 +5,7 @@ import re
 
 from msgspec.structs import replace
 
-from daemon.aio.scope import Scope
+from daemon.aio.scope import run_all
 from daemon.api import catalog as api
 from daemon.model.errors import EncampError, InvalidInput, NotFound, Unavailable
 from daemon.model.node import Node
@@ -86,10 +86,7 @@ class RouteLogEndpoints(Endpoints):
             except EncampError as error:
                 missing.append(api.MissingNode(id=node.id, name=node.name, reason=error.message))
 
-        async with Scope("route logs") as scope:
-            for node in nodes:
-                scope.spawn(ask(node), "ask")
-            await scope.drain()
+        await run_all("route logs", map(ask, nodes))
         return pages, sorted(missing, key=lambda node: node.name)
 
     async def _page(self, node: Node, query: LogQuery, call: Call) -> LogPage:

@@ -6,9 +6,8 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from daemon.aio.scope import Scope
+from daemon.aio.scope import run_all
 from daemon.api import usage as api
-from daemon.api.access import Caller, Role
 from daemon.api.ingress import ROUTE_USAGE, RoutePoint, RouteUsageQuery, RouteUsageResponse
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import EncampError, InvalidInput, NotFound, Unavailable
@@ -207,10 +206,8 @@ class UsageEndpoints(Endpoints):
                 problems[node_id] = part.problem
 
         with suppress(TimeoutError):
-            async with Scope("usage") as scope, asyncio.timeout(_ALL_S):
-                for _ in node_ids[:_AT_ONCE]:
-                    scope.spawn(ask_waiting_nodes(), "ask")
-                await scope.drain()
+            async with asyncio.timeout(_ALL_S):
+                await run_all("usage", (ask_waiting_nodes() for _ in node_ids[:_AT_ONCE]))
         missing = tuple(self._missing(id_, problem) for id_, problem in problems.items() if problem)
         return replace(latest, tasks=tuple(tasks[key] for key in sorted(tasks))), missing
 
@@ -222,13 +219,8 @@ class UsageEndpoints(Endpoints):
         node = self._context.state.node(node_id)
         if node is None or node.is_absent:
             raise Unavailable(f"it is {node.status}" if node else "it has left the cluster")
-        # ask in this server's name, because this server has already authorized the caller
-        server = Caller(Role.LOCAL, is_forwarded=call.caller.is_from_server)
         async with asyncio.timeout(_NODE_S):
-            part: api.ReadUsageResponse = await self._to_node.forward(
-                asked, Call(api.USAGE_READ, server, target=node)
-            )
-        return part
+            return await self._to_node.ask(api.USAGE_READ, asked, node, call)
 
 
 def _job_request(job: Job, window: Window) -> api.ReadUsageRequest:

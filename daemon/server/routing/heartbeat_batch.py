@@ -10,7 +10,7 @@ import logging
 from dataclasses import dataclass, field
 
 from daemon.aio.futures import fail
-from daemon.aio.scope import Scope
+from daemon.aio.scope import Scope, run_all
 from daemon.api import catalog as api
 from daemon.api.access import Caller
 from daemon.api.nodes import HeartbeatBatchRequest, HeartbeatBatchResponse, HeartbeatResult
@@ -106,13 +106,9 @@ class HeartbeatBatcher:
     @handles(api.NODE_HEARTBEATS)
     async def receive(self, request: HeartbeatBatchRequest, call: Call) -> HeartbeatBatchResponse:
         """Handle each heartbeat as if it had come alone."""
-        async with Scope("heartbeats of a follower") as scope:
-            tasks = [
-                scope.spawn(self._result(body, call.caller, request.timeout_s), "heartbeat")
-                for body in request.beats
-            ]
-            await scope.drain()
-            return HeartbeatBatchResponse(results=tuple(task.result() for task in tasks))
+        results = (self._result(body, call.caller, request.timeout_s) for body in request.beats)
+        tasks = await run_all("heartbeats of a follower", results)
+        return HeartbeatBatchResponse(results=tuple(task.result() for task in tasks))
 
     async def _result(self, body: bytes, caller: Caller, timeout_s: float) -> HeartbeatResult:
         work = self._dispatcher.call(api.NODE_HEARTBEAT.name, body, caller, timeout_s)
