@@ -195,7 +195,7 @@ class Server:
             guarded("the list of servers", self._observe_servers),
             guarded("the store of uploads", self._observe_uploads),
             guarded("the leader's services", self._observe_as_leader),
-            guarded("the watch of nodes", self._observe_nodes),
+            guarded("the watch of nodes", self.watch.observe),
             guarded("the handover of allocations", handover.observe),
             guarded("the map of the private network", self._network_maps.observe),
             guarded("the event stream", self.change_buffer.observe),
@@ -247,8 +247,10 @@ class Server:
             self._diagnosis,
             servers,
             RemovalEndpoints(parts, servers),
-            SnapshotEndpoints(context, log_, self.without_services, self.encrypter.check_backup),
+            SnapshotEndpoints(parts, self.without_services),
         )
+        if self.bootstrap is not None:
+            dispatcher.add(ClusterEndpoints(parts, self.bootstrap))
 
     def _join_cluster(self, dispatcher: Dispatcher, log_: Log) -> None:
         """Make the parts that deal with other servers."""
@@ -267,7 +269,6 @@ class Server:
                 log_, self.peers, self.config.cluster, record, refresh, region, self.pool, self.wan
             )
             self.directory.bootstrap = self.bootstrap
-            dispatcher.add(ClusterEndpoints(context, log_, self.bootstrap, self.get_leader))
         self.regions = RegionRouter(region, self.wan, self.peers, context.ids.new, bool(self.retry_join_wan))
         self.regions.authoritative = self.config.server.authoritative_region
         self.regions.is_shared_write = partial(is_shared_write, context.state)
@@ -408,12 +409,6 @@ class Server:
         if log_ is not None:
             self._remote_workers = RemoteWorkers(self.workers, self.directory.leader, log_.server_id)
             self._remote_workers.start()
-
-    def _observe_nodes(self, changes: Changes) -> None:
-        for before, after in changes.nodes:
-            if after is None and before is not None:
-                self.watch.forget(before.id)
-        self.watch.observe(changes)
 
     def _observe_servers(self, changes: Changes) -> None:
         if self._transport is not None and (changes.reset or "cluster" in changes.tables):

@@ -10,6 +10,7 @@ import logging
 import os
 import stat
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from pathlib import Path
 
 import zmq
@@ -40,20 +41,16 @@ UNENROLLED_BYTES_MAX = 16 * 1024
 Identify = Callable[[str], Principal | None]
 
 
+@dataclass(slots=True, eq=False)
 class _Connection:
     """A peer, and what we know about its connection."""
 
-    __slots__ = ("caller", "fd", "identity", "line", "peer", "send")
-
-    def __init__(
-        self, identity: bytes, line: bytes, fd: int, caller: Caller, peer: Peer, send: SendFrame
-    ) -> None:
-        self.identity = identity
-        self.line = line
-        self.fd = fd
-        self.caller = caller
-        self.peer = peer
-        self.send = send
+    identity: bytes
+    line: bytes
+    fd: int
+    caller: Caller
+    peer: Peer
+    send: SendFrame
 
     def ping(self) -> None:
         """Send a ping, to find out whether the peer can still be reached."""

@@ -9,15 +9,14 @@ hour before it signs; one that an operator asks for signs at once.
 
 import itertools
 import logging
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
-from daemon.model.acl import Sealed
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, NotFound
-from daemon.model.variable import RootKey, SealedVariable
+from daemon.model.variable import RootKey
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.variables.encrypter import Encrypter
@@ -112,40 +111,24 @@ class KeyRotation(Controller):
 
     async def _reseal(self) -> None:
         """Re-encrypt the variables and secrets that an older key has encrypted."""
-        for batch in self._outdated_variables():
+        state = self._context.state
+        newest = state.variables.root_keys[0].id
+        outdated = (each for each in state.variables.below("") if each.data and each.key_id != newest)
+        for batch in _in_batches(outdated, lambda each: len(each.data)):
             sealed = tuple(self._encrypter.seal(self._encrypter.open(each)) for each in batch)
             command = VariablesReseal(time_ns=self._context.clock.now_ns(), variables=sealed)
             await self._context.propose(command)
         seal = self._encrypter.seal_secret
         open_ = self._encrypter.open_secret
-        state = self._context.state
         newest = state.variables.root_keys[0].id
         stale = [
             (table, key, secret) for table, key, secret in state.acl.secrets() if secret.key_id != newest
         ]
-        for rows in _in_batches(stale):
+        for rows in _in_batches(stale, lambda row: len(row[2].data), _SECRETS_AT_ONCE):
             secrets = tuple(
                 (table, key, old, seal(table, key, open_(table, key, old))) for table, key, old in rows
             )
             await self._context.propose(SecretsReseal(time_ns=self._context.clock.now_ns(), secrets=secrets))
-
-    def _outdated_variables(self) -> Iterator[list[SealedVariable]]:
-        """The variables that an older key has encrypted, in batches for one log entry each."""
-        variables = self._context.state.variables
-        newest = variables.root_keys[0].id
-        batch: list[SealedVariable] = []
-        size = 0
-        for variable in variables.below(""):
-            if not variable.data or variable.key_id == newest:
-                continue
-            batch.append(variable)
-            size += len(variable.data)
-            if size >= _ENTRY_BYTES:
-                yield batch
-                batch = []
-                size = 0
-        if batch:
-            yield batch
 
     async def _forget_unused(self) -> None:
         """Remove the root keys that encrypt nothing, and whose tokens are no longer in use."""
@@ -164,14 +147,16 @@ class KeyRotation(Controller):
             log.debug("an old root key is still needed")
 
 
-def _in_batches(secrets: Sequence[tuple[str, str, Sealed]]) -> Iterator[list[tuple[str, str, Sealed]]]:
+def _in_batches[T](
+    rows: Iterable[T], size_of: Callable[[T], int], most: int | None = None
+) -> Iterator[list[T]]:
     """For one log entry each."""
-    batch: list[tuple[str, str, Sealed]] = []
+    batch: list[T] = []
     size = 0
-    for table, key, secret in secrets:
-        batch.append((table, key, secret))
-        size += len(secret.data)
-        if size >= _ENTRY_BYTES or len(batch) == _SECRETS_AT_ONCE:
+    for row in rows:
+        batch.append(row)
+        size += size_of(row)
+        if size >= _ENTRY_BYTES or len(batch) == most:
             yield batch
             batch = []
             size = 0

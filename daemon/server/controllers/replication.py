@@ -13,6 +13,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
+from itertools import batched
 from typing import Any, NamedTuple
 
 from msgspec.structs import replace
@@ -226,8 +227,7 @@ class Replication(Controller):
 
 async def _write_all(write: Callable[[Any], Awaitable[object]], values: list[Any], refused: set[str]) -> None:
     """Write in batches, and add the refusals to `refused`. Raises: EncampError, when the log takes no writes."""
-    for at in range(0, len(values), _WRITES_AT_ONCE):
-        batch = values[at : at + _WRITES_AT_ONCE]
+    for batch in batched(values, _WRITES_AT_ONCE, strict=False):
         results = await asyncio.gather(*map(write, batch), return_exceptions=True)
         for result in results:
             if isinstance(result, Conflict | InvalidInput):

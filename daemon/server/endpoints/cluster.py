@@ -2,11 +2,10 @@
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 
 from daemon.aio.scope import Scope
 from daemon.api import catalog as api
-from daemon.consensus.log import Log
 from daemon.consensus.raft.members import ChangeKind, MemberChange
 from daemon.consensus.raft.messages import InstallSnapshot, decode_message
 from daemon.model.errors import InvalidInput, PermissionDenied
@@ -14,23 +13,18 @@ from daemon.model.server import REJOIN_ADVICE
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.rpc.timeouts import LOST_S
 from daemon.server.cluster.bootstrap import Bootstrap
-from daemon.server.context import ServerContext
-from daemon.server.leader import Leader
+from daemon.server.endpoints.base import Endpoints, Parts
 from daemon.state.commands.cluster import ServerUpsert
 
 log = logging.getLogger("encamp.cluster")
 
 
-class ClusterEndpoints:
+class ClusterEndpoints(Endpoints):
     """Handlers of the requests that only servers may send."""
 
-    def __init__(
-        self, context: ServerContext, log_: Log, bootstrap: Bootstrap, leader: Callable[[], Leader]
-    ) -> None:
-        self._context = context
-        self._log = log_
+    def __init__(self, parts: Parts, bootstrap: Bootstrap) -> None:
+        super().__init__(parts)
         self._bootstrap = bootstrap
-        self._leader = leader
 
     @handles(api.SERVER_STATUS)
     async def status(self, request: api.ServerStatusRequest, call: Call) -> api.ServerStatusResponse:

@@ -29,7 +29,7 @@ from daemon.server.endpoints.rollouts import RolloutEndpoints
 from daemon.server.places import require_priority
 from daemon.server.queries import namespace_of
 from daemon.server.submission import Purpose
-from daemon.state.changes import JobRegistered
+from daemon.state.changes import Changes, JobRegistered
 from daemon.state.commands import (
     AllocTransition,
     Collect,
@@ -93,15 +93,7 @@ class JobEndpoints(Endpoints):
                 replaces=replaced_jobs(request),
             )
         )
-        registered = changes.result_as(JobRegistered)
-        return api.JobRegisterResponse(
-            index=changes.index,
-            eval_id=registered.eval_id,
-            eval_create_index=changes.index if registered.eval_id else 0,
-            job_modify_index=registered.job_modify_index,
-            version=registered.version,
-            warnings=warnings,
-        )
+        return register_response(changes, warnings)
 
     def _prepare(
         self, request: api.JobRegisterRequest, call: Call
@@ -348,3 +340,16 @@ class JobEndpoints(Endpoints):
             for group in leader.rebalance.unmet_spreads(job, leader.evaluation.tracker.fleet)
         )
         return replace(answer, waits=(*waits, *answer.waits), notes=(*answer.notes, *notes))
+
+
+def register_response(changes: Changes, warnings: tuple[str, ...]) -> api.JobRegisterResponse:
+    """The answer to a request that has stored a version of a job."""
+    registered = changes.result_as(JobRegistered)
+    return api.JobRegisterResponse(
+        index=changes.index,
+        eval_id=registered.eval_id,
+        eval_create_index=changes.index if registered.eval_id else 0,
+        job_modify_index=registered.job_modify_index,
+        version=registered.version,
+        warnings=warnings,
+    )

@@ -36,14 +36,6 @@ class LogArchiveEndpoints(Endpoints):
             raise NotFound(f"there are no logs of a job {job_id!r}; `encamp job status` lists the jobs")
         return owner
 
-    def _node(self, node_id: str) -> Node:
-        node = self._context.state.node(node_id)
-        if node is None:
-            raise NotFound("the node was removed")
-        if node.lost:
-            raise Unavailable(f"the node is {node.status}")
-        return node
-
     def _node_ids(self, owner: JobLogs, request: api.ArchiveListRequest) -> set[str]:
         """The nodes on which an allocation may have ended since the request's time."""
         state = self._context.state
@@ -109,7 +101,9 @@ class LogArchiveEndpoints(Endpoints):
     async def _page(self, asked: api.NodeArchiveListRequest, call: Call) -> api.ArchiveListResponse:
         try:
             async with asyncio.timeout(_NODE_S):
-                return await self._to_node.ask(api.NODE_ARCHIVE_LIST, asked, self._node(asked.id), call)
+                return await self._to_node.ask(
+                    api.NODE_ARCHIVE_LIST, asked, node_to_ask(self._context.state, asked.id), call
+                )
         except TimeoutError:
             return api.ArchiveListResponse(problem="the node does not respond")
         except EncampError as error:
@@ -120,7 +114,9 @@ class LogArchiveEndpoints(Endpoints):
         """Pass on the node's stream. Raises: NotFound, Unavailable."""
         owner = replace(self._owner(request.namespace, request.job_id), nodes={})
         asked = api.NodeArchiveReadRequest(id=request.node_id, owner=owner, log=replace(request, token=""))
-        await self._to_node.ask(api.NODE_ARCHIVE_READ, asked, self._node(request.node_id), call)
+        await self._to_node.ask(
+            api.NODE_ARCHIVE_READ, asked, node_to_ask(self._context.state, request.node_id), call
+        )
 
     @handles(api.NODE_LOG_OWNERS)
     async def owners(self, request: api.LogOwnersRequest, call: Call) -> api.LogOwnersResponse:
@@ -133,3 +129,13 @@ class LogArchiveEndpoints(Endpoints):
         return api.LogOwnersResponse(
             owners=tuple(replace(owner, nodes={}) for owner in owners), wall_ns=self._context.clock.wall_ns()
         )
+
+
+def node_to_ask(state: State, node_id: str) -> Node:
+    """The node that holds some logs. Raises: NotFound; Unavailable, when it is lost."""
+    node = state.node(node_id)
+    if node is None:
+        raise NotFound("the node was removed")
+    if node.lost:
+        raise Unavailable(f"the node is {node.status}")
+    return node

@@ -11,12 +11,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 
 from daemon.api import catalog as api
-from daemon.consensus.log import Log
 from daemon.model.base import encode
 from daemon.model.errors import EncampError, InvalidInput, Unavailable
 from daemon.rpc.dispatch import Call, handles
 from daemon.rpc.stream import Stream
-from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints, Parts
 from daemon.server.queries import namespace_of
 from daemon.state.commands.cluster import RestoreEnd, RestorePart
 
@@ -29,21 +28,12 @@ ENTRY_BYTES = 256 * 1024
 WithoutServices = Callable[[Callable[[], Awaitable[None]]], Awaitable[None]]
 
 
-class SnapshotEndpoints:
+class SnapshotEndpoints(Endpoints):
     """Handlers of both."""
 
-    def __init__(
-        self,
-        context: ServerContext,
-        log_: Log,
-        without_services: WithoutServices,
-        check_keys: Callable[[], None],
-    ) -> None:
-        self._context = context
-        self._log = log_
+    def __init__(self, parts: Parts, without_services: WithoutServices) -> None:
+        super().__init__(parts)
         self._without_services = without_services
-        #: raises InvalidInput, when the variables in the backup cannot be opened here.
-        self._check_keys = check_keys
 
     @handles(api.SNAPSHOT_SAVE)
     async def save(self, request: api.SnapshotSaveRequest, call: Call) -> None:
@@ -73,7 +63,7 @@ class SnapshotEndpoints:
                 size += len(part)
             if not size:
                 raise InvalidInput("no snapshot was sent")
-            self._check_keys()
+            self._encrypter.check_backup()
             deleted_tokens = self._context.state.deleted_since_backup()
             await self._without_services(lambda: self._end(restore_id, request))
         except BaseException:

@@ -20,6 +20,7 @@ from daemon.server.controllers.deployments.rollback import data_under_other_imag
 from daemon.server.controllers.launches.periodic import next_ns
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.endpoints.job_admission import JobAdmission
+from daemon.server.endpoints.jobs import register_response
 from daemon.server.submission import Purpose
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobRegister, JobStable, JobTag
@@ -117,15 +118,7 @@ class VersionEndpoints(Endpoints):
         if names := _kept_values(call.target, version, entry.job):
             warnings += (kept_values_warning(names),)
         changes = await self._context.propose(entry)
-        registered = changes.result_as(JobRegistered)
-        return api.JobRegisterResponse(
-            index=changes.index,
-            eval_id=registered.eval_id,
-            eval_create_index=changes.index if registered.eval_id else 0,
-            job_modify_index=registered.job_modify_index,
-            version=registered.version,
-            warnings=warnings,
-        )
+        return register_response(changes, warnings)
 
     @handles(api.JOB_REVERT_PLAN)
     async def plan_revert(self, request: api.RevertPlanRequest, call: Call) -> api.RollbackPlan:

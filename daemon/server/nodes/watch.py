@@ -36,6 +36,9 @@ class NodeWatch:
 
     def observe(self, changes: Changes) -> None:
         """Note the nodes that a log entry concerns."""
+        for old, new in changes.nodes:
+            if new is None and old is not None:
+                self.forget(old.id)
         if changes.reset:
             self._journals.clear()
             self._touch_all(changes.index)

@@ -311,8 +311,7 @@ def _data_is_awaited(state: State, alloc: Allocation) -> bool:
         return False
     if any(task.started_at_ns for task in replacement.task_states.values()):
         return False  # the replacement has run before, and is pending only for a restart
-    job = state.job_version(replacement.namespace, replacement.job_id, replacement.job_version)
-    group = job.group(replacement.task_group) if job is not None else None
+    group = state.volumes.group_of(replacement)
     return group is not None and group.ephemeral_disk.migrate
 
 

@@ -346,8 +346,7 @@ def hanging_addresses(backend: Backend, reports: Iterable[IngressReport]) -> set
 def allocs_at(state: State, claim: Claim, addresses: set[str]) -> Iterator[str]:
     """The ids of the allocations that serve a route at these addresses."""
     for alloc in state.allocs_by_job(claim.namespace, claim.job_id, brief=True):
-        version = state.job_version(claim.namespace, claim.job_id, alloc.job_version)
-        if alloc.terminal or version is None or (group := version.group(alloc.task_group)) is None:
+        if alloc.terminal or (group := state.volumes.group_of(alloc)) is None:
             continue
         for _, _, label in group.routed:
             upstream = upstream_of(state, alloc, group, label)

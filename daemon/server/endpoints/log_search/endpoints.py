@@ -29,7 +29,7 @@ from daemon.model.node import Node
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
 from daemon.server.endpoints.base import Endpoints
-from daemon.server.endpoints.log_archive import LogArchiveEndpoints
+from daemon.server.endpoints.log_archive import LogArchiveEndpoints, node_to_ask
 from daemon.server.endpoints.log_search.choice import (
     OPEN_NS,
     Log,
@@ -256,11 +256,7 @@ class _Search:
 
     async def _page(self, asked: api.LogScanRequest) -> api.ScanPage:
         """Raises: EncampError."""
-        node = self._context.state.node(asked.id)
-        if node is None:
-            raise NotFound("the node was removed")
-        if node.lost:
-            raise Unavailable(f"the node is {node.status}")
+        node = node_to_ask(self._context.state, asked.id)
         if self._now_s() < self._retry_s.get(node.id, 0.0):
             raise Unavailable(_SILENT)
         try:
