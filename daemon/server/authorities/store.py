@@ -8,7 +8,7 @@ Blocking queries follow an authority with the topic `("authorities", name)`.
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -16,8 +16,8 @@ from msgspec.structs import replace
 from daemon.model.authority import ROOTS_MAX, Authority, Root
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, NotFound
-from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext
+from daemon.server.variables.encrypter import Encrypter
 from daemon.state.commands.keys import AuthorityPut
 lazy from daemon.server.authorities import signing
 lazy from daemon.server.authorities.signing import Names, Signed, Signer
@@ -29,10 +29,12 @@ _TABLE = "authorities"
 class Authorities:
     """All authorities of a region. The methods that write raise Unavailable on a server that does not lead."""
 
-    def __init__(self, context: ServerContext, tokens: TokenStore) -> None:
+    def __init__(
+        self, context: ServerContext, encrypter: Encrypter, ensure_root_key: Callable[[], Awaitable[None]]
+    ) -> None:
         self._context = context
-        self._encrypter = tokens.encrypter
-        self._ensure_root_key = tokens.need_key
+        self._encrypter = encrypter
+        self._ensure_root_key = ensure_root_key
 
     def get(self, name: str) -> Authority | None:
         """One authority; None before its first use."""

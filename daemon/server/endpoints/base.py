@@ -84,7 +84,7 @@ class Endpoints:
         self._tokens = tokens = parts.tokens
         self._encrypter = tokens.encrypter
         # these have no state of their own
-        self._authorities = Authorities(context, tokens)
+        self._authorities = Authorities(context, tokens.encrypter, tokens.need_key)
         self._methods = MethodStore(context, tokens)
         self._repositories = Repositories(context, tokens)
         self._logins = RegistryLogins(context.state, tokens.encrypter)

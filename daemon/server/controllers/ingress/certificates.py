@@ -90,7 +90,7 @@ class CertificateController(Controller):
     ) -> None:
         super().__init__(context)
         self._routes = routes
-        self._authorities = Authorities(context, tokens)
+        self._authorities = Authorities(context, tokens.encrypter, tokens.need_key)
         self._tokens = tokens
         self._ask = ask
         self._scope = Scope(

@@ -32,7 +32,7 @@ def public_key(curve=ec.SECP256R1):
 async def kit():
     kit = await Kit().start()
     server = kit.server
-    kit.cas = Authorities(server.context, server.tokens)
+    kit.cas = Authorities(server.context, server.tokens.encrypter, server.tokens.need_key)
     yield kit
     await kit.close()
 
