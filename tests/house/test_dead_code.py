@@ -32,6 +32,7 @@ USED_ELSEWHERE = {
     "pytest": ["plugins/kit.py:test_*", "plugins/pytest_option.py:pytest_*"],
     "Textual": ["tui/*:action_*", "tui/*:on_*", "tui/*:render_line", "tui/dialogs.py:_on_paste"],
     "a lookup by name": [
+        "daemon/cli/commands/deployments.py:unblock",
         "daemon/jobspec/hcl/build.py:rule_*",
         "daemon/node/runner/hooks/*:*Hook",
         "plugins/hosts/inside.py:_make_devices",
