@@ -11,7 +11,7 @@ import re
 from msgspec import Struct, field
 
 from daemon.folders.text import NotText, lines, read_text
-from daemon.jobspec.body import Attribute, Body, Value
+from daemon.jobspec.body import Body, body_of_value
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, DiagnosticKind, error
 from daemon.jobspec.source import Source
 lazy from daemon.jobspec.hcl.build import read_body
@@ -80,8 +80,7 @@ def read_plain(source: Source, *, runtime: bool = False) -> Document:
     try:
         if is_json(source.text):
             document.format = "json"
-            value = read_json(source)
-            document.body = body_of_json(value)
+            document.body = body_of_value(read_json(source))
             return document
         raw = read_hcl(source, document)
         if raw is not None:
@@ -97,14 +96,6 @@ def read_file(data: str | bytes, name: str, *, runtime: bool = False) -> Documen
     """Decode and read a file without variables."""
     source, found = decode_text(data, name)
     return Document(source, found=found) if found else read_plain(source, runtime=runtime)
-
-
-def body_of_json(value: Value) -> Body:
-    """A JSON object as a loose body."""
-    body = Body(value.range, loose=True)
-    for key, inner in value.data.items():
-        body.attributes.append(Attribute(key, value.keys[key], inner))
-    return body
 
 
 def read_hcl(source: Source, document: Document) -> RawBody | None:

@@ -7,10 +7,10 @@ nesting are those of job files.
 from collections.abc import Callable
 from typing import Any
 
-from daemon.jobspec.body import Block, Value
+from daemon.jobspec.body import Block, Value, body_of_value
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, ordered, render
 from daemon.jobspec.jsontext import read_json
-from daemon.jobspec.read import body_of_json, decode_text, is_json, read_plain
+from daemon.jobspec.read import decode_text, is_json, read_plain
 from daemon.jobspec.schema.blocks import BlockDef, Key, block
 from daemon.jobspec.schema.build import Builder
 from daemon.jobspec.schema.reader import Fields, Reader
@@ -71,7 +71,7 @@ def _top_block(source: Source, definition: BlockDef, reader: Reader) -> Block | 
         except DiagnosticError as failure:
             reader.found += failure.diagnostics
             return None
-        return Block(definition.name, start, [], body_of_json(value))
+        return Block(definition.name, start, [], body_of_value(value))
     document = read_plain(source)
     reader.found += document.found
     if document.body is None:

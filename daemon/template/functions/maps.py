@@ -41,11 +41,6 @@ def merge_map(first: dict[str, Any], second: dict[str, Any]) -> dict[str, Any]:
     return merged(second, first)
 
 
-def merge_map_with_override(first: dict[str, Any], second: dict[str, Any]) -> dict[str, Any]:
-    """Both, and what the second has wins."""
-    return merged(first, second)
-
-
 def merged(weak: dict[str, Any], strong: dict[str, Any]) -> dict[str, Any]:
     """A new map with the keys of both, also in maps within."""
     found = deepcopy(weak)
@@ -148,6 +143,6 @@ class Scratch:
 
 FUNCTIONS: Functions = {
     "explode": explode, "explodeMap": explode_map, "mergeMap": merge_map,
-    "mergeMapWithOverride": merge_map_with_override, "byTag": by_tag, "byPort": by_port, "byKey": by_key,
+    "mergeMapWithOverride": merged, "byTag": by_tag, "byPort": by_port, "byKey": by_key,
     "byMeta": by_meta,
 }  # fmt: skip

@@ -35,12 +35,14 @@ def replace(pattern: str, new: str, text: str, *, literal: bool = False) -> str:
     """Replace all matches. In `new`, `$1` and `${name}` stand for groups; a group that does not exist is empty."""
     pieces, end = [], 0
     for each in matches(pattern, text):
-        pieces += [text[end : each.start()], new if literal else _expand(new, each)]
+        pieces += [text[end : each.start()], new if literal else expand(new, each)]
         end = each.end()
     return "".join([*pieces, text[end:]])
 
 
-def _expand(new: str, match: Any) -> str:
+def expand(new: str, match: Any) -> str:
+    """What replaces one match."""
+
     def group(found: re.Match[str]) -> str:
         if found["dollar"]:
             return "$"

@@ -51,10 +51,6 @@ def int64(value: Any) -> Int64:
     return wrapped(_whole(value))
 
 
-def float64(value: Any) -> float:
-    return _float(value)
-
-
 def atoi(text: str) -> int:
     return int(text) if re.fullmatch(r"[+-]?[0-9]{1,18}", text) else 0
 
@@ -189,20 +185,8 @@ def fail(message: str) -> str:
     raise ValueError(message)
 
 
-def to_string(value: Any) -> str:
-    return plain(value)
-
-
-def type_of(value: Any) -> str:
-    return type_name(value)
-
-
 def type_is(wanted: str, value: Any) -> bool:
     return type_name(value) == wanted
-
-
-def kind_of(value: Any) -> str:
-    return kind_name(value)
 
 
 def kind_is(wanted: str, value: Any) -> bool:
@@ -221,10 +205,6 @@ def from_json(text: str) -> Any:
         return None
 
 
-def must_from_json(text: str) -> Any:
-    return json_text.parse_json(text)
-
-
 # versions and URLs
 
 
@@ -241,10 +221,6 @@ def semver(text: str) -> Object:
         methods,
         ".".join(map(str, found.numbers)) + (f"-{found.before}" * bool(found.before)),
     )
-
-
-def semver_compare(constraint: str, text: str) -> bool:
-    return compare(constraint, text)
 
 
 def url_parse(text: str) -> dict[str, Any]:
@@ -266,14 +242,14 @@ def url_join(parts: dict[str, Any]) -> str:
 
 
 FUNCTIONS: Functions = {
-    "int": int_, "int64": int64, "float64": float64, "atoi": atoi, "add": add, "add1": add1, "sub": sub,
+    "int": int_, "int64": int64, "float64": _float, "atoi": atoi, "add": add, "add1": add1, "sub": sub,
     "mul": mul, "div": div, "mod": mod, "max": max_, "biggest": max_, "min": min_, "ceil": ceil,
     "floor": floor, "round": round_, "default": default, "empty": empty, "coalesce": coalesce, "all": all_,
-    "any": any_, "ternary": ternary, "fail": fail, "toString": to_string, "typeOf": type_of, "typeIs": type_is,
-    "typeIsLike": type_is, "kindOf": kind_of, "kindIs": kind_is, "deepEqual": deep_equal,
-    "fromJson": from_json, "mustFromJson": must_from_json, "toJson": json_text.to_json,
+    "any": any_, "ternary": ternary, "fail": fail, "toString": plain, "typeOf": type_name, "typeIs": type_is,
+    "typeIsLike": type_is, "kindOf": kind_name, "kindIs": kind_is, "deepEqual": deep_equal,
+    "fromJson": from_json, "mustFromJson": json_text.parse_json, "toJson": json_text.to_json,
     "toPrettyJson": json_text.to_json_pretty, "toRawJson": json_text.to_unescaped_json,
-    "semver": semver, "semverCompare": semver_compare, "urlParse": url_parse,
+    "semver": semver, "semverCompare": compare, "urlParse": url_parse,
     "urlJoin": url_join, "addf": addf, "add1f": add1f, "subf": subf, "mulf": mulf, "divf": divf, "maxf": maxf,
     "minf": minf, "toDecimal": from_octal,
 }  # fmt: skip

@@ -6,6 +6,7 @@ from typing import Any
 from daemon.jobspec.hcl.convert import to_text
 from daemon.jobspec.hcl.functions.registry import function
 from daemon.model.patterns import compile_re2
+lazy from daemon.template.functions.regex import expand
 
 
 @function("chomp", "string")
@@ -62,20 +63,7 @@ def regex_replace(text: str, pattern: str, new: str) -> str:
         compiled = compile_re2(pattern)
     except ValueError as failure:
         raise ValueError(f"bad pattern: {failure}") from None
-
-    def expand(found: Any) -> str:
-        def group(mark: re.Match[str]) -> str:
-            name = mark.group(1) or mark.group(2)
-            if name is None:
-                return "$"
-            try:
-                return str(found.group(int(name) if name.isdigit() else name) or "")
-            except IndexError, KeyError:
-                return ""
-
-        return re.sub(r"\$(?:\{(\w+)\}|(\w+)|\$)", group, new)
-
-    return str(compiled.sub(expand, text))
+    return str(compiled.sub(lambda found: expand(new, found), text))
 
 
 @function("split", "string", "string")

@@ -28,32 +28,17 @@ def _name(moment: datetime) -> str:
     return "UTC" if moment.utcoffset() == timedelta(0) else _zone(moment, "")
 
 
-_DAYS = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday")
-_MONTHS = [
-    "January",
-    "February",
-    "March",
-    "April",
-    "May",
-    "June",
-    "July",
-    "August",
-    "September",
-    "October",
-    "November",
-    "December",
-]
 _FIELDS: dict[str, Callable[[datetime], str]] = {
     "YYYY": lambda t: f"{t.year:04}",
     "YY": lambda t: f"{t.year % 100:02}",
-    "MMMM": lambda t: _MONTHS[t.month - 1],
-    "MMM": lambda t: _MONTHS[t.month - 1][:3],
+    "MMMM": lambda t: f"{t:%B}",
+    "MMM": lambda t: f"{t:%b}",
     "MM": lambda t: f"{t.month:02}",
     "M": lambda t: str(t.month),
     "DD": lambda t: f"{t.day:02}",
     "D": lambda t: str(t.day),
-    "EEEE": lambda t: _DAYS[t.weekday()],
-    "EEE": lambda t: _DAYS[t.weekday()][:3],
+    "EEEE": lambda t: f"{t:%A}",
+    "EEE": lambda t: f"{t:%a}",
     "HH": lambda t: f"{t.hour % 12 or 12:02}",
     "H": lambda t: str(t.hour % 12 or 12),
     "hh": lambda t: f"{t.hour:02}",
