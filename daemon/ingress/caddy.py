@@ -14,6 +14,7 @@ from daemon.ingress.site import Json, Version, version_in
 from plugins.older_agents import CADDY_ADMIN_SOCKET
 from plugins.private import private_directory, replace_private_file
 from plugins.syscalls import become_listener, die_with_parent
+from plugins.waits import kill_and_wait
 
 #: relative, because Caddy's user cannot enter the directories above it.
 HOME = Path("caddy")
@@ -100,9 +101,7 @@ async def running(
         process.stdin.close()
         yield process
     finally:
-        with suppress(ProcessLookupError):
-            process.kill()
-        await process.wait()
+        await kill_and_wait(process)
 
 
 def log_pipe(on_data: Callable[[bytes], None]) -> int:

@@ -14,6 +14,7 @@ from daemon.model.base import Wire, encode
 from daemon.proxy.table import LOCK, QUERY, RELOAD, SOCKET, STATS, TABLE
 from plugins.openfiles import raise_own
 from plugins.syscalls import forbid_new_privileges
+from plugins.waits import until_ready
 
 log = logging.getLogger("encamp.proxy")
 
@@ -24,12 +25,7 @@ _FILES = 1 << 20
 
 async def _receive(agent: socket.socket) -> tuple[bytes, list[int]]:
     """A request, and the descriptors that come with it."""
-    loop, is_readable = asyncio.get_running_loop(), asyncio.Event()
-    loop.add_reader(agent, is_readable.set)
-    try:
-        await asyncio.wait_for(is_readable.wait(), _REQUEST_S)
-    finally:
-        loop.remove_reader(agent)
+    await asyncio.wait_for(until_ready(agent.fileno()), _REQUEST_S)
     return socket.recv_fds(agent, 1, 1)[:2]
 
 

@@ -78,16 +78,3 @@ def close(sock: socket.socket) -> None:
     with suppress(OSError):
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _GRACEFUL)
     sock.close()
-
-
-async def ready(sock: socket.socket, *, to_write: bool = False) -> None:
-    """Wait until a socket is readable, or writable."""
-    loop = asyncio.get_running_loop()
-    add, remove = (loop.add_writer, loop.remove_writer) if to_write else (loop.add_reader, loop.remove_reader)
-    woken: asyncio.Future[None] = loop.create_future()
-    fd = sock.fileno()
-    add(fd, lambda: None if woken.done() else woken.set_result(None))
-    try:
-        await woken
-    finally:
-        remove(fd)

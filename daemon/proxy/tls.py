@@ -7,9 +7,9 @@ from contextlib import suppress
 from typing import Any
 
 from daemon.model.intention import identity_in, parts
-from daemon.proxy import sockets
 from daemon.proxy.table import Table
 from plugins.tls import client_context, load_key_pair
+from plugins.waits import until_ready
 
 #: lets a plain `shutdown` end one direction (relay.py). OpenSSL before 3 lacks the option, so Python does it.
 _PLAIN_EOF: int = getattr(ssl, "OP_IGNORE_UNEXPECTED_EOF", 0)
@@ -110,7 +110,7 @@ async def complete[T](sock: ssl.SSLSocket, step: Callable[[], T]) -> T:
             to_write = False
         except ssl.SSLWantWriteError:
             to_write = True
-        await sockets.ready(sock, to_write=to_write)
+        await until_ready(sock.fileno(), to_write=to_write)
 
 
 async def handshake(sock: ssl.SSLSocket) -> str:

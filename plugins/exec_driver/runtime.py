@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from plugins.driver import DriverError
+from plugins.waits import kill_and_wait
 
 _RUNTIMES = ("runc", "crun")
 _CALL_S = 30.0
@@ -70,13 +71,10 @@ async def call(argv: list[str], timeout_s: float = _CALL_S) -> tuple[int, str]:
     try:
         async with asyncio.timeout(timeout_s):
             output, _ = await process.communicate()
-    except BaseException as error:
-        if process.returncode is None:
-            process.kill()
-            await process.wait()
-        if isinstance(error, TimeoutError):
-            raise DriverError(f"{argv[0]} did not finish within {timeout_s:g} s", recoverable=True) from None
-        raise
+    except TimeoutError:
+        raise DriverError(f"{argv[0]} did not finish within {timeout_s:g} s", recoverable=True) from None
+    finally:
+        await kill_and_wait(process)
     return process.returncode or 0, output.decode(errors="replace")
 
 

@@ -12,6 +12,7 @@ from plugins.helpers.kinds import Helper
 from plugins.helpers.pings import Pings
 from plugins.helpers.watchdog import Watchdog
 from plugins.python_command import python_command
+from plugins.waits import kill_and_wait
 
 _LOG_MAX_BYTES = 1024 * 1024
 
@@ -71,6 +72,4 @@ async def attached(
                     await asyncio.wait_for(process.wait(), end_s)
             finally:
                 # a closing scope cancels again before `end_s` is over
-                with suppress(ProcessLookupError):
-                    process.kill()
-                await process.wait()
+                await kill_and_wait(process)

@@ -11,7 +11,7 @@ from contextlib import suppress
 
 from plugins.helpers.hangs import SAMPLE_S, Activity, Silence
 from plugins.helpers.kinds import Helper
-from plugins.supervisor.kernel import open_process, read_stat, send_signal
+from plugins.supervisor.kernel import read_stat, signal_process
 
 log = logging.getLogger("encamp.helpers")
 
@@ -75,14 +75,9 @@ class Watchdog:
             self.note_response()
 
     def _kill(self, hang: str) -> None:
-        if (pidfd := open_process(self._pid, self._start)) is None:
-            return
-        self.verdict = hang
-        log.warning("%s (pid %d) hangs, and is replaced: %s", self._helper.name, self._pid, hang)
-        try:
-            send_signal(pidfd, signal.SIGKILL)
-        finally:
-            os.close(pidfd)
+        if signal_process(self._pid, self._start, signal.SIGKILL):
+            self.verdict = hang
+            log.warning("%s (pid %d) hangs, and is replaced: %s", self._helper.name, self._pid, hang)
 
     def close(self) -> None:
         """Stop watching; the process continues. Idempotent."""

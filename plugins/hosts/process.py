@@ -17,6 +17,7 @@ from plugins.hosts.calls import ANSWER_MAX_BYTES, LOAD_S, UNUSABLE_STATUS, Descr
 from plugins.hosts.channel import Channel, ChannelLost, Handler, Unexpected, WrongAnswer
 from plugins.hosts.deadline import answer_within
 from plugins.python_command import python_command
+from plugins.waits import kill_and_wait
 
 #: seconds between two questions whether it still answers, and seconds for the answer.
 _PING_S, _ANSWER_S = 2.0, 8.0
@@ -151,10 +152,7 @@ class PluginProcess:
         if not kill and error is None:
             with suppress(TimeoutError):
                 await asyncio.wait_for(process.wait(), _CLOSE_S)
-        if process.returncode is None:
-            with suppress(ProcessLookupError):
-                process.kill()
-            await process.wait()
+        await kill_and_wait(process)
         return f"violates the plugin protocol: {error}" if error is not None else ""
 
 

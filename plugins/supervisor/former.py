@@ -14,7 +14,7 @@ from plugins.cgroups import group
 from plugins.cgroups.detect import SLICE, find_machine
 from plugins.cgroups.layout import parent_name
 from plugins.older_agents import DELEGATED
-from plugins.supervisor.kernel import Stat, all_stats, open_process, send_signal
+from plugins.supervisor.kernel import Stat, all_stats, signal_process
 from plugins.supervisor.loop import log
 
 #: seconds to wait for killed processes; one that hangs in the kernel must not prevent the start of the node.
@@ -101,7 +101,4 @@ def _descendants(roots: list[Stat]) -> list[Stat]:
 
 def _signal(stats: list[Stat], number: int) -> None:
     for stat in stats:
-        fd = open_process(stat.pid, stat.start)
-        if fd is not None:
-            send_signal(fd, number)
-            os.close(fd)
+        signal_process(stat.pid, stat.start, number)

@@ -8,6 +8,7 @@ Not here: waiting and reaping (server and client do that).
 """
 
 import os
+from collections.abc import Callable
 from functools import cache
 
 from plugins import syscalls
@@ -84,3 +85,17 @@ def send_signal(pidfd: int, number: int) -> bool:
     except ProcessLookupError:
         return False
     return True
+
+
+def signal_process(
+    pid: int, start: int, number: int, is_ours: Callable[[int], bool] = lambda pid: True
+) -> bool:
+    """Send a signal to exactly the process (pid, start). False: it has ended, or `is_ours` denies its pid."""
+    fd = open_process(pid, start)
+    if fd is None:
+        return False
+    try:
+        # the open pidfd keeps the pid from being reused, so the answer is about this process
+        return is_ours(pid) and send_signal(fd, number)
+    finally:
+        os.close(fd)

@@ -9,12 +9,11 @@ environment.
 The fingerprint of the drivers says when there is no cgroup.
 """
 
-import os
 import signal
 lazy from collections.abc import Callable
 
 from plugins.cgroups import group
-from plugins.supervisor.kernel import Stat, all_stats, open_process, send_signal
+from plugins.supervisor.kernel import Stat, all_stats, signal_process
 from plugins.supervisor.loop import Loop, log
 
 TYPE_CHECKING = False
@@ -75,20 +74,9 @@ def kill_members(pid: int, start: int, is_ours: Callable[[int], bool] = lambda p
         if not fresh:
             break
         seen.update((stat.pid, stat.start) for stat in fresh)
-        stopped += [stat for stat in fresh if _signal(stat, signal.SIGSTOP, is_ours)]
+        stopped += [stat for stat in fresh if signal_process(stat.pid, stat.start, signal.SIGSTOP, is_ours)]
     for stat in stopped:
-        _signal(stat, signal.SIGKILL)
-
-
-def _signal(stat: Stat, number: int, is_ours: Callable[[int], bool] = lambda pid: True) -> bool:
-    fd = open_process(stat.pid, stat.start)
-    if fd is None:
-        return False
-    try:
-        # the open pidfd keeps the pid from being reused, so the answer is about this process
-        return is_ours(stat.pid) and send_signal(fd, number)
-    finally:
-        os.close(fd)
+        signal_process(stat.pid, stat.start, signal.SIGKILL)
 
 
 class Killer:
@@ -130,5 +118,5 @@ class Killer:
         pid, start = self._main
         members = find_members(pid, self._marker, start)
         for stat in members:
-            _signal(stat, signal.SIGKILL)
+            signal_process(stat.pid, stat.start, signal.SIGKILL)
         return not members

@@ -13,13 +13,14 @@ import fcntl
 import os
 import struct
 import termios
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from typing import Any, Literal
 
 from plugins.common import ExitResult
 from plugins.driver import ExecIO
 from plugins.supervisor.client import SupervisorClient
 from plugins.supervisor.types import CommandSpec
+from plugins.waits import until_ready
 
 _CHUNK_BYTES = 32 * 1024
 #: seconds to wait for the end of the output after the command has ended.
@@ -124,37 +125,12 @@ def _new_terminal() -> Terminal:
     return terminal
 
 
-async def _until(add: Callable[..., Any], remove: Callable[[int], Any], fd: int) -> None:
-    """Wait until a descriptor is ready. `add` and `remove`: the loop's methods for readers, or for writers."""
-    ready: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-
-    def wake() -> None:
-        if not ready.done():
-            ready.set_result(None)
-
-    add(fd, wake)
-    try:
-        await ready
-    finally:
-        remove(fd)
-
-
-def _readable(fd: int) -> Coroutine[Any, Any, None]:
-    loop = asyncio.get_running_loop()
-    return _until(loop.add_reader, loop.remove_reader, fd)
-
-
-def _writable(fd: int) -> Coroutine[Any, Any, None]:
-    loop = asyncio.get_running_loop()
-    return _until(loop.add_writer, loop.remove_writer, fd)
-
-
 async def deliver(fd: int, name: Literal["stdout", "stderr"], io: ExecIO) -> None:
     while True:
         try:
             data = os.read(fd, _CHUNK_BYTES)
         except BlockingIOError:
-            await _readable(fd)
+            await until_ready(fd)
             continue
         except OSError as error:
             if error.errno == errno.EIO:
@@ -172,7 +148,7 @@ async def feed(session: Streams, io: ExecIO) -> None:
             try:
                 view = view[os.write(session.stdin, view) :]
             except BlockingIOError:
-                await _writable(session.stdin)
+                await until_ready(session.stdin, to_write=True)
             except OSError:
                 return  # the command does not read its input any more
     session.end_input()

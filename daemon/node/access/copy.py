@@ -17,6 +17,7 @@ from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.rpc.frame_size import LARGE_CHUNK_BYTES
 from plugins.driver import DriverError
 from plugins.python_command import python_command
+from plugins.waits import kill_and_wait
 
 _PATH_CHARS_MAX = 4096
 _COMPLAINT_BYTES_MAX = 16 * 1024
@@ -91,7 +92,4 @@ async def _reap(process: asyncio.subprocess.Process) -> None:
             async with asyncio.timeout(_CLEAN_UP_S):
                 await process.wait()
     finally:
-        if process.returncode is None:
-            with suppress(ProcessLookupError):
-                process.kill()
-            await process.wait()
+        await kill_and_wait(process)

@@ -9,10 +9,8 @@ import asyncio
 import logging
 import os
 import pwd
-import signal
 import sys
 from collections.abc import Callable
-from contextlib import suppress
 from weakref import WeakValueDictionary
 
 import msgspec
@@ -26,6 +24,7 @@ from daemon.node.artifacts.cache import Cache, key_of
 from daemon.node.config import NodeConfig
 from plugins.folder import Folder
 from plugins.python_command import python_command
+from plugins.waits import kill_and_wait
 
 log = logging.getLogger("encamp.artifacts")
 
@@ -191,10 +190,7 @@ async def _converse(order: Order, progress: Progress) -> Reply:
                 return reply
             progress(reply.done_bytes, reply.total_bytes)
     finally:
-        if process.returncode is None:
-            with suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
-        await process.wait()
+        await kill_and_wait(process, with_group=True)
     why = last or f"exit code {process.returncode}"
     return Reply(is_end=True, error=f"{order.name}: the download process exited unexpectedly: {why}")
 

@@ -3,10 +3,11 @@
 Source: netlink(7); linux/netfilter/nfnetlink.h.
 """
 
-import asyncio
 import logging
 import socket
 from collections.abc import AsyncGenerator
+
+from plugins.waits import until_ready
 
 log = logging.getLogger("encamp.node")
 
@@ -24,14 +25,8 @@ async def changes_of(table: str) -> AsyncGenerator[None]:
         return
     with events:
         events.bind((0, 1 << (_NFNLGRP_NFTABLES - 1)))
-        loop, is_readable = asyncio.get_running_loop(), asyncio.Event()
         while True:
-            loop.add_reader(events, is_readable.set)
-            try:
-                await is_readable.wait()
-            finally:
-                loop.remove_reader(events)
-            is_readable.clear()
+            await until_ready(events.fileno())
             if _drain(events, table.encode()):
                 yield
 

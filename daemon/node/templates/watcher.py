@@ -21,6 +21,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from daemon.aio.futures import first
 from daemon.aio.retry import backoff_s
 from daemon.aio.signal import Signal
 from daemon.api.templates import (
@@ -287,12 +288,9 @@ class Watcher:
             if not self._subscriptions:
                 await self._new_keys.wait_past(seen)
                 continue
-            query = asyncio.ensure_future(self._query())
-            more = asyncio.ensure_future(self._new_keys.wait_past(seen))
             try:
-                await asyncio.wait([query, more], return_when=asyncio.FIRST_COMPLETED)
-                if query.done():
-                    query.result()
+                has_new_keys = await first(self._query(), self._new_keys.wait_past(seen))
+                if not has_new_keys:
                     tries = 0
                     await asyncio.sleep(_PAUSE_S)
             except EncampError as error:
@@ -301,10 +299,6 @@ class Watcher:
                     log.warning("templates keep their data, because no server responds: %s", error)
                 wait_s = backoff_s(tries, first_s=0.2, max_s=_RETRY_MAX_S, random_=self._random)
                 await self._heartbeats.wait_past(self._heartbeats.value, wait_s)
-            finally:
-                for each in (query, more):
-                    each.cancel()
-                await asyncio.wait([query, more])
 
     async def _query(self) -> None:
         retry_refused, self._retry_refused = self._retry_refused, True

@@ -7,10 +7,8 @@ import asyncio
 import json
 import logging
 import os
-import signal
 import tempfile
 import uuid
-from contextlib import suppress
 from itertools import count
 from pathlib import Path
 from typing import IO, Annotated
@@ -36,6 +34,7 @@ from daemon.node.disk.probe import DiskProbe
 from plugins import mounts
 from plugins.folder import Folder
 from plugins.python_command import find_program
+from plugins.waits import kill_and_wait
 lazy from daemon.node.volumes import files
 lazy from daemon.node.volumes.directories import look_at
 lazy from daemon.node.volumes.files import RESTORING
@@ -283,10 +282,7 @@ class VolumePlugins:
                 except TimeoutError:
                     raise VolumeProblem(f"`{name} {operation}` did not finish within {limit_s:g} s") from None
                 finally:
-                    if process.returncode is None:
-                        with suppress(ProcessLookupError):
-                            os.killpg(process.pid, signal.SIGKILL)
-                        await process.wait()
+                    await kill_and_wait(process, with_group=True)
                 return _parse_output(
                     name, operation, code, _tail(out, _ANSWER_BYTES_MAX), _tail(errors, _ERROR_MAX)
                 )
