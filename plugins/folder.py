@@ -100,24 +100,30 @@ class Folder:
         """Return the stat result for a name; for a link, that of the link itself. Raises: OSError."""
         return os.stat(name, dir_fd=self.fd, follow_symlinks=False)
 
-    def handle(self, name: str) -> int:
-        """Return a file descriptor that refers to a file without opening it. The caller closes it. Raises: OSError."""
+    def path_of(self, name: str) -> str:
+        """Return a path for a name in this directory. It is short enough for the address of a socket (107 bytes)."""
+        return f"{by_descriptor(self.fd)}/{name}"
+
+    @contextmanager
+    def handle(self, name: str) -> Iterator[int]:
+        """A file descriptor that refers to a file without opening it. Raises: OSError."""
         # no constant of the module, which commands import also on systems without O_PATH
-        return os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=self.fd)
+        fd = os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=self.fd)
+        try:
+            yield fd
+        finally:
+            os.close(fd)
 
     def file(self, name: str, flags: int = os.O_RDONLY) -> int:
         """Return a file descriptor of an existing regular file. The caller closes it.
 
         Raises: OSError, with EINVAL for anything but a regular file.
         """
-        handle = self.handle(name)
-        try:
+        with self.handle(name) as handle:
             if not stat.S_ISREG(os.fstat(handle).st_mode):
                 raise OSError(errno.EINVAL, "not a regular file", name)
             # without O_NONBLOCK, a process that has a lease on the file could block us
             return os.open(by_descriptor(handle), flags | os.O_NONBLOCK | os.O_CLOEXEC)
-        finally:
-            os.close(handle)
 
     def create(self, name: str, mode: int = 0o644) -> int:
         """Return a file descriptor of a new file. The caller closes it. Raises: OSError, also when the name exists."""
@@ -221,8 +227,5 @@ def _lift(parent: Folder, top: Folder, fresh: Iterator[str]) -> list[str]:
 
 def _unlock(parent: Folder, name: str) -> None:
     """Restore our access to a directory that a task has made read-only, such as a cache."""
-    handle = parent.handle(name)
-    try:
+    with parent.handle(name) as handle:
         os.chmod(by_descriptor(handle), 0o700)
-    finally:
-        os.close(handle)

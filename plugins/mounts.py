@@ -51,11 +51,8 @@ def mount_tmpfs(target: Folder, *, size_mb: int, mode: int, uid: int, gid: int) 
 
 def bind(source: int, parent: Folder, name: str) -> None:
     """Bind-mount what a file descriptor refers to, with all mounts inside, on a file or directory. Raises OSError."""
-    target = parent.handle(name)
-    try:
+    with parent.handle(name) as target:
         syscalls.mount(by_descriptor(source), by_descriptor(target), "", _MS_BIND | _MS_REC)
-    finally:
-        os.close(target)
 
 
 def bind_with(flags: Iterable[str], source: str, parent: Folder, name: str) -> None:
@@ -173,9 +170,5 @@ def _mount_point(root: Path, target: Path) -> Iterator[str]:
     """A path for a mount at or below `root` that no link can redirect. Raises OSError."""
     # start from the parent directory, since the root itself may be a mount
     *parts, last = target.relative_to(root.parent).parts
-    with Folder.at(root.parent) as top, top.reach(parts) as parent:
-        handle = parent.handle(last)
-    try:
+    with Folder.at(root.parent) as top, top.reach(parts) as parent, parent.handle(last) as handle:
         yield by_descriptor(handle)
-    finally:
-        os.close(handle)

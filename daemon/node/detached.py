@@ -14,6 +14,7 @@ import encamp
 from daemon.model.base import Wire, decode, encode
 from daemon.model.errors import InvalidInput
 from daemon.proxy.table import LOCK, LOG, QUERY, RELOAD, SOCKET, STATS, STATUS, TABLE
+from plugins.folder import Folder
 from plugins.helpers.kinds import Helper, Upgrade
 from plugins.helpers.spawn import spawn_detached
 from plugins.helpers.watchdog import Watchdog, peer_pid
@@ -185,12 +186,8 @@ class DetachedProcess[T: _Table, R]:
         loop = asyncio.get_running_loop()
         with socket.socket(socket.AF_UNIX) as sock:
             sock.setblocking(False)
-            # through the descriptor of the directory, because the path of a socket may have at most 107 bytes
-            base = os.open(self._directory, os.O_PATH)
-            try:
-                await loop.sock_connect(sock, f"/proc/self/fd/{base}/{SOCKET}")
-            finally:
-                os.close(base)
+            with Folder.at(self._directory) as directory:
+                await loop.sock_connect(sock, directory.path_of(SOCKET))
             if self._pidfd is None:
                 self._watch(peer_pid(sock))
             socket.send_fds(sock, [request], fds)

@@ -82,8 +82,7 @@ class Pins:
             ) from None
 
     def _mount(self, container: str, parent: Folder, name: str) -> str:
-        source = parent.handle(name)
-        try:
+        with parent.handle(name) as source:
             mode = os.fstat(source).st_mode
             if stat.S_ISLNK(mode):
                 raise NotADirectoryError(name)
@@ -94,8 +93,6 @@ class Pins:
                 else:
                     os.close(own.create(spot, 0o600))
                 mounts.bind(source, own, spot)
-        finally:
-            os.close(source)
         return str(self._directory / container / spot)
 
     def names(self) -> list[str]:

@@ -5,6 +5,7 @@ import signal
 import socket
 from pathlib import Path
 
+from plugins.folder import Folder
 from plugins.helpers.kinds import SUPERVISOR
 from plugins.helpers.spawn import spawn_detached
 from plugins.supervisor.kernel import read_stat
@@ -35,12 +36,8 @@ def connect(directory: Path) -> socket.socket:
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     try:
         sock.setblocking(False)
-        # through the descriptor of the directory, because the path of a socket may have at most 107 bytes
-        base = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            sock.connect(f"/proc/self/fd/{base}/{SOCKET_NAME}")
-        finally:
-            os.close(base)
+        with Folder.at(directory) as folder:
+            sock.connect(folder.path_of(SOCKET_NAME))
     except BaseException:
         sock.close()
         raise

@@ -10,7 +10,7 @@ All methods block, except `call`.
 
 import os
 import threading
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path, PurePosixPath
 
 from daemon.node.grpc.client import Address, call
@@ -80,15 +80,13 @@ class CSIHost:
         self, sockets: str, method: str, request: Message, answer: type[M], timeout_s: float
     ) -> M:
         """Call the plugin that has its socket in this directory. Raises: GrpcError."""
-        try:
-            # a descriptor also avoids the limit on the length of a socket's path
-            with Folder.at(self.root) as root, root.reach(PurePosixPath(sockets).parts) as folder:
-                socket = folder.handle(SOCKET)
-        except OSError as error:
-            raise GrpcError("UNAVAILABLE", f"the plugin has no socket {SOCKET}: {error.strerror}") from None
-        try:
-            return await call(
-                Address(path=by_descriptor(socket)), method, request, answer, timeout_s=timeout_s
-            )
-        finally:
-            os.close(socket)
+        with ExitStack() as opened:
+            try:
+                # a descriptor also avoids the limit on the length of a socket's path
+                with Folder.at(self.root) as root, root.reach(PurePosixPath(sockets).parts) as folder:
+                    address = Address(path=by_descriptor(opened.enter_context(folder.handle(SOCKET))))
+            except OSError as error:
+                raise GrpcError(
+                    "UNAVAILABLE", f"the plugin has no socket {SOCKET}: {error.strerror}"
+                ) from None
+            return await call(address, method, request, answer, timeout_s=timeout_s)

@@ -8,8 +8,8 @@ import logging
 import os
 import signal
 import socket
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
+from collections.abc import Callable, Iterable
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 import psutil
@@ -22,6 +22,7 @@ from daemon.node.dns.aliases import Aliases, PrivateAliases
 from daemon.node.dns.lookup import Lookup
 from daemon.node.dns.responder import Responder
 from daemon.node.dns.snapshot import SOCKET, SOCKETS_MAX, Snapshot, resume, take
+from plugins.folder import Folder
 from plugins.helpers.kinds import DNS_STANDBY
 from plugins.helpers.pings import Pings
 from plugins.helpers.spawn import spawn_detached
@@ -115,22 +116,13 @@ class Standby:
             if not self._serves_consul:
                 self.names.consul = None
 
-    @contextmanager
-    def _address(self) -> Iterator[str]:
-        # through the descriptor of the directory, because the path of a socket may have at most 107 bytes
-        base = os.open(self._directory, os.O_PATH)
-        try:
-            yield f"/proc/self/fd/{base}/{SOCKET}"
-        finally:
-            os.close(base)
-
     def _receive(self) -> tuple[Snapshot, list[int]] | None:
         """Blocking."""
         with socket.socket(socket.AF_UNIX) as sock:
             sock.settimeout(_HAND_OVER_S)
             try:
-                with self._address() as address:
-                    sock.connect(address)
+                with Folder.at(self._directory) as directory:
+                    sock.connect(directory.path_of(SOCKET))
             except OSError:
                 return None
             fds: list[int] = []
@@ -196,8 +188,8 @@ class Standby:
         path = self._directory / SOCKET
         path.unlink(missing_ok=True)
         with socket.socket(socket.AF_UNIX) as control:
-            with self._address() as address:
-                control.bind(address)
+            with Folder.at(self._directory) as directory:
+                control.bind(directory.path_of(SOCKET))
             path.chmod(0o600)
             control.listen()
             return _Process(path, (control.fileno(), *fds))

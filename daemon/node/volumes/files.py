@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from daemon.api.volume_data import FileEntry
 from daemon.model.directories import is_inner_copy
 from plugins import mounts
-from plugins.folder import Folder, by_descriptor
+from plugins.folder import Folder
 
 #: a path, as the names below some root.
 Names = tuple[bytes, ...]
@@ -175,7 +175,7 @@ def describe(parent: Folder, name: str, path: Names, *, with_xattrs: bool = True
         has_hard_links=facts.st_nlink > 1 and not stat.S_ISDIR(facts.st_mode),
         link_target=os.readlink(os.fsencode(name), dir_fd=parent.fd) if stat.S_ISLNK(facts.st_mode) else b"",
         device=facts.st_rdev,
-        xattrs=_xattrs(f"{by_descriptor(parent.fd)}/{name}") if with_xattrs else {},
+        xattrs=_xattrs(parent.path_of(name)) if with_xattrs else {},
     )
 
 
@@ -237,7 +237,7 @@ def set_metadata(parent: Folder, name: str, entry: FileEntry) -> None:
         raise ValueError(f"{shown(entry.path)} is listed twice, with different types")
     # the owner comes first, because changing it clears setuid bits and capabilities
     set_owner(parent, name, entry)
-    path = f"{by_descriptor(parent.fd)}/{name}"
+    path = parent.path_of(name)
     present = _xattrs(path)
     for key in present.keys() - entry.xattrs.keys():
         os.removexattr(path, key, follow_symlinks=False)

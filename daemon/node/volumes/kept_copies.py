@@ -17,7 +17,7 @@ from daemon.node.disk.layout import AllocLayout
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.volumes.seeded import differs
 from plugins import mounts
-from plugins.folder import Folder, by_descriptor
+from plugins.folder import Folder
 from plugins.private import private_directory, replace_private_file
 
 _RECORD = "copy.json"
@@ -118,7 +118,7 @@ def _move(source: Folder, name: str, target: Folder, new_name: str) -> None:
     The two may be on different disks, so the source goes only when the copy is complete.
     """
     incomplete = f".{new_name}.incomplete"
-    paths = f"{by_descriptor(source.fd)}/{name}", f"{by_descriptor(target.fd)}/{incomplete}"
+    paths = source.path_of(name), target.path_of(incomplete)
     for options in ("-al", "-a"):
         if incomplete in target.names():
             target.remove(incomplete)

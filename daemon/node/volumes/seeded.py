@@ -17,7 +17,7 @@ import msgspec
 
 from daemon.model.seeds import ABSENT, DATA, Outcome, merge
 from plugins import mounts
-from plugins.folder import Folder, by_descriptor
+from plugins.folder import Folder
 
 PREVIOUS = "previous"
 _MANIFEST = "seed.json"
@@ -244,12 +244,7 @@ class SeededVolume:
         root = self._root
         if _INCOMPLETE in root.names():
             root.remove(_INCOMPLETE)
-        words = [
-            "cp",
-            options,
-            f"{by_descriptor(source.fd)}/{name}",
-            f"{by_descriptor(root.fd)}/{_INCOMPLETE}",
-        ]
+        words = ["cp", options, source.path_of(name), root.path_of(_INCOMPLETE)]
         try:
             subprocess.run(
                 words, pass_fds=(source.fd, root.fd), capture_output=True, timeout=_COPY_S, check=True

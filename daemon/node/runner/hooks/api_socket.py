@@ -55,15 +55,12 @@ def listen_in(folder: Folder) -> socket.socket:
     with ExitStack() as undo:
         listening = undo.enter_context(socket.socket(socket.AF_UNIX))
         # the real path is often too long for the address of a socket
-        listening.bind(f"{by_descriptor(folder.fd)}/{API_SOCKET}")
-        handle = folder.handle(API_SOCKET)
-        try:
+        listening.bind(folder.path_of(API_SOCKET))
+        with folder.handle(API_SOCKET) as handle:
             facts = os.fstat(handle)
             # the task may have replaced it already
             if stat.S_ISSOCK(facts.st_mode) and facts.st_nlink == 1:
                 os.chmod(by_descriptor(handle), 0o666)  # noqa: S103  # path: the descriptor of our own socket
-        finally:
-            os.close(handle)
         listening.listen()
         listening.setblocking(False)
         undo.pop_all()
