@@ -1,10 +1,13 @@
-"""Reads the counters that the usage history needs, with few system calls, because it does so for every task.
+"""Reads the counters of a task's groups, with few system calls, because the usage history does so for every task.
 
-Source: the kernel's cgroup-v1/memory, scheduler/sched-bwc and admin-guide/cgroup-v2.
+Source: the kernel's cgroup-v1/memory, cgroup-v1/cpuacct, scheduler/sched-bwc and admin-guide/cgroup-v2.
 """
 
 import os
 from collections.abc import Sequence
+from contextlib import suppress
+
+from msgspec.structs import replace
 
 from plugins.driver import TaskStats
 
@@ -53,7 +56,20 @@ class Sampler:
         return cls(1, dirs[1]) if dirs[1] else cls(2, dirs[2])
 
     def read(self) -> TaskStats | None:
-        """None: there is no memory controller, or the task is gone. Shared memory counts as used, and not as cache."""
+        """None: there is no memory controller, or the task is gone."""
+        has_memory, counters = self._counters()
+        return counters if has_memory else None
+
+    def usage(self) -> TaskStats | None:
+        """With the number of processes, and zero for what the kernel does not provide. None: the groups are gone."""
+        counts = []
+        for each in self._dirs:
+            with suppress(OSError), open(f"{each}/cgroup.procs", "rb") as file:
+                counts += [len(file.read().split()), int(read_file(f"{each}/pids.current") or 0)]
+        return replace(self._counters()[1], pids=max(counts)) if counts else None
+
+    def _counters(self) -> tuple[bool, TaskStats]:
+        """Whether memory is counted, and the counters. Shared memory counts as used, and not as cache."""
         self._paths = self._paths or [
             next(filter(os.path.exists, (f"{each}/{name}" for each in self._dirs)), "")
             for name in _FILES[self._version]
@@ -61,7 +77,6 @@ class Sampler:
         memory, peak, events, cpu, *total = map(read_file, self._paths)
         if not memory:
             self._paths = []  # a runtime may not have created the groups yet
-            return None
         if self._version == 1:
             keys = b"total_rss ", b"total_cache ", b"total_shmem "
             cpu_ns, throttled_ns = int(total[0] or 0), value_of(cpu, b"throttled_time ")
@@ -72,7 +87,7 @@ class Sampler:
                 1000 * value_of(cpu, b"throttled_usec "),
             )
         private, cache, shared = (value_of(memory, key) for key in keys)
-        return TaskStats(
+        return bool(memory), TaskStats(
             timestamp_ns=0,
             cpu_total_ns=cpu_ns,
             cpu_throttled_ns=throttled_ns,

@@ -3,18 +3,14 @@
 import os
 import time
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any
 
-from plugins.cgroups.sample import read_file, value_of
-from plugins.cgroups.usage import Usage, read_usage
+from plugins.cgroups.sample import Sampler, read_file, value_of
 from plugins.cpu_rate import CpuRate
 from plugins.driver import TaskStats
 from plugins.supervisor.kernel import all_stats
 from plugins.supervisor.kill import MARKER, find_members
 lazy from plugins.supervisor.types import TaskInfo
-
-if TYPE_CHECKING:
-    from plugins.cgroups.layout import Layout
 
 _TICKS = os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
@@ -28,23 +24,25 @@ class Meter:
 
     def look(self, cgroup: dict[str, Any] | None, pid: int, marker: str, start: int) -> TaskStats | None:
         """Read the counters now. None: the task has no process left. Cost: a few files, or all of /proc."""
-        usage = read_usage(cast("Layout", cgroup)) if cgroup else _from_proc(pid, marker, start)
+        usage = (
+            Sampler(cgroup["version"], cgroup["dirs"]).usage() if cgroup else _from_proc(pid, marker, start)
+        )
         if usage is None:
             return None
         # the start of a process is in ticks since the boot
         self._rate = self._rate or CpuRate(start * 1_000_000_000 // _TICKS)
         return TaskStats(
             timestamp_ns=time.time_ns(),
-            cpu_total_ns=usage.cpu_ns,
-            cpu_percent=self._rate.percent(time.clock_gettime_ns(time.CLOCK_BOOTTIME), usage.cpu_ns),
+            cpu_total_ns=usage.cpu_total_ns,
+            cpu_percent=self._rate.percent(time.clock_gettime_ns(time.CLOCK_BOOTTIME), usage.cpu_total_ns),
             memory_rss_bytes=usage.memory_rss_bytes,
             memory_cache_bytes=usage.memory_cache_bytes,
-            memory_max_usage_bytes=usage.memory_max_bytes,
+            memory_max_usage_bytes=usage.memory_max_usage_bytes,
             pids=usage.pids,
         )
 
 
-def _from_proc(pid: int, marker: str, start: int) -> Usage | None:
+def _from_proc(pid: int, marker: str, start: int) -> TaskStats | None:
     members = find_members(pid, marker, start)
     return _of_processes([each.pid for each in members]) if members else None
 
@@ -74,22 +72,22 @@ def sample_processes(tasks: Mapping[str, TaskInfo]) -> dict[str, TaskStats]:
         peak_kib = sum(value_of(read_file(f"/proc/{pid}/status"), b"VmHWM:") for pid in pids)
         samples[task_id] = TaskStats(
             timestamp_ns=0,
-            cpu_total_ns=usage.cpu_ns,
+            cpu_total_ns=usage.cpu_total_ns,
             memory_rss_bytes=usage.memory_rss_bytes,
             memory_max_usage_bytes=peak_kib << 10,
         )
     return samples
 
 
-def _of_processes(pids: Sequence[int]) -> Usage:
-    usage = Usage()
+def _of_processes(pids: Sequence[int]) -> TaskStats:
+    cpu_ns = rss_bytes = count = 0
     for pid in pids:
         # the fields after the command's name
         words = read_file(f"/proc/{pid}/stat").rpartition(b")")[2].split()
         if not words:
             continue
         # utime and stime, and cutime and cstime of reaped children
-        usage.cpu_ns += sum(int(word) for word in words[11:15]) * 1_000_000_000 // _TICKS
-        usage.memory_rss_bytes += int(words[21]) * _PAGE_BYTES
-        usage.pids += 1
-    return usage
+        cpu_ns += sum(int(word) for word in words[11:15]) * 1_000_000_000 // _TICKS
+        rss_bytes += int(words[21]) * _PAGE_BYTES
+        count += 1
+    return TaskStats(timestamp_ns=0, cpu_total_ns=cpu_ns, memory_rss_bytes=rss_bytes, pids=count)

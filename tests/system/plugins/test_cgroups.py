@@ -12,7 +12,7 @@ from plugins.cgroups.detect import (
     why_unusable,
 )
 from plugins.cgroups.layout import Limits, plan
-from plugins.cgroups.usage import read_usage
+from plugins.cgroups.sample import Sampler
 
 
 @pytest.mark.root
@@ -35,7 +35,7 @@ def test_on_this_machine():
         assert all(group.is_member(layout, child.pid) for child in children)
         assert not group.is_member(layout, os.getpid())
         assert group.remove(layout) is False
-        assert read_usage(layout).pids == 3
+        assert Sampler(layout["version"], layout["dirs"]).usage().pids == 3
         for _ in range(200):
             if group.kill(layout):
                 break

@@ -14,8 +14,8 @@ from plugins.cgroups.detect import (
     why_unusable,
 )
 from plugins.cgroups.layout import Limits, plan, plan_for_runtime, weight_of
+from plugins.cgroups.sample import Sampler
 from plugins.cgroups.shared import protect_reservations
-from plugins.cgroups.usage import read_usage
 from plugins.older_agents import DELEGATED
 
 V1 = """\
@@ -221,9 +221,9 @@ def test_v2_kill_oom_pids_usage(tmp_path):
     grown(layout, [("cgroup.procs", "")])
     assert group.kill(layout) is True
     assert group.oom_kills(layout) == 2
-    usage = read_usage(layout)
-    assert (usage.cpu_ns, usage.memory_rss_bytes, usage.memory_cache_bytes) == (1_500_000, 4096, 8192)
-    assert (usage.memory_max_bytes, usage.pids) == (99999, 3)
+    usage = Sampler(layout["version"], layout["dirs"]).usage()
+    assert (usage.cpu_total_ns, usage.memory_rss_bytes, usage.memory_cache_bytes) == (1_500_000, 4096, 8192)
+    assert (usage.memory_max_usage_bytes, usage.pids) == (99999, 3)
 
 
 def test_v2_without_cgroup_kill_freezes(tmp_path):
@@ -238,4 +238,8 @@ def test_v2_without_cgroup_kill_freezes(tmp_path):
 def test_gone_groups_are_no_error():
     layout = {"version": 1, "dirs": ["/no/such/x/y"], "parents": ["/no/such/x"], "settings": []}
     assert group.pids(layout) == [] and group.kill(layout) is True
-    assert group.oom_kills(layout) == 0 and group.remove(layout) is True and read_usage(layout) is None
+    assert (
+        group.oom_kills(layout) == 0
+        and group.remove(layout) is True
+        and Sampler(layout["version"], layout["dirs"]).usage() is None
+    )
