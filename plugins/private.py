@@ -5,6 +5,8 @@ import stat
 from contextlib import suppress
 from pathlib import Path
 
+lazy import msgspec
+
 
 def private_directory(path: Path, *, passable: bool = False) -> None:
     """Create a directory that only its owner may enter, or remove the rights of other users from an existing one.
@@ -59,3 +61,11 @@ def replace_private_file(path: Path, content: bytes, *, sync: bool = False) -> N
             os.fsync(directory)
         finally:
             os.close(directory)
+
+
+def stored_json[T](path: Path, kind: type[T]) -> T | None:
+    """The value in a file that its reader can do without; None if the file is missing or damaged. Blocking."""
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=kind)
+    except OSError, ValueError:
+        return None

@@ -12,16 +12,13 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
-import msgspec
-
 from plugins.docker_driver.engine import Engine
-from plugins.docker_driver.kept import KeptImages
+from plugins.docker_driver.kept import KeptImages, read_record, write_record
 from plugins.docker_driver.pull import pull
 from plugins.docker_driver.stream import EngineDown, EngineError
 from plugins.driver import DriverError
 from plugins.image_names import DEFAULT_TAG, full_name, split_image
 from plugins.images import Report
-from plugins.private import replace_private_file
 
 #: shortest pause before a removal is tried again after the engine was down.
 RETRY_S: Final = 60.0
@@ -57,10 +54,10 @@ class Images:
         #: image id -> ids of the tasks that use it.
         self._users: dict[str, set[str]] = {}
         #: image id -> names under which this driver has pulled or loaded it.
-        self._pulled: dict[str, list[str]] = self._load(record)
+        self._pulled = read_record(record, dict[str, list[str]], "pulled", logger)
         #: image id -> the restricted namespaces that have pulled it, and so have shown that they may read it.
         self._readers_record = record.with_suffix(".readers")
-        self._readers = self._load(self._readers_record)
+        self._readers = read_record(self._readers_record, dict[str, list[str]], "pulled", logger)
         self._removals: dict[str, asyncio.TimerHandle] = {}
         self._removing: dict[str, asyncio.Task[None]] = {}
 
@@ -152,7 +149,7 @@ class Images:
                 self._remember(found, full_name(name))
             if restricted and namespace not in self._readers.setdefault(found, []):
                 self._readers[found].append(namespace)
-                self._write(self._readers_record, self._readers)
+                write_record(self._readers_record, self._readers, self.logger)
         self.hold(found, user)
         return found
 
@@ -245,9 +242,9 @@ class Images:
                 self.logger.info("removed image %s, unused for %g s", name, self.delay_s)
         if image_id not in self._users:
             self._pulled.pop(image_id, None)
-            self._save()
+            write_record(self._record, self._pulled, self.logger)
             if self._readers.pop(image_id, None):
-                self._write(self._readers_record, self._readers)
+                write_record(self._readers_record, self._readers, self.logger)
 
     async def _is_ours(self, name: str, image_id: str) -> bool:
         """True when the name still means this image. For its id: true when the image has no other name."""
@@ -270,25 +267,7 @@ class Images:
         names = self._pulled.setdefault(image_id, [])
         if name not in names:
             names.append(name)
-        self._save()
-
-    def _load(self, record: Path) -> dict[str, list[str]]:
-        try:
-            return msgspec.json.decode(record.read_bytes(), type=dict[str, list[str]])
-        except FileNotFoundError:
-            return {}
-        except (OSError, msgspec.MsgspecError) as error:
-            self.logger.warning("cannot read %s (%s): images pulled before stay on this node", record, error)
-            return {}
-
-    def _save(self) -> None:
-        self._write(self._record, self._pulled)
-
-    def _write(self, record: Path, content: dict[str, list[str]]) -> None:
-        try:
-            replace_private_file(record, msgspec.json.encode(content), sync=True)
-        except OSError as error:
-            self.logger.warning("cannot write %s: %s", record, error)
+        write_record(self._record, self._pulled, self.logger)
 
     async def close(self) -> None:
         """Cancel pulls, timers and removals."""

@@ -45,7 +45,8 @@ class KeptImages:
         self._record = record
         self._node_id = node_id
         self._logger = logger
-        self._entries = {(entry.namespace, entry.content): entry for entry in self._read()}
+        entries = read_record(record, list[Entry], "kept", logger)
+        self._entries = {(entry.namespace, entry.content): entry for entry in entries}
 
     def tag_for(self, name: str, namespace: str, content: str) -> str:
         """Agents that share an engine have different tags."""
@@ -132,19 +133,23 @@ class KeptImages:
             del self._entries[key]
         self._write()
 
-    def _read(self) -> list[Entry]:
-        try:
-            return msgspec.json.decode(self._record.read_bytes(), type=list[Entry])
-        except FileNotFoundError:
-            return []
-        except (OSError, msgspec.MsgspecError) as error:
-            self._logger.warning(
-                "cannot read %s (%s): images kept before stay on this node", self._record, error
-            )
-            return []
-
     def _write(self) -> None:
-        try:
-            replace_private_file(self._record, msgspec.json.encode([*self._entries.values()]), sync=True)
-        except OSError as error:
-            self._logger.warning("cannot write %s: %s", self._record, error)
+        write_record(self._record, [*self._entries.values()], self._logger)
+
+
+def read_record[T](record: Path, kind: type[T], how: str, logger: logging.Logger) -> T:
+    """A record of images; empty if it cannot be read. `how`: they were "kept" or "pulled"."""
+    try:
+        return msgspec.json.decode(record.read_bytes(), type=kind)
+    except FileNotFoundError:
+        pass
+    except (OSError, msgspec.MsgspecError) as error:
+        logger.warning("cannot read %s (%s): images %s before stay on this node", record, error, how)
+    return kind()
+
+
+def write_record(record: Path, content: object, logger: logging.Logger) -> None:
+    try:
+        replace_private_file(record, msgspec.json.encode(content), sync=True)
+    except OSError as error:
+        logger.warning("cannot write %s: %s", record, error)

@@ -40,6 +40,7 @@ from plugins.docker_driver.stream import EngineDown, EngineError, EngineStream
 from plugins.driver import LogConfig
 from plugins.logs.limit import Bucket
 from plugins.logs.rotate import RotatingFile
+from plugins.private import stored_json
 
 MIB: Final = 2**20
 #: pause between attempts when only the rest of an ended container's output is missing.
@@ -78,10 +79,7 @@ class PositionFile:
 
     def load(self) -> Position:
         """The stored position; the beginning when there is none or it cannot be read."""
-        try:
-            return msgspec.json.decode(self.path.read_bytes().strip(), type=Position)
-        except OSError, msgspec.MsgspecError:
-            return Position()
+        return stored_json(self.path, Position) or Position()
 
     def store(self, position: Position) -> None:
         """Write the position in place; padded, so that a shorter one covers a longer one."""

@@ -28,7 +28,7 @@ from plugins.hosts.deadline import EXTENDED_MAX
 from plugins.hosts.process import PluginProcess
 from plugins.hosts.schema import ANYTHING
 from plugins.loops import keep_running
-from plugins.private import private_directory, replace_private_file
+from plugins.private import private_directory, replace_private_file, stored_json
 
 #: the directory of the records in the agent's data_dir.
 RECORDS = "plugins"
@@ -46,13 +46,6 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     description: Description
 
 
-def _read(path: Path) -> Record | None:
-    try:
-        return msgspec.json.decode(path.read_bytes(), type=Record)
-    except OSError, ValueError:
-        return None
-
-
 def _names(description: Description) -> set[str]:
     """The names by which the agent's configuration gives settings to what a plugin brings."""
     return {each.name for each in description.drivers} | {each.name for each in description.devices}
@@ -60,7 +53,7 @@ def _names(description: Description) -> set[str]:
 
 def remembered(directory: Path, name: str) -> Description | None:
     """What the plugin with this driver or device plugin brought when it last worked, also if it is gone now."""
-    records = map(_read, sorted(directory.glob("*.json")))
+    records = (stored_json(path, Record) for path in sorted(directory.glob("*.json")))
     return next((each.description for each in records if each and name in _names(each.description)), None)
 
 
@@ -140,7 +133,7 @@ class Hosts:
             self._loop.close()
 
     def _read(self, name: str) -> Record | None:
-        return _read(self._directory / f"{name}.json")
+        return stored_json(self._directory / f"{name}.json", Record)
 
     def _write(self, name: str, record: Record) -> None:
         try:

@@ -59,7 +59,7 @@ from daemon.proxy.table import Absent, Certificate, Report, Table
 from daemon.rpc.timeouts import NODE_WATCH_CALL_S, NODE_WATCH_S
 from plugins.helpers.kinds import PROXY
 from plugins.loops import note_failure, note_success
-from plugins.private import replace_private_file
+from plugins.private import replace_private_file, stored_json
 lazy from daemon import pki
 
 log = logging.getLogger("encamp.connect")
@@ -86,16 +86,6 @@ def proxy_process(directory: Path) -> DetachedProcess[Table, Report]:
     return DetachedProcess(directory, PROXY, Table, Report)
 
 
-def _stored_streaks(path: Path) -> dict[str, Streak]:
-    """The file is not synced, because further failures rebuild it."""
-    try:
-        return msgspec.json.decode(
-            path.read_bytes(), type=dict[str, Streak]
-        )  # path: in the agent's private state
-    except OSError, ValueError, msgspec.DecodeError:
-        return {}
-
-
 class Mesh:
     """Owned by the node agent."""
 
@@ -113,8 +103,9 @@ class Mesh:
         self._on_problem = on_problem
         #: attributes of the node.
         self._problems: dict[str, str] = {}
+        #: not synced, because further failures rebuild it.
         self._streaks_file = directory / "failures"
-        self._upstreams = FailingUpstreams(_stored_streaks(self._streaks_file))
+        self._upstreams = FailingUpstreams(stored_json(self._streaks_file, dict[str, Streak]) or {})
         self._node = node
         self._server = server
         self._watcher = watcher

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from daemon.api.diagnosis import Disk
 from plugins.mounts import mount_point_of
-from plugins.private import replace_private_file
+from plugins.private import replace_private_file, stored_json
 
 
 class _Seen(msgspec.Struct, frozen=True):
@@ -108,11 +108,7 @@ class DiskProbe:
     def _load(self) -> dict[str, _Seen]:
         if self._memory is None:
             return {}
-        try:
-            data = self._memory.read_bytes()  # path: in the agent's private state
-            return msgspec.json.decode(data, type=dict[str, _Seen])
-        except OSError, ValueError, msgspec.DecodeError:
-            return {}
+        return stored_json(self._memory, dict[str, _Seen]) or {}
 
     def _problem(self, path: str, found: os.statvfs_result) -> str:
         mount_point = mount_point_of(path)

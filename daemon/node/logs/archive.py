@@ -21,7 +21,7 @@ from daemon.model.log_archive import RETENTION_NS, ArchivedLogs
 from plugins import mounts
 from plugins.folder import Folder
 from plugins.logs.times import index_name
-from plugins.private import private_directory, replace_private_file
+from plugins.private import private_directory, replace_private_file, stored_json
 
 log = logging.getLogger("encamp.node")
 
@@ -55,9 +55,8 @@ class LogArchive:
 
     def load(self) -> None:
         """Remove the folders that a crash has left without a record."""
-        with suppress(OSError, msgspec.MsgspecError):
-            lost = msgspec.json.decode((self.root / _GAPS).read_bytes(), type=list[ArchivedLogs])
-            self.gaps = {logs.key: logs for logs in lost}
+        lost = stored_json(self.root / _GAPS, list[ArchivedLogs]) or []
+        self.gaps = {logs.key: logs for logs in lost}
         for folder in self.root.glob("*/"):
             try:
                 self._note(msgspec.json.decode((folder / _RECORD).read_bytes(), type=_Record))

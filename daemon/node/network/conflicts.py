@@ -7,7 +7,6 @@ allocation may come after a drain or a reboot.
 import logging
 import threading
 from collections.abc import Iterable
-from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -15,7 +14,7 @@ import msgspec
 from daemon.node.network.listeners import hidden_listener
 from daemon.node.network.plan import Mapping
 from daemon.node.network.programs import NetworkProblem
-from plugins.private import replace_private_file
+from plugins.private import replace_private_file, stored_json
 
 log = logging.getLogger("encamp.node")
 
@@ -30,8 +29,7 @@ class PortConflicts:
         self._tolerated: dict[str, str] = {}
 
     def load(self) -> None:
-        with suppress(OSError, msgspec.MsgspecError):
-            self._tolerated = msgspec.json.decode(self._file.read_bytes(), type=dict[str, str])
+        self._tolerated = stored_json(self._file, dict[str, str]) or {}
 
     def check(self, job: str, mapped: Iterable[Mapping], *, is_deployed: bool, has_ipv6: bool) -> list[str]:
         """Returns warnings. Raises: NetworkProblem, unless `is_deployed`."""

@@ -23,7 +23,7 @@ from daemon.node.network.blockage import why_blocked
 from daemon.node.network.drift import IP_FORWARD
 from daemon.node.network.firewall import never_forwards
 from daemon.node.network.programs import NetworkProblem
-from plugins.private import replace_private_file
+from plugins.private import replace_private_file, stored_json
 
 _RELOAD_PODMAN = "podman network reload --all"
 #: the bridges of the default networks -> the command that makes their rules again.
@@ -59,10 +59,9 @@ class EngineNetworks:
     def load(self) -> None:
         """Blocking."""
         self._record = _Record(boot_id=boot_id())
-        with suppress(OSError, msgspec.MsgspecError):
-            stored = msgspec.json.decode(self._file.read_bytes(), type=_Record)
-            if stored.boot_id == self._record.boot_id:
-                self._record = stored
+        stored = stored_json(self._file, _Record)
+        if stored is not None and stored.boot_id == self._record.boot_id:
+            self._record = stored
 
     async def watch(self, ports_in_use: PortsInUse, on_change: Callable[[], None]) -> None:
         """Check for ever, but only while a task is in such a network."""
