@@ -26,7 +26,7 @@ lazy import difflib
 import msgspec
 from msgspec import inspect
 
-lazy from plugins.common import ConfigError
+lazy from plugins.common import ConfigError, DriverError
 
 Problems = list[tuple[str, str]]
 
@@ -65,6 +65,14 @@ def decode[StructT: msgspec.Struct](kind: type[StructT], block: Any) -> StructT:
         raise ConfigError(reader.problems)
     assert isinstance(value, kind)
     return value
+
+
+def decode_task[StructT: msgspec.Struct](kind: type[StructT], block: Any) -> StructT:
+    """Like `decode`, for the start of a task. Raises DriverError."""
+    try:
+        return decode(kind, block)
+    except ConfigError as error:
+        raise DriverError(f"task config: {error}") from error
 
 
 def check(kind: type[msgspec.Struct], block: Any) -> Problems:

@@ -25,7 +25,6 @@ from plugins.driver import (
     PROGRESS,
     Attachment,
     Capabilities,
-    ConfigError,
     DriverError,
     DriverEvent,
     ExecIO,
@@ -99,10 +98,7 @@ class ProcessDriver(SupervisedDriver):
         return Fingerprint(attributes={attribute: "1"})
 
     async def start(self, task: TaskConfig) -> TaskHandle:
-        try:
-            config = configblock.decode(self.task_config, task.config)
-        except ConfigError as error:
-            raise DriverError(f"task config: {error}") from error
+        config = configblock.decode_task(self.task_config, task.config)
         account = find_account(task.user or str(os.geteuid()))
         await self.__prepare(task, config)
         command = _COMMANDS.submit(contained, partial(self.command, task, config))

@@ -51,7 +51,7 @@ class ContainerAttachment(Attachment):
             raise DriverError("the container was started without a connection to its streams")
         reading = asyncio.ensure_future(self._read(stream))
         reading.add_done_callback(lambda _: self._has_output.set())
-        helpers = [reading, asyncio.ensure_future(self._feed(stream, io))]
+        helpers = [reading, asyncio.ensure_future(stream.feed(io.stdin()))]
         if self._tty:
             helpers.append(asyncio.ensure_future(self._resize(io)))
         try:
@@ -83,11 +83,6 @@ class ContainerAttachment(Attachment):
         if len(self._waiting) < _AHEAD:
             return False
         return len(self._waiting) >= _AHEAD_AFTER_END or not self._has_ended()
-
-    async def _feed(self, stream: EngineStream, io: ExecIO) -> None:
-        async for chunk in io.stdin():
-            await stream.write(chunk)
-        stream.write_eof()
 
     async def _resize(self, io: ExecIO) -> None:
         async for rows, columns in io.resizes():

@@ -9,9 +9,10 @@ import asyncio
 import random
 import socket
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractAsyncContextManager, suppress
+from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 lazy import docker
@@ -25,10 +26,7 @@ from plugins.docker_driver.stream import (
     Address,
     EngineDown,
     EngineError,
-    EngineStream,
-    Upload,
     open_stream,
-    request_path,
     unreachable,
 )
 from plugins.tls import client_context
@@ -51,9 +49,10 @@ def pauses(first_s: float = 0.1, most_s: float = 5.0) -> Iterator[float]:
 class Engine:
     """One engine. Owned by the driver; `close` ends its threads."""
 
-    def __init__(self, address: Address, *, call_timeout_s: int = CALL_TIMEOUT_S) -> None:
+    def __init__(self, address: Address) -> None:
         self.address = address
-        self.call_timeout_s = call_timeout_s
+        #: opens a stream on the loop.
+        self.stream = partial(open_stream, address)
         self._client: docker.APIClient | None = None
         self._follows: bool | None = None
         self._info: dict[str, Any] | None = None
@@ -83,7 +82,7 @@ class Engine:
                 str(error.explanation or error).strip(), status=status, recoverable=status >= 500
             ) from error
         except requests.exceptions.Timeout as error:
-            raise self._too_slow(self.call_timeout_s) from error
+            raise self._too_slow(CALL_TIMEOUT_S) from error
         except (requests.exceptions.RequestException, docker.errors.DockerException, OSError) as error:
             self._forget()
             raise EngineDown(unreachable(self.address)) from error
@@ -137,7 +136,7 @@ class Engine:
             pair = (address.cert, address.key) if address.cert else None
             tls = Tls(client_cert=pair, ca_cert=address.ca or None, verify=True)
         return docker.APIClient(
-            base_url=self.address.url, version="auto", timeout=self.call_timeout_s, tls=tls or False
+            base_url=self.address.url, version="auto", timeout=CALL_TIMEOUT_S, tls=tls or False
         )
 
     def _forget(self) -> None:
@@ -147,37 +146,15 @@ class Engine:
         if client is not None:
             client.close()
 
-    def stream(
-        self,
-        method: str,
-        path: str,
-        *,
-        query: Mapping[str, str | int] | None = None,
-        headers: Mapping[str, str] | None = None,
-        body: Mapping[str, Any] | Upload | None = None,
-        upgrade: bool = False,
-        answer_timeout_s: float | None = 60.0,
-    ) -> AbstractAsyncContextManager[EngineStream]:
-        """Open a stream on the loop; see stream.open_stream."""
-        return open_stream(
-            self.address,
-            method,
-            request_path(path, query),
-            headers=headers,
-            body=body,
-            upgrade=upgrade,
-            answer_timeout_s=answer_timeout_s,
-        )
-
-    async def ask_json(self, path: str, timeout_s: float = QUESTION_TIMEOUT_S) -> dict[str, Any]:
-        """A quick request without the SDK, for fingerprints. Raises EngineDown after `timeout_s`."""
+    async def ask_json(self, path: str) -> dict[str, Any]:
+        """A quick request without the SDK, for fingerprints. Raises EngineDown within seconds."""
         try:
-            async with asyncio.timeout(timeout_s):
+            async with asyncio.timeout(QUESTION_TIMEOUT_S):
                 async with self.stream("GET", path) as stream:
                     async for found in stream.json_lines():
                         return found
         except TimeoutError as error:
-            raise self._too_slow(timeout_s) from error
+            raise self._too_slow(QUESTION_TIMEOUT_S) from error
         return {}
 
     async def ping(self) -> None:
@@ -215,13 +192,13 @@ class Engine:
         """
         try:
             async with (
-                asyncio.timeout(self.call_timeout_s),
+                asyncio.timeout(CALL_TIMEOUT_S),
                 self._inspections,
                 self.stream("GET", f"/containers/{container}/json", answer_timeout_s=None) as stream,
             ):
                 return await stream.json()
         except TimeoutError as error:
-            raise self._too_slow(self.call_timeout_s) from error
+            raise self._too_slow(CALL_TIMEOUT_S) from error
         except EngineDown:
             self._forget()
             raise

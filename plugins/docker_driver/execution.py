@@ -66,7 +66,7 @@ async def _feeding(
     engine: Engine, exec_id: str, stream: EngineStream, io: ExecIO, tty: bool
 ) -> AsyncIterator[None]:
     """Run the two tasks that forward input and window sizes, as long as the block runs."""
-    helpers = [asyncio.create_task(_copy_input(stream, io), name=f"docker exec input {exec_id[:12]}")]
+    helpers = [asyncio.create_task(stream.feed(io.stdin()), name=f"docker exec input {exec_id[:12]}")]
     if tty:
         helpers.append(
             asyncio.create_task(_resize(engine, exec_id, io), name=f"docker exec size {exec_id[:12]}")
@@ -76,16 +76,8 @@ async def _feeding(
     finally:
         for aio_task in helpers:
             aio_task.cancel()
-        await asyncio.wait(helpers)
-        for aio_task in helpers:
-            if not aio_task.cancelled():
-                aio_task.exception()  # a broken pipe also ends the output, which decides the result
-
-
-async def _copy_input(stream: EngineStream, io: ExecIO) -> None:
-    async for chunk in io.stdin():
-        await stream.write(chunk)
-    stream.write_eof()
+        # a broken pipe also ends the output, which decides the result
+        await asyncio.gather(*helpers, return_exceptions=True)
 
 
 async def _resize(engine: Engine, exec_id: str, io: ExecIO) -> None:

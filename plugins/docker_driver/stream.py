@@ -68,9 +68,9 @@ class Address(msgspec.Struct, frozen=True, kw_only=True):
         return bool(self.ca or self.cert or self.key)
 
 
-def default_endpoint(environ: Mapping[str, str] | None = None) -> str:
+def default_endpoint() -> str:
     """DOCKER_HOST where it is set, else the usual socket."""
-    return (os.environ if environ is None else environ).get("DOCKER_HOST") or DEFAULT_ENDPOINT
+    return os.environ.get("DOCKER_HOST") or DEFAULT_ENDPOINT
 
 
 class Upload(NamedTuple):
@@ -96,16 +96,14 @@ class EngineStream:
         except OSError as error:
             raise EngineDown("the connection to the Docker engine broke") from error
 
-    async def write(self, data: bytes) -> None:
-        """Send bytes to an upgraded stream; waits when the engine is slow."""
-        try:
-            self.writer.write(data)
-            await self.writer.drain()
-        except OSError as error:
-            raise EngineDown("the connection to the Docker engine broke") from error
-
-    def write_eof(self) -> None:
-        """Tell the other side that no more input comes."""
+    async def feed(self, chunks: AsyncIterator[bytes]) -> None:
+        """Send input to an upgraded stream, and then tell that no more comes; waits when the engine is slow."""
+        async for chunk in chunks:
+            try:
+                self.writer.write(chunk)
+                await self.writer.drain()
+            except OSError as error:
+                raise EngineDown("the connection to the Docker engine broke") from error
         with suppress(OSError):
             if self.writer.can_write_eof():
                 self.writer.write_eof()
@@ -145,17 +143,13 @@ def _object(line: bytes) -> dict[str, Any]:
     return found if isinstance(found, dict) else {}
 
 
-def request_path(path: str, query: Mapping[str, str | int] | None = None) -> str:
-    """The path of a request. It contains no API version, so the engine uses its own."""
-    return quote(path) + (f"?{urlencode(query)}" if query else "")
-
-
 @asynccontextmanager
 async def open_stream(
     address: Address,
     method: str,
     path: str,
     *,
+    query: Mapping[str, str | int] | None = None,
     headers: Mapping[str, str] | None = None,
     body: Mapping[str, Any] | Upload | None = None,
     upgrade: bool = False,
@@ -167,6 +161,8 @@ async def open_stream(
     event.
     Raises: EngineDown when there is no answer, EngineError when the engine refuses.
     """
+    # without an API version, so that the engine uses its own
+    path = quote(path) + (f"?{urlencode(query)}" if query else "")
     try:
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
             reader, writer = await _connect(address)

@@ -6,7 +6,7 @@ import msgspec
 
 from plugins.alloc_user import DYNAMIC_UIDS
 from plugins.exec_driver.capabilities import ALL, DEFAULT, normal
-from plugins.supervisor.users import parse_ranges
+from plugins.supervisor.users import parse_ranges, range_problems
 
 _MODES = ("private", "host")
 #: top-level paths that belong to the task itself.
@@ -121,11 +121,7 @@ class ExecPluginConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
             for host, inside in self.chroot_env.items()
             if (why := _misplaced(host, inside))
         ]
-        for key in ("denied_host_uids", "denied_host_gids", "dynamic_uids"):
-            try:
-                parse_ranges(getattr(self, key))
-            except ValueError as error:
-                found.append((key, str(error)))
+        found += range_problems(self, "denied_host_uids", "denied_host_gids", "dynamic_uids")
         if not found and any(0 in part for part in parse_ranges(self.dynamic_uids)):
             found.append(("dynamic_uids", "must not include 0, which is root"))
         for key in ("default_pid_mode", "default_ipc_mode"):

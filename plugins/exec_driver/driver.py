@@ -30,7 +30,6 @@ from plugins.common import TaskView
 from plugins.driver import (
     Attachment,
     Capabilities,
-    ConfigError,
     DriverContext,
     DriverError,
     ExecIO,
@@ -139,10 +138,7 @@ class ExecDriver(SupervisedDriver):
         """Write the bundle and start it with the runtime."""
         if why := self._missing():
             raise DriverError(f"driver {self.name!r} cannot work on this node: {why}")
-        try:
-            config = configblock.decode(ExecConfig, task.config)
-        except ConfigError as error:
-            raise DriverError(f"task config: {error}") from error
+        config = configblock.decode_task(ExecConfig, task.config)
         machine = self.supervisor.machine
         assert machine is not None
         key = key_of(task.id)

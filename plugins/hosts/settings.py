@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 from msgspec import inspect
 
-from plugins.supervisor.users import parse_ranges
+from plugins.supervisor.users import range_problems
 
 
 class CommonSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -16,13 +16,7 @@ class CommonSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     denied_host_gids: str = ""
 
     def problems(self) -> list[tuple[str, str]]:
-        found = []
-        for key in ("denied_host_uids", "denied_host_gids"):
-            try:
-                parse_ranges(getattr(self, key))
-            except ValueError as error:
-                found.append((key, str(error)))
-        return found
+        return range_problems(self, "denied_host_uids", "denied_host_gids")
 
 
 def split(config: dict[str, Any], declared: inspect.Type | None) -> tuple[dict[str, Any], dict[str, Any]]:

@@ -10,7 +10,7 @@ import os
 import msgspec
 
 from plugins import configblock
-from plugins.driver import ConfigError, DriverContext, DriverError, Fingerprint, TaskConfig, TaskHandle
+from plugins.driver import DriverContext, DriverError, Fingerprint, TaskConfig, TaskHandle
 from plugins.exec_driver.driver import ExecDriver
 from plugins.java_driver import jvm
 from plugins.java_driver.config import JavaConfig
@@ -69,9 +69,6 @@ class JavaDriver(ExecDriver):
         program = jvm.find_java()
         if why := self._no_java(program):
             raise DriverError(f"driver 'java' cannot work on this node: {why}")
-        try:
-            config = configblock.decode(JavaConfig, task.config)
-        except ConfigError as error:
-            raise DriverError(f"task config: {error}") from error
+        config = configblock.decode_task(JavaConfig, task.config)
         command = config.command(jvm.inside_task(program, self._config.chroot_env))
         return await super().start(msgspec.structs.replace(task, config=command))

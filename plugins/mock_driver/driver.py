@@ -16,7 +16,6 @@ import msgspec
 from plugins import configblock
 from plugins.driver import (
     Capabilities,
-    ConfigError,
     Driver,
     DriverContext,
     DriverError,
@@ -87,10 +86,7 @@ class MockDriver(Driver):
         """Start the task as its script says."""
         if task.id in self._tasks:
             return self._tasks[task.id].handle
-        try:
-            script = configblock.decode(MockConfig, task.config)
-        except ConfigError as error:
-            raise DriverError(f"task config: {error}") from error
+        script = configblock.decode_task(MockConfig, task.config)
         await asyncio.sleep(seconds(script.start_block_for))
         if script.start_error:
             raise DriverError(script.start_error, recoverable=script.start_error_recoverable)

@@ -4,7 +4,7 @@ import os
 
 import msgspec
 
-lazy from plugins.supervisor.users import parse_ranges
+from plugins.supervisor.users import range_problems
 
 
 class RawExecConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -51,10 +51,4 @@ class RawExecPluginConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unkn
 
     def problems(self) -> list[tuple[str, str]]:
         """Check rules that the types cannot express."""
-        found = []
-        for key in ("denied_host_uids", "denied_host_gids"):
-            try:
-                parse_ranges(getattr(self, key))
-            except ValueError as error:
-                found.append((key, str(error)))
-        return found
+        return range_problems(self, "denied_host_uids", "denied_host_gids")

@@ -18,7 +18,6 @@ from plugins.cgroups.detect import Machine
 from plugins.common import TaskView
 from plugins.driver import (
     Capabilities,
-    ConfigError,
     DriverContext,
     DriverError,
     Fingerprint,
@@ -75,10 +74,7 @@ class RawExecDriver(ProcessDriver):
     async def start(self, task: TaskConfig) -> TaskHandle:
         if not (self.context.dev or self._config.enabled):
             raise DriverError("driver 'raw_exec' is disabled on this node")
-        try:
-            config = configblock.decode(RawExecConfig, task.config)
-        except ConfigError as error:
-            raise DriverError(f"task config: {error}") from error
+        config = configblock.decode_task(RawExecConfig, task.config)
         account = find_account(task.user or str(os.geteuid()))
         check_allowed(self.name, account, self._config.denied_host_uids, self._config.denied_host_gids)
         machine = self.supervisor.machine

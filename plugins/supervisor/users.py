@@ -63,6 +63,17 @@ def parse_ranges(text: str) -> list[range]:
     return ranges
 
 
+def range_problems(settings: object, *keys: str) -> list[tuple[str, str]]:
+    """What is wrong with these settings, each of which has ranges of ids."""
+    found = []
+    for key in keys:
+        try:
+            parse_ranges(getattr(settings, key))
+        except ValueError as error:
+            found.append((key, str(error)))
+    return found
+
+
 def check_allowed(driver: str, account: Account, denied_uids: str, denied_gids: str) -> None:
     """Raise DriverError when the operator forbids this user or one of its groups."""
     label = account.name or str(account.uid)
