@@ -3,13 +3,13 @@
 import hashlib
 import re
 from collections.abc import Sequence
+from io import BufferedIOBase
 from itertools import takewhile
-from typing import BinaryIO
+from typing import BinaryIO, cast
 
 from daemon.fetch.order import Order, WrongFile, shown
 from daemon.folders.text import legible_part
 
-_PIECE = 1 << 20
 _TYPES = {32: "md5", 40: "sha1", 64: "sha256", 128: "sha512"}
 #: coreutils begins a line with a backslash if it has escaped the name.
 _FORMS = (
@@ -21,10 +21,8 @@ _FORMS = (
 def checksum_of(file: BinaryIO, like: str) -> str:
     """The checksum of a whole file as TYPE:HEX, of the same type as `like`. The file is rewound."""
     kind = like.partition(":")[0]
-    digest = hashlib.new(kind, usedforsecurity=False)
     file.seek(0)
-    while piece := file.read(_PIECE):
-        digest.update(piece)
+    digest = hashlib.file_digest(cast(BufferedIOBase, file), lambda: hashlib.new(kind, usedforsecurity=False))
     file.seek(0)
     return f"{kind}:{digest.hexdigest()}"
 

@@ -1,8 +1,7 @@
 """The metrics in the text format of Prometheus, written by its own client library."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 
-from prometheus_client import CollectorRegistry
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.exposition import generate_latest
 from prometheus_client.registry import Collector
@@ -27,19 +26,13 @@ def families(figures: Iterable[Figure]) -> Iterable[Metric]:
 
 
 class _Figures(Collector):
-    def __init__(self, read: Callable[[], Iterable[Figure]]) -> None:
-        self._read = read
+    def __init__(self, figures: Iterable[Figure]) -> None:
+        self._figures = figures
 
     def collect(self) -> Iterable[Metric]:
-        return families(self._read())
-
-    def describe(self) -> Iterable[Metric]:
-        return ()
+        return families(self._figures)
 
 
 def text_of(figures: Iterable[Figure]) -> str:
     """The figures in Prometheus' text format."""
-    registry = CollectorRegistry()
-    kept = list(figures)
-    registry.register(_Figures(lambda: kept))
-    return generate_latest(registry).decode()
+    return generate_latest(_Figures(figures)).decode()

@@ -12,6 +12,7 @@ from daemon.aio.scope import Scope
 from daemon.api.agent import Figure
 from daemon.config.settings import AgentConfig
 from daemon.model.errors import EncampError
+from daemon.model.wording import many
 lazy from daemon.node.agent import NodeAgent
 lazy from daemon.server.server import Server
 lazy from encamp import __version__
@@ -76,11 +77,11 @@ class Telemetry:
         if server is not None and (status := server.stats()["log"]):
             role = "leader" if status["role"] == "leader" else "follower" if status["leader"] else "no leader"
             nodes = sum(1 for _ in server.context.state.nodes())
-            parts.append(f"server ({role}): {_many(nodes, 'node')}")
+            parts.append(f"server ({role}): {many(nodes, 'node')}")
         if node is not None:
             running = sum(not runner.done.is_set() for runner in node.runners.values())
             reached = "" if node.ready.is_set() else ", no server has responded yet"
-            parts.append(f"node: {_many(running, 'allocation')}{reached}")
+            parts.append(f"node: {many(running, 'allocation')}{reached}")
         return "; ".join(parts)
 
     def _beat(self) -> None:
@@ -100,7 +101,3 @@ class Telemetry:
     async def close(self) -> None:
         """Stop all of it. Idempotent."""
         await self._scope.close()
-
-
-def _many(count: int, word: str) -> str:
-    return f"{count} {word}" if count == 1 else f"{count} {word}s"

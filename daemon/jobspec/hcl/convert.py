@@ -9,7 +9,7 @@ from typing import Any
 from daemon.jobspec.body import kind_of
 
 #: precision of the arithmetic. Results are converted to int, or to float if they are not whole.
-_CONTEXT = Context(prec=120)
+DECIMALS = Context(prec=120)
 
 
 class ConversionError(ValueError):
@@ -28,7 +28,7 @@ def tidy(value: Decimal | float | int) -> int | float:
     if isinstance(value, Decimal):
         if not value.is_finite():
             raise ConversionError("the result is not a finite number")
-        if value == value.to_integral_value(context=_CONTEXT) and value.adjusted() < 100:
+        if value == value.to_integral_value(context=DECIMALS) and value.adjusted() < 100:
             return int(value)
         result = float(value)
         if result in (float("inf"), float("-inf")):
@@ -39,12 +39,7 @@ def tidy(value: Decimal | float | int) -> int | float:
 
 def exact(value: int | float) -> Decimal:
     """A number as a Decimal, so that 0.1 + 0.2 is 0.3."""
-    return _CONTEXT.create_decimal(repr(value))
-
-
-def context() -> Context:
-    """The context of the decimal arithmetic."""
-    return _CONTEXT
+    return DECIMALS.create_decimal(repr(value))
 
 
 def to_text(value: Any) -> str:
@@ -74,7 +69,7 @@ def to_number(value: Any) -> int | float:
         return tidy(value)
     if isinstance(value, str):
         try:
-            return tidy(_CONTEXT.create_decimal(value.strip()))
+            return tidy(DECIMALS.create_decimal(value.strip()))
         except InvalidOperation, ConversionError:
             raise ConversionError(f"a number is needed, not the text {value!r}") from None
     raise ConversionError(f"a number is needed, not {kind_of(value)}")

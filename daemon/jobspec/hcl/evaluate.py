@@ -16,8 +16,8 @@ from daemon.jobspec.body import Value, kind_of, wrap
 from daemon.jobspec.diagnostics import DiagnosticError, nearest
 from daemon.jobspec.hcl import nodes as n
 from daemon.jobspec.hcl.convert import (
+    DECIMALS,
     ConversionError,
-    context,
     equal,
     exact,
     tidy,
@@ -76,16 +76,17 @@ def locate(node: n.Node, scope: Scope) -> Value:
     return wrap(evaluate(node, scope), node.range)
 
 
-def _key_text(node: n.Node, scope: Scope) -> str:
+def _as[T](convert: Callable[[Any], T], node: n.Node, scope: Scope, where: str) -> T:
+    """The value of a node, converted. `where` begins the error if that is not possible."""
     value = evaluate(node, scope)
     try:
-        return to_text(value)
+        return convert(value)
     except ConversionError as failure:
-        raise fail(f"as a key {failure}", node.range) from None
+        raise fail(f"{where} {failure}", node.range) from None
 
 
 def _new_key(node: n.Node, scope: Scope, taken: Mapping[str, Any]) -> str:
-    key = _key_text(node, scope)
+    key = _as(to_text, node, scope, "as a key")
     if key in taken:
         raise fail(f'the key "{key}" is given twice', node.range)
     return key
@@ -120,11 +121,7 @@ def _text(parts: list[str | n.Node], scope: Scope, place: Range) -> str:
             iterations = _iterate(part.collection, part.names, scope)
             piece = "".join(_text(part.body, inner, part.range) for inner in iterations)
         else:
-            value = evaluate(part, scope)
-            try:
-                piece = to_text(value)
-            except ConversionError as failure:
-                raise fail(f"in a template {failure}", part.range) from None
+            piece = _as(to_text, part, scope, "in a template")
         size += len(piece)
         if size > SIZE_MAX:
             raise fail("this template produces too much text", place)
@@ -133,11 +130,7 @@ def _text(parts: list[str | n.Node], scope: Scope, place: Range) -> str:
 
 
 def _condition(node: n.Node, scope: Scope) -> bool:
-    value = evaluate(node, scope)
-    try:
-        return to_bool(value)
-    except ConversionError as failure:
-        raise fail(f"as a condition {failure}", node.range) from None
+    return _as(to_bool, node, scope, "as a condition")
 
 
 def _iterate(node: n.Node, names: list[str], scope: Scope) -> list[Scope]:
@@ -320,7 +313,7 @@ def _for(node: n.For, scope: Scope) -> Any:
         return [evaluate(node.value, inner) for inner in iterations]
     result: dict[str, Any] = {}
     for inner in iterations:
-        key = _key_text(node.key, inner)
+        key = _as(to_text, node.key, inner, "as a key")
         value = evaluate(node.value, inner)
         if node.group:
             result.setdefault(key, []).append(value)
@@ -374,11 +367,11 @@ _METHODS: dict[type[n.Node], Callable[[Any, Scope], Any]] = {
 # Arithmetic, comparison and logic on plain values.
 
 _ARITHMETIC: dict[str, Callable[[Decimal, Decimal], Decimal]] = {
-    "+": lambda left, right: context().add(left, right),
-    "-": lambda left, right: context().subtract(left, right),
-    "*": lambda left, right: context().multiply(left, right),
-    "/": lambda left, right: context().divide(left, right),
-    "%": lambda left, right: context().remainder(left, right),
+    "+": DECIMALS.add,
+    "-": DECIMALS.subtract,
+    "*": DECIMALS.multiply,
+    "/": DECIMALS.divide,
+    "%": DECIMALS.remainder,
 }
 _ORDER: dict[str, Callable[[int | float, int | float], bool]] = {
     "<": lambda left, right: left < right,

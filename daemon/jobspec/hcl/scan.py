@@ -61,7 +61,7 @@ def scan(text: str, at: int = 0, *, until_close: bool = False) -> ScanResult:
             elif mark == '"':
                 stack.append(('"', at - 1))
             else:
-                at, problem = _skip(text, mark, found.start(), at)
+                at, problem = skip(text, mark, found.start(), at)
                 if problem:
                     return problem
         if len(stack) > DEPTH_MAX:
@@ -81,7 +81,8 @@ def _in_string(text: str, at: int, stack: list[tuple[str, int]]) -> tuple[int, S
     return at, None
 
 
-def _skip(text: str, mark: str, start: int, at: int) -> tuple[int, ScanResult | None]:
+def skip(text: str, mark: str, start: int, at: int) -> tuple[int, ScanResult | None]:
+    """The end of the comment or heredoc whose mark is between `start` and `at`, or the problem that it has none."""
     if mark in ("#", "//"):
         end = text.find("\n", at)
         return (end if end >= 0 else len(text)), None
@@ -111,7 +112,7 @@ def verbatim_spans(text: str) -> Iterator[tuple[int, int]]:
                     at = scan(text, at, until_close=True).offset
                     stack.pop()
         elif mark not in "{}[]()":
-            at, _ = _skip(text, mark, found.start(), at)
+            at, _ = skip(text, mark, found.start(), at)
         else:
             continue
         yield found.start(), at

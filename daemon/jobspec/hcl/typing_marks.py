@@ -3,8 +3,8 @@
 import re
 
 from daemon.jobspec.diagnostics import Diagnostic, warning
+from daemon.jobspec.hcl.scan import skip
 from daemon.jobspec.source import Source
-lazy from daemon.jobspec.hcl.scan import HEREDOC
 
 #: non-breaking spaces and spaces of another width: they look like plain ones.
 _SPACES = "\u00a0\u2007\u202f\u2009\u200a\u2002\u2003\u3000"
@@ -41,24 +41,10 @@ def plain_spaces(text: str) -> tuple[str, int]:
             parts += (text[done : found.start()], " ")
             done, first = at, found.start() if first < 0 else first
         elif found.group() in ("/*", "<<"):
-            at = _end(text, found.start())
-            if at < 0:
+            at, problem = skip(text, found.group(), found.start(), at)
+            if problem:
                 break  # it is never closed; the grammar has a better error for that
     return "".join((*parts, text[done:])), first
-
-
-def _end(text: str, start: int) -> int:
-    """The offset at which a comment or a heredoc ends; -1 when it is never closed."""
-    if text.startswith("/*", start):
-        end = text.find("*/", start + 2)
-        return end + 2 if end >= 0 else -1
-    marker = HEREDOC.match(text, start)
-    if marker is None:
-        return start + 2
-    closing = re.compile(rf"^[ \t]*{re.escape(marker.group(1))}[ \t]*$", re.MULTILINE).search(
-        text, marker.end()
-    )
-    return closing.end() if closing is not None else -1
 
 
 def named(character: str) -> str:

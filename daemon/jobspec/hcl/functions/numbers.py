@@ -3,7 +3,7 @@
 import math
 from typing import Any
 
-from daemon.jobspec.hcl.convert import context, exact, tidy
+from daemon.jobspec.hcl.convert import DECIMALS, exact, tidy
 from daemon.jobspec.hcl.functions.registry import function
 
 Number = int | float
@@ -38,7 +38,7 @@ def log(value: Number, base: Number) -> Number:
 @function("pow", "number", "number")
 def pow_(value: Number, exponent: Number) -> Number:
     """A number to the power of another."""
-    return tidy(context().power(exact(value), exact(exponent)))
+    return tidy(DECIMALS.power(exact(value), exact(exponent)))
 
 
 @function("signum", "number")
