@@ -107,7 +107,6 @@ def set_level(level: str) -> None:
 def set_up(settings: LogSettings) -> MonitorHandler:
     """Configure the root logger of this process. Returns the handler that monitors read."""
     json = settings.format == "json"
-    level = settings.level
     formatter: logging.Formatter = JsonFormatter() if json else TextFormatter()
     root = logging.getLogger()
     for handler in list(root.handlers):
@@ -125,12 +124,11 @@ def set_up(settings: LogSettings) -> MonitorHandler:
             )
         )
     for handler in handlers:
-        handler.setLevel(LEVELS[level])
         handler.setFormatter(formatter)
         root.addHandler(handler)
     monitor = MonitorHandler()
     root.addHandler(monitor)
-    root.setLevel(min(LEVELS[level], logging.DEBUG))
+    set_level(settings.level)
     for noisy in ("docker", "urllib3", "asyncio"):
         logging.getLogger(noisy).setLevel(logging.WARNING)
     return monitor

@@ -137,7 +137,7 @@ class Images:
                     raise
                 if not (may_fall_back and error.recoverable):
                     raise DriverError(
-                        f"{error.message}. {_use_local(name, force)}", recoverable=error.recoverable
+                        f"{error.message}. {_use_local(force)}", recoverable=error.recoverable
                     ) from error
                 report(f"Using the image that is on this node, because the {error.message}")
             before, found = found, await self.local_id(name)
@@ -282,7 +282,7 @@ class Images:
             await asyncio.wait(running)
 
 
-def _use_local(name: str, force: bool) -> str:
+def _use_local(force: bool) -> str:
     """What to do when a local image exists but is not used."""
     way = "without force_pull or pull_policy always" if force else f"with a tag other than {DEFAULT_TAG}"
     return f"The image is on this node: {way} it would be used as it is"

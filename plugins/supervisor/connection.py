@@ -53,11 +53,10 @@ class Connection:
             if not self.is_open:
                 return
             try:
-                got = protocol.receive(self._sock)
-                if got is None:
-                    self.close()
-                    return
-                message, fds = protocol.decode(*got)
+                message, fds = protocol.receive(self._sock)
+            except EOFError:
+                self.close()
+                return
             except BlockingIOError:
                 return
             except (OSError, protocol.BadMessage) as error:

@@ -107,14 +107,10 @@ class Link:
             if self.closed.is_set():
                 return
             try:
-                got = protocol.receive(self._sock)
-                if got is None:
-                    self.close()
-                    return
-                message, _ = protocol.decode(*got)
+                message, _ = protocol.receive(self._sock)
             except BlockingIOError:
                 return
-            except OSError, protocol.BadMessage:
+            except OSError, EOFError, protocol.BadMessage:
                 self.close()
                 return
             self._take(message)

@@ -64,7 +64,7 @@ def encode(message: dict[str, Any], fds: list[int] | None = None) -> tuple[bytes
     return json.dumps({"body": len(data)}).encode(), [*fds, body], body
 
 
-def decode(data: bytes, fds: list[int]) -> tuple[dict[str, Any], list[int]]:
+def _decode(data: bytes, fds: list[int]) -> tuple[dict[str, Any], list[int]]:
     """Return (message, file descriptors that belong to the request). A memfd with the body is read and closed.
 
     Raises: BadMessage; the caller must then close the connection and all file descriptors.
@@ -86,10 +86,10 @@ def decode(data: bytes, fds: list[int]) -> tuple[dict[str, Any], list[int]]:
     return message, fds
 
 
-def receive(sock: socket.socket) -> tuple[bytes, list[int]] | None:
-    """Read one message and its file descriptors. None: the other side has closed the connection.
+def receive(sock: socket.socket) -> tuple[dict[str, Any], list[int]]:
+    """Read one message and its file descriptors.
 
-    Raises: BlockingIOError when there is no message; BadMessage when the message was truncated.
+    Raises: BlockingIOError when there is no message; EOFError when the other side has closed; BadMessage.
     """
     data, fds, flags, _ = socket.recv_fds(
         sock, INLINE_MAX_BYTES + 1024, FDS_MAX_COUNT, socket.MSG_CMSG_CLOEXEC
@@ -99,5 +99,5 @@ def receive(sock: socket.socket) -> tuple[bytes, list[int]] | None:
             os.close(fd)
         raise BadMessage("message longer than the protocol allows")
     if not data:
-        return None
-    return data, list(fds)
+        raise EOFError
+    return _decode(data, list(fds))

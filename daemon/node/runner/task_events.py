@@ -82,25 +82,19 @@ def driver_failure(now_ns: int, message: str, *, ended_agent: bool = False) -> T
     details = {"driver_error": message}
     if ended_agent:
         details[ENDED_AGENT] = "true"
+    return note(EventType.DRIVER_FAILURE, now_ns, message, details)
+
+
+def note(event_type: str, now_ns: int, message: str, details: dict[str, str] | None = None) -> TaskEvent:
+    """An event that shows its message as it is."""
     return TaskEvent(
-        type=EventType.DRIVER_FAILURE,
-        time_ns=now_ns,
-        message=message,
-        display_message=message,
-        details=details,
+        type=event_type, time_ns=now_ns, message=message, display_message=message, details=details or {}
     )
-
-
-def note(event_type: str, now_ns: int, message: str) -> TaskEvent:
-    """An event that consists of a message."""
-    return TaskEvent(type=event_type, time_ns=now_ns, message=message, display_message=message)
 
 
 def driver_note(now_ns: int, message: str, details: dict[str, str] | None = None) -> TaskEvent:
     """A message from the driver, e.g. its progress."""
-    return TaskEvent(
-        type=EventType.DRIVER, time_ns=now_ns, message=message, display_message=message, details=details or {}
-    )
+    return note(EventType.DRIVER, now_ns, message, details)
 
 
 def oom_kill(now_ns: int, kills: int, peak_bytes: int) -> TaskEvent:
@@ -172,14 +166,8 @@ def restart_reason(state: TaskState) -> str:
 
 def not_restarting(now_ns: int, reason: str, *, fails: bool) -> TaskEvent:
     """The task will not start again."""
-    return TaskEvent(
-        type=EventType.NOT_RESTARTING,
-        time_ns=now_ns,
-        message=reason,
-        display_message=reason,
-        details={"restart_reason": reason},
-        fails_task=fails,
-    )
+    event = note(EventType.NOT_RESTARTING, now_ns, reason, {"restart_reason": reason})
+    return replace(event, fails_task=fails)
 
 
 def restart_signaled(now_ns: int, reason: str) -> TaskEvent:

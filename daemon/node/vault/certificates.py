@@ -15,7 +15,6 @@ from daemon.model.vault import is_address, names_of
 from daemon.node.runner.hooks.base import TaskContext
 from daemon.node.vault.core import Call, Failure, Fetched
 
-_PEM = serialization.Encoding.PEM
 _BLOCK = re.compile(r"-----BEGIN ([A-Z ]{1,40})-----[A-Za-z0-9+/=\s]+-----END \1-----")
 #: the share of its life up to which `pkiCert` keeps a certificate that it finds.
 _USABLE = 0.85

@@ -5,10 +5,12 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from daemon.model.errors import EncampError
 from daemon.model.job import Task
 from daemon.model.resources import AllocatedTask
 from daemon.model.task_paths import CHROOT_DRIVERS
 from daemon.model.tasks import EventType, TaskEvent
+from daemon.model.template import Template
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.drivers.remote import RemoteDriver
 from daemon.node.env.interpolate import Interpolator
@@ -18,6 +20,7 @@ from daemon.node.runner.delivered import Delivered, redact, save
 from daemon.node.runner.deps import RunnerDeps
 from daemon.node.runner.taskconfig import Placed, Start, environment_of, task_user
 from plugins.driver import Capabilities, DriverError
+lazy from daemon.node.templates.files import Owner, write_file
 
 _SPACE_POLL_S = 1.0
 
@@ -139,6 +142,13 @@ class TaskContext:
             return await asyncio.to_thread(self.deps.disk.owner, self.layout, user, is_isolated=not on_host)
         except (OSError, LookupError, DriverError) as error:
             raise HookError(f"the owner of the task's files cannot be determined: {error}") from None
+
+    async def write_token(self, path: str, token: str, mode: Template, owner: Owner | None) -> None:
+        """Put a token into a file of the task. Raises: HookError."""
+        try:
+            await asyncio.to_thread(write_file, self.layout, self.name, path, token, mode, owner)
+        except (OSError, EncampError) as error:
+            raise HookError(f"{path} cannot be written: {error}") from None
 
     def redact(self, text: str) -> str:
         """The text without the task's tokens and the values of variables that it reads or has read."""

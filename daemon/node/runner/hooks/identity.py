@@ -18,7 +18,7 @@ from daemon.node.runner.delivered import Delivered
 from daemon.node.runner.hooks.base import HookError, Running, TaskHook
 from daemon.node.runner.hooks.change_notify import send_signal
 from daemon.node.runner.taskconfig import Start
-from daemon.node.templates.files import Owner, write_file
+from daemon.node.templates.files import Owner
 
 log = logging.getLogger("encamp.templates")
 
@@ -120,18 +120,7 @@ class IdentityHook(TaskHook):
         mode = Template(perms="0600") if owner is not None else Template()
         for identity in identities:
             if identity.file:
-                try:
-                    await asyncio.to_thread(
-                        write_file,
-                        context.layout,
-                        context.name,
-                        identity.path,
-                        tokens[identity.name],
-                        mode,
-                        owner,
-                    )
-                except (OSError, EncampError) as error:
-                    raise HookError(f"{identity.path} cannot be written: {error}") from None
+                await context.write_token(identity.path, tokens[identity.name], mode, owner)
         for identity in identities:
             delivered.identities[identity.name] = tokens[identity.name]
             jitter = 1 + 0.1 * deps.random_.random()

@@ -3,16 +3,12 @@
 Not here: when the token and the secrets are renewed (`daemon/node/vault/core.py`).
 """
 
-import asyncio
-
-from daemon.model.errors import EncampError
 from daemon.model.tasks import EventType
 from daemon.model.template import Template
 from daemon.node.runner.delivered import Delivered
 from daemon.node.runner.hooks.base import HookError, Running, TaskContext, TaskHook
 from daemon.node.runner.hooks.change_notify import send_signal
 from daemon.node.runner.taskconfig import Start
-from daemon.node.templates.files import write_file
 from daemon.node.vault.session import Session
 from plugins.driver import Capabilities
 
@@ -105,12 +101,7 @@ class VaultHook(TaskHook):
         assert remote is not None
         if not self._vault.disable_file:
             owner = await context.owner(capabilities)
-            try:
-                await asyncio.to_thread(
-                    write_file, context.layout, context.name, _FILE, token, Template(), owner
-                )
-            except (OSError, EncampError) as error:
-                raise HookError(f"{_FILE} cannot be written: {error}") from None
+            await context.write_token(_FILE, token, Template(), owner)
         if self._vault.env:
             delivered.tokens["VAULT_TOKEN"] = token
             if remote.namespace:
