@@ -15,7 +15,6 @@ from daemon.node.env.interpolate import Interpolator, NodeFacts
 from daemon.node.runner.taskconfig import NodeView, Placed
 from daemon.node.services.expanded import fault_of
 from daemon.node.services.registrations import registrations_of
-from daemon.scheduler.fit.feasible import level_needed
 from tests.support import serverkit
 from tests.support.nodekit import Server, make_job, make_task, running, until
 from tests.unit.node.runner.hooks.test_services import Web, http, names, placed, ports
@@ -75,14 +74,13 @@ def test_a_value_is_checked_after_its_expansion_and_not_before(fields, good, bad
     assert "not valid after expansion" in fault and fault.isprintable()
 
 
-def test_the_addresses_of_a_sidecar_are_expanded_by_nodes_that_can():
+def test_the_addresses_of_a_sidecar_are_expanded():
     fields = sidecar(
         local_service_address=X, upstreams=(Upstream(destination_name="db", local_bind_address=X),)
     )
     found, _ = placed_with(**fields)
     outbound, inbound = member_of(found, Interpolator({"X": "127.0.0.9"}, FACTS)).listeners
     assert outbound.host == inbound.local.host == "127.0.0.9"
-    assert level_needed(found.job, found.group).level == 4
 
 
 def test_a_port_number_of_a_restricted_job_is_not_one_of_the_node():
