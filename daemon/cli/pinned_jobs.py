@@ -10,7 +10,6 @@ from daemon.api.volumes import VOLUME_GET, VolumeSummary
 from daemon.cli.confirm import confirm_plan
 from daemon.cli.session import Session
 from daemon.cli.text import clean
-from daemon.model.enums import NodeStatus
 from daemon.model.errors import EncampError, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import Job
 from daemon.model.policies import Constraint
@@ -78,7 +77,7 @@ def _pinned(session: Session, lost: VolumeSummary, job_ids: Collection[str]) -> 
 
 def _destination(session: Session, lost: VolumeSummary, job: Job, wanted: str) -> str:
     """The name of the chosen node, of a new one with the old name, or of the only one. Raises: InvalidInput."""
-    running = [node for node in session.nodes() if node.status == NodeStatus.READY]
+    running = session.ready_nodes()
     if wanted:
         running = [node for node in running if node.name == wanted or node.id.startswith(wanted)]
     names = sorted({node.name for node in running})

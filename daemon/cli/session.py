@@ -195,7 +195,7 @@ class Session:
                 return
 
     def jobs(self, **fields: Any) -> list[JobStub]:
-        """Those of all pages, like the next three."""
+        """Those of all pages, like the next ones."""
         return [stub for page in self.pages(JOB_LIST, **fields) for stub in page.jobs]
 
     def allocations(self, **fields: Any) -> list[Allocation]:
@@ -203,6 +203,9 @@ class Session:
 
     def nodes(self, **fields: Any) -> list[NodeStub]:
         return [stub for page in self.pages(NODE_LIST, **fields) for stub in page.nodes]
+
+    def ready_nodes(self) -> list[NodeStub]:
+        return [stub for stub in self.nodes() if stub.status == "ready"]
 
     def volumes(self, **fields: Any) -> list[DynamicVolume]:
         return [volume for page in self.pages(VOLUME_LIST, **fields) for volume in page.volumes]

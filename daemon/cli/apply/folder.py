@@ -14,7 +14,6 @@ from typing import Any
 from msgspec.structs import replace
 
 from daemon.api.resource import PlainResource
-from daemon.api.volumes import VOLUME_LIST
 from daemon.cli import job_file, spec_file
 from daemon.cli.apply.jobs import DeclaredJob
 from daemon.cli.apply.resources import KINDS, NAMED, Key, Named, Resource
@@ -188,9 +187,8 @@ class Folder:
         if self.session is None or self.root:
             return
         with suppress(PermissionDenied, InvalidInput):
-            for page in self.session.pages(VOLUME_LIST, namespace="*"):
-                own = (each for each in page.volumes if each.kind is VolumeKind.FOLDER)
-                self._in_place.update(Path(each.host_path) for each in own)
+            own = (each for each in self.session.volumes(namespace="*") if each.kind is VolumeKind.FOLDER)
+            self._in_place.update(Path(each.host_path) for each in own)
 
     def _is_data(self, path: Path) -> bool:
         """Whether a service may have written it. A mount with the project's own file in it cannot be told apart."""

@@ -4,9 +4,8 @@ import shlex
 import time
 from collections.abc import Mapping, Sequence
 
-from daemon.api.allocs import ALLOC_LIST, EVAL_GET
+from daemon.api.allocs import EVAL_GET
 from daemon.api.deployments import JOB_LATEST_DEPLOYMENT
-from daemon.api.job_list import JOB_LIST
 from daemon.api.jobs import JOB_GET
 from daemon.cli.apply.jobs import DeclaredJob
 from daemon.cli.apply.record import SUBMITTED, Entry
@@ -79,8 +78,7 @@ def _explanation(session: Session, key: Key) -> list[str]:
     at, words = key.at(session), []
     try:
         version = session.call(JOB_GET, id=key.name, **at).job.version
-        allocs = [each for page in session.pages(ALLOC_LIST, job=key.name, **at) for each in page.allocations]
-        words = why_bad(allocs, version, "")
+        words = why_bad(session.allocations(job=key.name, **at), version, "")
     except NotFound:
         return [clean(f"The servers no longer have the {key}; a change of its file runs it again.")]
     except PermissionDenied:
@@ -112,8 +110,7 @@ def current(session: Session, jobs: Sequence[DeclaredJob], entries: Mapping[Key,
         if (stub.periodic or stub.parameterized_job) and stub.health in (JobHealth.FAILED, JobHealth.DEGRADED)
         else stub.health
         for place in places
-        for page in session.pages(JOB_LIST, allow_stale=False, **place.at(session))
-        for stub in page.jobs
+        for stub in session.jobs(allow_stale=False, **place.at(session))
     }
     found: dict[Key, str] = {}
     for each in jobs:

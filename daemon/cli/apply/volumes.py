@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from daemon.api import csi, volumes
-from daemon.api.allocs import ALLOC_LIST
+from daemon.api import csi
 from daemon.cli.apply.resources import CREATE, Difference, Resource, changed_fields
 from daemon.cli.commands import csi as csi_command
 from daemon.cli.commands import volumes as volume_command
@@ -63,26 +62,15 @@ class HostVolume(Resource):
         return first
 
     def _all(self, session: Session) -> list[DynamicVolume]:
-        return [
-            each
-            for page in session.pages(volumes.VOLUME_LIST, **self.key.at(session))
-            for each in page.volumes
-        ]
+        return session.volumes(**self.key.at(session))
 
     def _node_of_job(self, session: Session) -> str:
         """A colocated job does not leave its node for a volume, so its first one must be created there."""
         with suppress(PermissionDenied):
-            pages = session.pages(ALLOC_LIST, job=self.job_id, **self.key.at(session)) if self.job_id else ()
-            return next(
-                (
-                    each.node_id
-                    for page in pages
-                    for each in page.allocations
-                    if (self.inherits or not each.terminal)
-                    and (not self.private_groups or each.task_group in self.private_groups)
-                ),
-                "",
-            )
+            for alloc in session.allocations(job=self.job_id, **self.key.at(session)) if self.job_id else ():
+                is_concerned = not self.private_groups or alloc.task_group in self.private_groups
+                if is_concerned and (self.inherits or not alloc.terminal):
+                    return alloc.node_id
         return ""
 
     def _own(self, session: Session) -> DynamicVolume | None:

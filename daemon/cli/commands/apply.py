@@ -17,9 +17,8 @@ from daemon.cli.apply.record import Record
 from daemon.cli.apply.resources import NAMED
 from daemon.cli.apply.sets import ApplySet
 from daemon.cli.apply.watch import Watch
-from daemon.cli.console import Console
 from daemon.cli.durations import DURATION
-from daemon.cli.framework import command, option, settings_of
+from daemon.cli.framework import command, current_console, current_settings, option
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.text import many
 from daemon.model.errors import Conflict, InvalidInput
@@ -94,10 +93,7 @@ DRIFT = 2
     is_flag=True,
     help="With -watch: also apply ACL policies, quotas, backup targets and notifiers.",
 )
-@click.pass_context
 def apply(
-    ctx: click.Context,
-    /,
     source: str,
     *,
     yes: bool,
@@ -121,9 +117,8 @@ def apply(
 
     Exits 0 when all is as declared, 1 on an error or a failed job, and 2 when jobs are not healthy in time.
     """
-    settings = settings_of(ctx)
-    settings.merge_environment(os.environ)
-    console = Console(settings.color)
+    settings = current_settings()
+    console = current_console()
     checks_while_watching = watch and check
     lacks_watch = not watch and (heals or branch or path)
     if checks_while_watching or lacks_watch:

@@ -4,12 +4,9 @@ import os
 from pathlib import Path
 from typing import Any
 
-import click
-
 from daemon.cli import connect, job_file
-from daemon.cli.console import Console
 from daemon.cli.durations import DURATION
-from daemon.cli.framework import command, option, settings_of, verbose_option
+from daemon.cli.framework import command, current_console, current_settings, option, verbose_option
 from daemon.cli.release.choice import release_of
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.release.submission import FOLLOW_S, submit
@@ -48,8 +45,7 @@ _JOB_FILES = ("*.nomad.hcl", "*.nomad", "*.hcl")
 @job_file.prefer_option
 @option("-json-output", is_flag=True, help="Print the result as JSON. Progress goes to stderr.")
 @verbose_option
-@click.pass_context
-def deploy(ctx: click.Context, /, file: str, dry_run: bool, adopts: bool, **wishes: Any) -> int:
+def deploy(file: str, dry_run: bool, adopts: bool, **wishes: Any) -> int:
     """Build a project's images, upload them to the cluster, and release them.
 
     FILE is a Compose file, a job file, or a folder with one of them; by default the current folder. The new version
@@ -59,9 +55,8 @@ def deploy(ctx: click.Context, /, file: str, dry_run: bool, adopts: bool, **wish
     Exits 0 when all services are healthy, 2 when something could not be placed, and 1 on any other failure. With
     -dry-run, it exits 1 if the release would be refused.
     """
-    settings = settings_of(ctx)
-    settings.merge_environment(os.environ)
-    console = Console(settings.color)
+    settings = current_settings()
+    console = current_console()
     console.progress_to_stderr = bool(wishes["json_output"])
     if adopts and wishes["detach"]:
         raise InvalidInput("-adopt must see the job become healthy; leave out -detach")

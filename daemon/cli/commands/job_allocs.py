@@ -5,7 +5,6 @@ from functools import partial
 
 import click
 
-from daemon.api.allocs import ALLOC_LIST
 from daemon.cli import complete, targets
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
@@ -22,10 +21,8 @@ from daemon.cli.with_session import with_session
 def allocs(session: Session, job: str, all_: bool, verbose: bool, as_json: bool) -> None:
     """List the allocations of all versions of a job."""
     stub, group = targets.locate(session, job)
-    pages = session.pages(ALLOC_LIST, job=stub.id, namespace=stub.namespace)
-    rows = [
-        each for page in pages for each in page.allocations if all_ or each.create_index >= stub.create_index
-    ]
+    found = session.allocations(job=stub.id, namespace=stub.namespace)
+    rows = [each for each in found if all_ or each.create_index >= stub.create_index]
     rows = [alloc for alloc in rows if group in ("", alloc.task_group)]
     table = partial(
         view.alloc_table, now_ns=time.time_ns(), by_name=session.console.is_terminal, verbose=verbose

@@ -1,14 +1,10 @@
 """`encamp job plan`."""
 
-import os
 import shlex
 from typing import Any
 
-import click
-
 from daemon.cli import connect, job_file
-from daemon.cli.console import Console
-from daemon.cli.framework import command, option, settings_of, verbose_option
+from daemon.cli.framework import command, current_console, current_settings, option, verbose_option
 from daemon.cli.release.dry_run import DryRun
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.views import plan as view
@@ -24,8 +20,7 @@ FAILED = 255
 @option("-diff/-no-diff", "diff", default=True, help="Show the changes to the job. Default: yes.")
 @option("-json-output", is_flag=True, help="Print the result as JSON.")
 @verbose_option
-@click.pass_context
-def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbose: bool, **given: Any) -> int:
+def plan(file: str, diff: bool, json_output: bool, verbose: bool, **given: Any) -> int:
     """Show what `job run` would change, and what could be placed, without submitting the job.
 
     A job, group or task that is added or removed is only named; -verbose shows its fields.
@@ -33,9 +28,8 @@ def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbos
     Exits 0 when no allocation would change, 1 when some would be created, destroyed or moved, or could not be placed,
     and 255 on an error.
     """
-    settings = settings_of(ctx)
-    settings.merge_environment(os.environ)
-    console = Console(settings.color)
+    settings = current_settings()
+    console = current_console()
     options = ReleaseOptions(is_dry=True, shares_data=given.pop("shares_data"))
     loaded = job_file.load(console, settings, file=file, **given)
     with connect.session(settings, console) as session:

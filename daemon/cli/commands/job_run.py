@@ -1,15 +1,20 @@
 """`encamp job run`: submits a job file, then follows the job until it is healthy, placed or complete."""
 
-import os
 from functools import partial
 from typing import Any
 
 import click
 
 from daemon.cli import connect, job_file
-from daemon.cli.console import Console
 from daemon.cli.durations import DURATION
-from daemon.cli.framework import command, eval_priority_option, option, settings_of, verbose_option
+from daemon.cli.framework import (
+    command,
+    current_console,
+    current_settings,
+    eval_priority_option,
+    option,
+    verbose_option,
+)
 from daemon.cli.release.choice import release_of
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.release.submission import FOLLOW_S, submit
@@ -57,10 +62,7 @@ from daemon.model.errors import InvalidInput
 @option("-output", is_flag=True, help="Print the job as JSON, and do not submit it.")
 @option("-json-output", is_flag=True, help="Print the result as JSON. Progress goes to stderr.")
 @verbose_option
-@click.pass_context
 def run(
-    ctx: click.Context,
-    /,
     file: str,
     output: bool,
     adopts: bool,
@@ -83,9 +85,8 @@ def run(
     submitted, and the rest is placed when capacity becomes available. Exits 1 on any other failure, and 130 after
     Ctrl-C, which leaves the job submitted.
     """
-    settings = settings_of(ctx)
-    settings.merge_environment(os.environ)
-    console = Console(settings.color)
+    settings = current_settings()
+    console = current_console()
     console.progress_to_stderr = bool(wishes["json_output"])
     given = {name: wishes.pop(name) for name in job_file.OPTIONS}
     if adopts and (wishes["detach"] or output):

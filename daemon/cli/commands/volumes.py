@@ -38,8 +38,8 @@ lazy from daemon.jobspec.csi_volume_file import CSIVolumeFile
 lazy from daemon.jobspec.diagnostics import render
 lazy from daemon.jobspec.volume_file import read_volume
 
-#: there is no such CSI volume, the caller may not read it, or the servers are too old to have any.
-_NO_CSI = (NotFound, PermissionDenied, InvalidInput)
+#: there is no such CSI volume, or the caller may not read it.
+_NO_CSI = (NotFound, PermissionDenied)
 
 _type_option = option(
     "-type", "kind", type=click.Choice(["host", "csi"]), default=None, help="Only volumes of this type."

@@ -20,7 +20,6 @@ from typing import Any, NamedTuple
 import click
 from msgspec.structs import replace
 
-from daemon.api.allocs import ALLOC_LIST
 from daemon.api.jobs import JOB_DEREGISTER, JOB_REGISTER
 from daemon.api.volumes import VOLUME_DELETE, VOLUME_GET
 from daemon.cli import volume_archives
@@ -422,8 +421,7 @@ class Adoption:
         """The copies stay, because the job may have accepted writes."""
 
         def statuses() -> set[ClientStatus]:
-            pages = self._session.pages(ALLOC_LIST, job=job.id, **self._at)
-            return {each.client_status for page in pages for each in page.allocations}
+            return {each.client_status for each in self._session.allocations(job=job.id, **self._at)}
 
         def stop() -> None:
             self._may_run = True

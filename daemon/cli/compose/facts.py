@@ -4,11 +4,9 @@ from contextlib import suppress
 from functools import cache, partial
 
 from daemon.api.acl import ACL_CHECK
-from daemon.api.allocs import ALLOC_LIST
 from daemon.api.autopilot import FEATURES
 from daemon.api.jobs import JOB_GET, JOB_PLAN
 from daemon.api.node_list import NODE_LIST
-from daemon.api.volumes import VOLUME_LIST
 from daemon.cli.compose.mount_data import is_vacant, node_with
 from daemon.cli.compose.own_node import find_own_node
 from daemon.cli.session import Session
@@ -29,8 +27,7 @@ def cluster_facts(session: Session, namespace: str, name: str) -> ClusterFacts:
             with suppress(PermissionDenied, InvalidInput):
                 job, is_hidden = _outline(session, namespace, name), False
     try:
-        pages = session.pages(VOLUME_LIST, namespace=namespace, allow_stale=False)
-        records = [each for page in pages for each in page.volumes]
+        records = session.volumes(namespace=namespace, allow_stale=False)
         volumes = {each.name for each in records}
     except NotFound, InvalidInput, PermissionDenied:
         # the namespace may not exist yet
@@ -79,8 +76,8 @@ def _may_register(session: Session, namespace: str) -> bool:
 def _running_nodes(session: Session, namespace: str, name: str) -> frozenset[str]:
     """If it does not run, the node on which it must run, because the cluster has no other."""
     with suppress(NotFound, InvalidInput, PermissionDenied):
-        pages = session.pages(ALLOC_LIST, job=name, namespace=namespace)
-        if node_ids := {alloc.node_id for page in pages for alloc in page.allocations if not alloc.terminal}:
+        allocs = session.allocations(job=name, namespace=namespace)
+        if node_ids := {alloc.node_id for alloc in allocs if not alloc.terminal}:
             return frozenset(node_ids)
     with suppress(PermissionDenied):
         nodes = session.call(NODE_LIST, per_page=2).nodes

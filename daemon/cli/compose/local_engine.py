@@ -7,8 +7,6 @@ from functools import cached_property
 
 import msgspec
 
-from daemon.api.allocs import ALLOC_LIST
-from daemon.api.node_list import NODE_LIST
 from daemon.api.nodes import NODE_GET
 from daemon.cli.cluster.allowances import docker_configs
 from daemon.cli.compose.own_node import own_node_id
@@ -16,7 +14,6 @@ from daemon.cli.compose.user_engine import docker
 from daemon.cli.session import Session
 from daemon.compose.plan import ProjectPlan
 from daemon.config.generated import as_hcl
-from daemon.model.enums import NodeStatus
 from daemon.model.errors import Conflict, PermissionDenied
 from daemon.model.job import Job
 from daemon.model.node import Node
@@ -36,11 +33,9 @@ class Nodes:
 
     @cached_property
     def all(self) -> list[Node]:
-        job, stubs = self._job, (each for page in self._session.pages(NODE_LIST) for each in page.nodes)
+        job = self._job
         wanted = (
-            each
-            for each in stubs
-            if each.status == NodeStatus.READY and job.node_pool in ("", "all", each.node_pool)
+            each for each in self._session.ready_nodes() if job.node_pool in ("", "all", each.node_pool)
         )
         return [
             node
@@ -98,8 +93,8 @@ def how_to_allow(plan: ProjectPlan) -> str:
 def _candidates(session: Session, job: Job, plan: ProjectPlan) -> list[Node]:
     home = {plan.place.node_id or own_node_id(job, plan, session)} - {""}
     if job.colocate and plan.cluster.running_tasks:
-        pages = session.pages(ALLOC_LIST, job=job.id, namespace=job.namespace)
-        home |= {alloc.node_id for page in pages for alloc in page.allocations if not alloc.terminal}
+        allocs = session.allocations(job=job.id, namespace=job.namespace)
+        home |= {alloc.node_id for alloc in allocs if not alloc.terminal}
     return [session.call(NODE_GET, id=id_).node for id_ in home] or Nodes(session, job).all
 
 

@@ -2,7 +2,6 @@
 
 from msgspec.structs import replace
 
-from daemon.api.volumes import VOLUME_LIST
 from daemon.cli.session import Session
 from daemon.model.errors import PermissionDenied
 from daemon.model.job import Job, MigrationBasis, Task, TaskGroup
@@ -32,11 +31,7 @@ def _directories(session: Session, job: Job) -> tuple[str, ...] | None:
     names = {request.source for group in job.task_groups for request in group.volumes.values()}
     names |= {anonymous_name(job.id, group.name) for group in job.task_groups}
     try:
-        volumes = [
-            volume
-            for page in session.pages(VOLUME_LIST, namespace=job.namespace, allow_stale=False)
-            for volume in page.volumes
-        ]
+        volumes = session.volumes(namespace=job.namespace, allow_stale=False)
     except PermissionDenied:
         return None
     return tuple(sorted(volume.directory for volume in volumes if volume.name in names and volume.directory))

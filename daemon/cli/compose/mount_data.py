@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any
 
 from daemon.api.namespaces import NAMESPACE_GET
-from daemon.api.node_list import NODE_LIST
 from daemon.api.nodes import NODE_GET
 from daemon.api.volume_data import VOLUME_CHECK_SEED
 from daemon.api.volumes import VOLUME_GET
@@ -38,12 +37,7 @@ def node_with(session: Session, namespace: str, folder: str, settings: Mapping[s
         if session.call(NAMESPACE_GET, name=namespace or "default").namespace.restricted:
             return ""
     with suppress(PermissionDenied):
-        stubs = [
-            stub
-            for page in session.pages(NODE_LIST)
-            for stub in page.nodes
-            if stub.status == NodeStatus.READY
-        ]
+        stubs = session.ready_nodes()
         if len(stubs) > _NODES_MAX:
             stubs = [stub for stub in stubs if stub.name == settings.get("node", socket.gethostname())]
         for stub in stubs:

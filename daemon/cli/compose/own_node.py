@@ -4,12 +4,10 @@ import socket
 from contextlib import suppress
 
 from daemon.api.jobs import JOB_PLAN
-from daemon.api.node_list import NODE_LIST
 from daemon.api.nodes import NODE_GET
 from daemon.cli.session import Session
 from daemon.compose.facts import OwnNode
 from daemon.compose.plan import ProjectPlan
-from daemon.model.enums import NodeStatus
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import Job
 from daemon.model.shared_volumes import without_volumes
@@ -24,12 +22,7 @@ def find_own_node(session: Session) -> OwnNode | None:
     """The node with this machine's host name and one of its addresses. None too if the cluster has no other."""
     hostname = socket.gethostname()
     with suppress(PermissionDenied):
-        stubs = [
-            stub
-            for page in session.pages(NODE_LIST)
-            for stub in page.nodes
-            if stub.status == NodeStatus.READY
-        ]
+        stubs = session.ready_nodes()
         if len(stubs) < 2:
             return None
         asked = (stub for stub in stubs if len(stubs) <= _NODES_MAX or stub.name == hostname)
