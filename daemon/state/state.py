@@ -341,15 +341,10 @@ class State:
 
     def job_versions(self, namespace: str, job_id: str) -> tuple[Job, ...]:
         """All versions kept, newest first."""
-        latest = self.job(namespace, job_id)
-        if latest is None:
-            return ()
-        older = self._tables.old_versions.get((namespace, job_id)) or ()
-        return (latest, *older)
+        return self._tables.versions((namespace, job_id))
 
     def job_version(self, namespace: str, job_id: str, version: int) -> Job | None:
-        versions = self.job_versions(namespace, job_id)
-        return next((job for job in versions if job.version == version), None)
+        return self._tables.version((namespace, job_id), version)
 
     def env_overrides(self, namespace: str, job_id: str) -> tuple[EnvOverride, ...]:
         return self._tables.env_overrides((namespace, job_id))

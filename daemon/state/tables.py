@@ -328,6 +328,17 @@ class Tables:
         runs = (self.jobs.get((namespace, run_id)) for run_id in self.job_index.run_ids.get(parent, ()))
         return sorted(filter(None, runs), key=lambda run: run.create_index)
 
+    def versions(self, key: JobKey) -> tuple[Job, ...]:
+        """The kept versions of a job, the newest first."""
+        latest = self.jobs.get(key)
+        return (latest, *(self.old_versions.get(key) or ())) if latest is not None else ()
+
+    def version(self, key: JobKey, number: int) -> Job | None:
+        for job in self.versions(key):
+            if job.version == number:
+                return job
+        return None
+
     def put_job(self, job: Job) -> None:
         """Insert or replace the latest version."""
         self.job_index.changed(self.jobs.get(job.key), job)

@@ -1,6 +1,6 @@
 """Uploads in the state: how one is found, and what keeps it. Pure."""
 
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Container, Iterable
 
 from msgspec.structs import replace
 
@@ -72,17 +72,10 @@ class Uploads:
         for job in self._tables.jobs.values():
             if job.namespace not in namespaces:
                 continue
-            for version in self.versions(job.namespace, job.id):
+            for version in self._tables.versions(job.key):
                 for upload_id in uploads_of(version):
                     users.setdefault((job.namespace, upload_id), set()).add(job.parent_id or job.id)
         return users
-
-    def versions(self, namespace: str, job_id: str) -> Iterator[Job]:
-        """The kept versions of a job, the newest first."""
-        latest = self._tables.jobs.get((namespace, job_id))
-        if latest is not None:
-            yield latest
-            yield from self._tables.old_versions.get(latest.key) or ()
 
     def keeping_snapshots(self, upload: Upload) -> dict[str, tuple[int, int]]:
         """The part of `upload.snapshots` of which a snapshot still exists."""

@@ -377,13 +377,8 @@ class Volumes:
 
     def group_of(self, alloc: Allocation) -> TaskGroup | None:
         """The allocation's group, in the version of the job that it runs."""
-        key = (alloc.namespace, alloc.job_id)
-        latest = self._tables.jobs.get(key)
-        old = self._tables.old_versions.get(key) or ()
-        for job in (latest, *old):
-            if job is not None and job.version == alloc.job_version:
-                return job.group(alloc.task_group)
-        return None
+        job = self._tables.version((alloc.namespace, alloc.job_id), alloc.job_version)
+        return job.group(alloc.task_group) if job is not None else None
 
     def _requests(self, alloc: Allocation) -> list[VolumeRequest]:
         group = self.group_of(alloc)

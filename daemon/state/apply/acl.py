@@ -67,9 +67,9 @@ def _token_fault(draft: Draft, command: TokenPut) -> EncampError | None:
     return None
 
 
-def key_fault(draft: Draft, secret: Sealed | None) -> EncampError | None:
-    """Why a secret cannot be stored: its root key was removed since it was encrypted."""
-    if secret is None or secret.key_id in draft.tables.root_keys:
+def key_fault(draft: Draft, *secrets: Sealed | None) -> EncampError | None:
+    """Why secrets cannot be stored: the root key of one was removed since it was encrypted."""
+    if all(secret is None or secret.key_id in draft.tables.root_keys for secret in secrets):
         return None
     return Unavailable("the key of this secret was replaced meanwhile; try again", retry_after_s=0)
 
@@ -110,9 +110,7 @@ def apply_method(draft: Draft, command: AuthMethodPut) -> None:
 def apply_method_delete(draft: Draft, command: AuthMethodDelete) -> None:
     """Remove an auth method with its rules: a later method of the same name must not inherit them."""
     draft.remove(draft.tables.auth_methods, command.name)
-    rules = draft.tables.binding_rules
-    for id_ in sorted(rule.id for rule in rules.values() if rule.auth_method == command.name):
-        draft.remove(rules, id_)
+    draft.remove_where(draft.tables.binding_rules, lambda rule: rule.auth_method == command.name)
 
 
 @applies(BindingRulePut)

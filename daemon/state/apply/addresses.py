@@ -37,11 +37,5 @@ def _move_ports(draft: Draft, before: Allocation, moved: dict[str, str]) -> None
     ports = tuple(replace(port, host_ip=moved.get(port.host_ip, port.host_ip)) for port in shared.ports)
     if ports == shared.ports:
         return
-    after = replace(
-        before,
-        allocated_resources=replace(before.allocated_resources, shared=replace(shared, ports=ports)),
-        modify_index=draft.index,
-        modify_time_ns=draft.time_ns,
-        alloc_modify_index=draft.index,
-    )
-    draft.put_alloc(before, after)
+    resources = replace(before.allocated_resources, shared=replace(shared, ports=ports))
+    draft.change_alloc(before, allocated_resources=resources, tells_node=True)

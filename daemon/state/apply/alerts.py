@@ -50,12 +50,10 @@ def apply_put(draft: Draft, command: NotifierPut) -> None:
 @applies(NotifierDelete)
 def apply_delete(draft: Draft, command: NotifierDelete) -> None:
     """Delete a notifier, and the records of what it has reported."""
-    reported = draft.tables.reported
     draft.remove(draft.tables.notifiers, command.name)
     if not draft.tables.notifiers:
         draft.remove(draft.tables.uptime, _UPTIME_KEY)
-    for id_ in sorted(each.alert.id for each in reported.values() if each.notifier == command.name):
-        draft.remove(reported, (command.name, id_))
+    draft.remove_where(draft.tables.reported, lambda each: each.notifier == command.name)
 
 
 @applies(AlertsReport)

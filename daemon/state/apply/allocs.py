@@ -56,8 +56,7 @@ def apply_client_update(draft: Draft, command: AllocClientUpdate) -> None:
         if update.services is not None and not after.client_terminal and not _was_withdrawn(draft, after):
             draft.put_services(after.id, _with_pass_times(draft, after.id, update.services))
     if taken:
-        for evaluation in command.evaluations:
-            draft.put_eval(evaluation)
+        draft.put_evals(command.evaluations)
 
 
 def _restarts_without_http_check(draft: Draft, before: Allocation, after: Allocation) -> bool:
@@ -127,19 +126,14 @@ def apply_transition(draft: Draft, command: AllocTransition) -> None:
         if before is None:
             draft.drop(alloc_id, "there is no such allocation")
             continue
-        after = replace(
-            before,
-            desired_transition=_merged(before.desired_transition, asked),
-            modify_index=draft.index,
-            modify_time_ns=draft.time_ns,
-        )
         is_stopping = before.server_terminal and not before.client_terminal
-        if asked.no_shutdown_delay and is_stopping and draft.tables.feature_level >= since.GRACEFUL_PURGES:
-            # no plan will follow that tells its node
-            after = replace(after, alloc_modify_index=draft.index)
-        draft.put_alloc(before, after)
-    for evaluation in command.evaluations:
-        draft.put_eval(evaluation)
+        # no plan will follow that tells its node
+        tells_node = (
+            asked.no_shutdown_delay and is_stopping and draft.tables.feature_level >= since.GRACEFUL_PURGES
+        )
+        transition = _merged(before.desired_transition, asked)
+        draft.change_alloc(before, desired_transition=transition, tells_node=tells_node)
+    draft.put_evals(command.evaluations)
 
 
 def _refusal(before: Allocation | None, node_id: str, update: ClientUpdate) -> str:
@@ -208,8 +202,7 @@ def apply_probed(draft: Draft, command: AllocsProbed) -> None:
 @applies(EvalsUpsert)
 def apply_evals(draft: Draft, command: EvalsUpsert) -> None:
     """Create or replace evaluations; ended ones are not reopened."""
-    for evaluation in command.evaluations:
-        draft.put_eval(evaluation)
+    draft.put_evals(command.evaluations)
 
 
 @applies(ServiceDelete)

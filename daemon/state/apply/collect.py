@@ -7,12 +7,11 @@ An id that no longer exists is not an error.
 from msgspec.structs import replace
 
 from daemon.model.enums import ClientStatus, JobStatus, NodeStatus
-from daemon.model.job import Job
 from daemon.model.log_archive import RETENTION_NS
 from daemon.state.apply.alerts import remember_lost
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.job_logs import purge_logs, remember_nodes
-from daemon.state.apply.jobs import purge_job
+from daemon.state.apply.jobs import purge_with_evaluations
 from daemon.state.commands import Collect
 
 _ON_NODE = (ClientStatus.RUNNING, ClientStatus.UNKNOWN)
@@ -75,18 +74,10 @@ def _collect_job(draft: Draft, key: tuple[str, str]) -> None:
     if (counts is not None and counts.live) or unfinished or not (job.stop or job.status == JobStatus.DEAD):
         draft.drop(f"{key[0]}/{key[1]}", f"the job is {job.status}, with {unfinished} open evaluations")
         return
-    if any(version.version_tag for version in (job, *(draft.tables.old_versions.get(key) or ()))):
+    if any(version.version_tag for version in draft.tables.versions(key)):
         draft.drop(f"{key[0]}/{key[1]}", "a version of the job has a tag, which keeps it")
         return
-    purge_with_evaluations(draft, job)
-
-
-def purge_with_evaluations(draft: Draft, job: Job) -> None:
-    """Remove a job that has ended, and leave nothing of it but its failure history and its logs."""
-    evals = draft.tables.evals_of_job(job.key)
-    purge_job(draft, job, keeps_history=True)
-    for evaluation in evals:
-        draft.remove_eval(evaluation)
+    purge_with_evaluations(draft, job, keeps_history=True)
 
 
 def _collect_deployment(draft: Draft, deployment_id: str) -> None:

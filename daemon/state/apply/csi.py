@@ -58,8 +58,7 @@ def apply_csi_update(draft: Draft, command: CSIUpdate) -> None:
     if command.call is not None and (stored is None or stored.call != command.call):
         draft.put(tables.csi_calls, command.call)
     draft.changes.csi_room = command.makes_room
-    for evaluation in command.evaluations:
-        draft.put_eval(evaluation)
+    draft.put_evals(command.evaluations)
 
 
 def volumes_of(draft: Draft, job: Job, group: TaskGroup, index: int) -> list[tuple[VolumeRequest, CSIVolume]]:

@@ -200,12 +200,12 @@ def _judge(draft: Draft, before: Allocation, healthy: bool) -> None:
 
 
 def _put_health(draft: Draft, before: Allocation, health: AllocHealth) -> None:
-    after = replace(before, deployment_status=health, modify_index=draft.index, modify_time_ns=draft.time_ns)
-    was_canary = before.deployment_status is not None and before.deployment_status.canary
-    if was_canary and not health.canary and draft.tables.services.of_alloc(before.id):
-        # its node must hear of the promotion, because the tags of its services change
-        after = replace(after, alloc_modify_index=draft.index)
-    draft.put_alloc(before, after)
+    is_promoted = (
+        before.deployment_status is not None and before.deployment_status.canary and not health.canary
+    )
+    # its node must hear of the promotion, because the tags of its services change
+    tells_node = is_promoted and bool(draft.tables.services.of_alloc(before.id))
+    draft.change_alloc(before, deployment_status=health, tells_node=tells_node)
 
 
 def _unmark(draft: Draft, group: GroupDeployment) -> None:

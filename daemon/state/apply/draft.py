@@ -4,7 +4,7 @@ Theory: the apply rules decide, and a Draft writes. Some changes follow from eve
 the end of the entry: job summaries, derived job statuses, and the removal of versions that nothing refers to any more.
 """
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from typing import Any
 
 from msgspec.structs import replace
@@ -155,6 +155,10 @@ class Draft(PlainDraft):
                     self.end_eval(other, EvalStatus.CANCELED, f"evaluation {after.id} placed everything")
         return True
 
+    def put_evals(self, evaluations: Iterable[Evaluation]) -> None:
+        for evaluation in evaluations:
+            self.put_eval(evaluation)
+
     def end_eval(self, evaluation: Evaluation, status: EvalStatus, description: str) -> None:
         """End an open evaluation."""
         after = replace(
@@ -219,6 +223,14 @@ class Draft(PlainDraft):
         if self.quotas is not None:
             self._charge(before, -1)
             self._charge(after, 1)
+
+    def change_alloc(self, before: Allocation, *, tells_node: bool = False, **fields: Any) -> Allocation:
+        """Store an allocation with these fields, as changed now. `tells_node`: its node must fetch it again."""
+        after = replace(before, modify_index=self.index, modify_time_ns=self.time_ns, **fields)
+        if tells_node:
+            after = replace(after, alloc_modify_index=self.index)
+        self.put_alloc(before, after)
+        return after
 
     def _suspects(self, ended: Allocation) -> list[ServiceInstance]:
         """The instances that stay although their allocation has ended: it was only lost with its node."""

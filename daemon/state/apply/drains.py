@@ -10,9 +10,9 @@ from msgspec.structs import replace
 
 from daemon.model.enums import Eligibility
 from daemon.model.errors import Conflict, NotFound
-from daemon.model.node import DrainMetadata, DrainStrategy, Node, NodeEvent
+from daemon.model.node import DrainMetadata, DrainStrategy, Node
 from daemon.state.apply.draft import Draft, applies
-from daemon.state.apply.nodes import EVENTS_KEPT, awaits_restart, eligibility_event, store_node
+from daemon.state.apply.nodes import awaits_restart, store_node, with_eligibility_event, with_event
 from daemon.state.commands import DrainsComplete, NodeDrain
 
 DRAINING, COMPLETE, CANCELED = "draining", "complete", "canceled"
@@ -39,8 +39,7 @@ def apply_node_drain(draft: Draft, command: NodeDrain) -> None:
     else:
         node = _begun(draft, stored, command.drain, command.meta)
     store_node(draft, stored, node)
-    for evaluation in command.evaluations:
-        draft.put_eval(evaluation)
+    draft.put_evals(command.evaluations)
 
 
 @applies(DrainsComplete)
@@ -54,8 +53,7 @@ def apply_drains_complete(draft: Draft, command: DrainsComplete) -> None:
             draft.drop(node_id, "the node is in another drain by now")
         else:
             store_node(draft, stored, _ended(draft, stored, COMPLETE, "Node drain complete", {}))
-    for evaluation in command.evaluations:
-        draft.put_eval(evaluation)
+    draft.put_evals(command.evaluations)
 
 
 def _stay(draft: Draft, alloc_id: str) -> None:
@@ -65,10 +63,7 @@ def _stay(draft: Draft, alloc_id: str) -> None:
         draft.drop(alloc_id, "it has ended, or is to end")
         return
     asked = replace(before.desired_transition, migrate=False, migrate_disable_placement=False)
-    draft.put_alloc(
-        before,
-        replace(before, desired_transition=asked, modify_index=draft.index, modify_time_ns=draft.time_ns),
-    )
+    draft.change_alloc(before, desired_transition=asked)
 
 
 def _begun(draft: Draft, stored: Node, asked: DrainStrategy, meta: dict[str, str]) -> Node:
@@ -85,8 +80,9 @@ def _begun(draft: Draft, stored: Node, asked: DrainStrategy, meta: dict[str, str
     restart = stored.restart
     if restart is not None and not awaits_restart(drain, draft.tables.feature_level):
         restart = replace(restart, due_ns=0)
+    words = "Node drain strategy set" if running is None else "Node drain updated"
     return replace(
-        stored,
+        with_event(draft, stored, words, "Drain"),
         drain_strategy=drain,
         restart=restart,
         scheduling_eligibility=Eligibility.INELIGIBLE,
@@ -96,18 +92,16 @@ def _begun(draft: Draft, stored: Node, asked: DrainStrategy, meta: dict[str, str
             status=DRAINING,
             meta=meta or (last.meta if last is not None else {}),
         ),
-        events=_events(draft, stored, "Node drain strategy set" if running is None else "Node drain updated"),
     )
 
 
 def _ended(draft: Draft, stored: Node, status: str, words: str, meta: dict[str, str]) -> Node:
     """The node without its drain; one that was not draining only gets its event."""
     if stored.drain_strategy is None:
-        event = eligibility_event(draft, Eligibility.ELIGIBLE, "Drain")
-        return replace(stored, events=(*stored.events, event)[-EVENTS_KEPT:])
+        return with_eligibility_event(draft, stored, Eligibility.ELIGIBLE, "Drain")
     last = stored.last_drain
     return replace(
-        stored,
+        with_event(draft, stored, words, "Drain"),
         drain_strategy=None,
         last_drain=DrainMetadata(
             started_at_ns=stored.drain_strategy.started_at_ns,
@@ -115,10 +109,4 @@ def _ended(draft: Draft, stored: Node, status: str, words: str, meta: dict[str, 
             status=status,
             meta=meta or (last.meta if last is not None else {}),
         ),
-        events=_events(draft, stored, words),
     )
-
-
-def _events(draft: Draft, stored: Node, words: str) -> tuple[NodeEvent, ...]:
-    event = NodeEvent(message=words, subsystem="Drain", timestamp_ns=draft.time_ns)
-    return (*stored.events, event)[-EVENTS_KEPT:]

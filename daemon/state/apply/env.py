@@ -38,8 +38,7 @@ def _refusal(draft: Draft, command: WaitingEnvPut) -> EncampError | None:
             f"{len(others)} jobs of the namespace have values but were never deployed, such as {min(others)!r}; "
             "`encamp job stop -purge JOB` deletes the values of one"
         )
-    faults = (key_fault(draft, value.secret) for value in command.values)
-    return next(filter(None, faults), None)
+    return key_fault(draft, *(value.secret for value in command.values))
 
 
 def _replace_row(draft: Draft, row: WaitingEnv) -> None:

@@ -52,10 +52,9 @@ def apply_ui(draft: Draft, command: IngressUiPut) -> None:
 def apply_certificates(draft: Draft, command: CertificatesUpdate) -> None:
     """Delete and store certificates, and record attempts; or nothing, if a key's encryption is outdated."""
     rows = draft.tables.certificates
-    for row in command.issued:
-        if fault := key_fault(draft, row.secret):
-            draft.changes.result = fault
-            return
+    if fault := key_fault(draft, *(row.secret for row in command.issued)):
+        draft.changes.result = fault
+        return
     for id_ in command.deleted:
         draft.remove(rows, id_)
     for row in command.issued:
@@ -77,6 +76,4 @@ def forget_certificates(draft: Draft, namespace: str, path: str | None = None) -
     if draft.tables.feature_level < since.PURGED_CERTIFICATES:
         return
     rows = draft.tables.certificates
-    copies = [row.id for row in rows.values() if path in (None, row.issuer) and row.namespace == namespace]
-    for id_ in sorted(copies):
-        draft.remove(rows, id_)
+    draft.remove_where(rows, lambda row: path in (None, row.issuer) and row.namespace == namespace)

@@ -28,14 +28,3 @@ def apply_intention_delete(draft: Draft, command: IntentionDelete) -> None:
         draft.changes.result = NotFound(
             f"there is no intention {command.source} => {command.destination}; `encamp intention list` lists them"
         )
-
-
-def forget_intentions(draft: Draft, name: str) -> None:
-    """Remove the intentions that name a deleted namespace: whoever gets its name next must not inherit them."""
-    named = [
-        each.key
-        for each in draft.tables.intentions.values()
-        if name in (each.namespace, each.source_namespace)
-    ]
-    for key in sorted(named):
-        draft.remove(draft.tables.intentions, key)

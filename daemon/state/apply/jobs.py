@@ -200,21 +200,21 @@ def apply_jobs_purge(draft: Draft, command: JobsPurge) -> None:
         if job.run is None:
             purge_job(draft, job)
         else:
-            purge_run(draft, job)
+            purge_with_evaluations(draft, job)
 
 
-def purge_run(draft: Draft, run: Job, *, keeps_history: bool = False) -> None:
-    """Remove a run with its evaluations, which nobody follows any more."""
-    has_logs = run.run is not None and not run.run.is_attached
-    purge_job(draft, run, keeps_history=keeps_history or not has_logs)
-    for evaluation in draft.tables.evals_of_job(run.key):
+def purge_with_evaluations(draft: Draft, job: Job, *, keeps_history: bool = False) -> None:
+    """Remove a run, or a job that has ended, with its evaluations, which nobody follows any more."""
+    has_logs = job.run is not None and not job.run.is_attached
+    purge_job(draft, job, keeps_history=keeps_history or not has_logs)
+    for evaluation in draft.tables.evals_of_job(job.key):
         draft.remove_eval(evaluation)
 
 
 def purge_job(draft: Draft, job: Job, *, keeps_history: bool = False) -> None:
     """Remove a job, its versions, allocations and runs; its open evaluations end."""
     for run in draft.tables.runs_of(job.key):
-        purge_run(draft, run, keeps_history=keeps_history)
+        purge_with_evaluations(draft, run, keeps_history=keeps_history)
     allocs = list(draft.tables.allocs.by_job(job.key))
     if keeps_history:
         remember_nodes(draft, allocs)
@@ -272,9 +272,8 @@ def _lost_values(draft: Draft, command: JobRegister) -> EncampError | None:
     """The handler has found the job's values and their root key, but an earlier entry may have removed one since."""
     if command.values is None:
         return None
-    for value in command.values:
-        if fault := key_fault(draft, value.secret):
-            return fault
+    if fault := key_fault(draft, *(value.secret for value in command.values)):
+        return fault
     older_keys = value_keys([command.job]) - {value.key for value in command.values}
     if all(key in draft.tables.encrypted_values for key in older_keys):
         return None
@@ -324,13 +323,4 @@ def _hurry(draft: Draft, key: JobKey) -> None:
     ]
     for alloc in waiting:
         transition = replace(alloc.desired_transition, no_shutdown_delay=True)
-        draft.put_alloc(
-            alloc,
-            replace(
-                alloc,
-                desired_transition=transition,
-                modify_index=draft.index,
-                modify_time_ns=draft.time_ns,
-                alloc_modify_index=draft.index,
-            ),
-        )
+        draft.change_alloc(alloc, desired_transition=transition, tells_node=True)

@@ -4,6 +4,8 @@ Theory: a node's epoch is the log index of the last change of its readiness or s
 a node is removed and comes back. Plans contain epochs, and a placement that was planned for an older epoch is dropped.
 """
 
+from typing import Any
+
 from msgspec.structs import replace
 
 from daemon.model.enums import Eligibility, NodeEventKind, NodeStatus
@@ -86,13 +88,18 @@ def apply_node_register(draft: Draft, command: NodeRegister) -> None:
         is_restored = stored.modify_index <= draft.tables.restored_index
         if node != stored or (is_restored and draft.tables.feature_level >= since.NODE_RESTARTS):
             store_node(draft, stored, node)
-    for evaluation in command.evaluations:
-        draft.put_eval(evaluation)
+    draft.put_evals(command.evaluations)
 
 
 def awaits_restart(drain: DrainStrategy | None, feature_level: int) -> bool:
     """Whether a node with this drain gets time to restart its agent, in which its instances keep serving."""
     return drain is None or (drain.deadline_ns >= 0 and feature_level >= since.BUDGET)
+
+
+def with_event(draft: Draft, node: Node, message: str, subsystem: str = "Cluster", **fields: Any) -> Node:
+    """The node with one more event, which happens now. `fields` are those of the event."""
+    event = NodeEvent(message=message, subsystem=subsystem, timestamp_ns=draft.time_ns, **fields)
+    return replace(node, events=(*node.events, event)[-EVENTS_KEPT:])
 
 
 def _disk_events(draft: Draft, before: str, node: Node) -> tuple[NodeEvent, ...]:
@@ -128,8 +135,7 @@ def apply_node_status(draft: Draft, command: NodeStatusUpdate) -> None:
         if command.event is not None:
             node = replace(node, events=(*node.events, command.event)[-EVENTS_KEPT:])
         store_node(draft, stored, node)
-    for evaluation in command.evaluations:
-        draft.put_eval(evaluation)
+    draft.put_evals(command.evaluations)
 
 
 def _returned(draft: Draft, node: Node) -> Node:
@@ -152,14 +158,13 @@ def apply_node_restart(draft: Draft, command: NodeRestart) -> None:
         grace_ns = (
             command.grace_ns if awaits_restart(stored.drain_strategy, draft.tables.feature_level) else 0
         )
-        event = NodeEvent(message="Node agent is restarting", subsystem="Cluster", timestamp_ns=draft.time_ns)
         restart = AgentRestart(since_ns=draft.time_ns, due_ns=draft.time_ns + grace_ns)
-        node = replace(stored, restart=restart, events=(*stored.events, event)[-EVENTS_KEPT:])
-        store_node(draft, stored, node)
+        store_node(
+            draft, stored, with_event(draft, replace(stored, restart=restart), "Node agent is restarting")
+        )
     elif command.is_absent and not stored.absent_since_ns:
         store_node(draft, stored, replace(stored, absent_since_ns=draft.time_ns))
-    for evaluation in command.evaluations:
-        draft.put_eval(evaluation)
+    draft.put_evals(command.evaluations)
 
 
 @applies(NodesRelease)
@@ -170,16 +175,9 @@ def apply_nodes_release(draft: Draft, command: NodesRelease) -> None:
         if stored is None or not stored.held:
             draft.drop(node_id, "its work is not held any more")
             continue
-        event = NodeEvent(message="Its work is replaced now", subsystem="Cluster", timestamp_ns=draft.time_ns)
-        node = replace(
-            stored,
-            held=False,
-            released_at_ns=draft.time_ns,
-            events=(*stored.events, event)[-EVENTS_KEPT:],
-        )
-        store_node(draft, stored, node)
-    for evaluation in command.evaluations:
-        draft.put_eval(evaluation)
+        node = replace(stored, held=False, released_at_ns=draft.time_ns)
+        store_node(draft, stored, with_event(draft, node, "Its work is replaced now"))
+    draft.put_evals(command.evaluations)
 
 
 @applies(NodePurge)
@@ -203,8 +201,7 @@ def apply_node_purge(draft: Draft, command: NodePurge) -> None:
     elif key is not None and stored is not None and stored.lost:
         # a node that still runs needs its key to register again; a lost one enrols again
         draft.remove_key(key)
-    for evaluation in command.evaluations:
-        draft.put_eval(evaluation)
+    draft.put_evals(command.evaluations)
 
 
 def _remember_removal(draft: Draft, removed: RemovedNode) -> None:
@@ -214,14 +211,9 @@ def _remember_removal(draft: Draft, removed: RemovedNode) -> None:
     draft.put(rows, removed)
 
 
-def eligibility_event(draft: Draft, eligibility: Eligibility, subsystem: str) -> NodeEvent:
-    has_kinds = draft.tables.feature_level >= since.EVENT_KINDS
-    return NodeEvent(
-        message=f"Node marked as {eligibility} for scheduling",
-        subsystem=subsystem,
-        timestamp_ns=draft.time_ns,
-        kind=NodeEventKind.ELIGIBILITY if has_kinds else None,
-    )
+def with_eligibility_event(draft: Draft, node: Node, eligibility: Eligibility, subsystem: str) -> Node:
+    kind = NodeEventKind.ELIGIBILITY if draft.tables.feature_level >= since.EVENT_KINDS else None
+    return with_event(draft, node, f"Node marked as {eligibility} for scheduling", subsystem, kind=kind)
 
 
 @applies(NodeEligibility)
@@ -237,37 +229,22 @@ def apply_node_eligibility(draft: Draft, command: NodeEligibility) -> None:
             node_id=command.node_id,
         )
         return
+    node = stored
     if stored.scheduling_eligibility != command.eligibility:
-        event = eligibility_event(draft, command.eligibility, "Cluster")
-        node = replace(
-            stored,
-            scheduling_eligibility=command.eligibility,
-            events=(*stored.events, event)[-EVENTS_KEPT:],
-        )
-    else:
-        node = stored
+        node = replace(node, scheduling_eligibility=command.eligibility)
+        node = with_eligibility_event(draft, node, command.eligibility, "Cluster")
     if command.eligibility == Eligibility.ELIGIBLE and stored.quarantine is not None:
-        event = NodeEvent(
-            message="Quarantine ended by an operator", subsystem="Quarantine", timestamp_ns=draft.time_ns
-        )
-        node = replace(
-            node,
-            quarantine=None,
-            pardoned_at_ns=draft.time_ns,
-            events=(*node.events, event)[-EVENTS_KEPT:],
-        )
+        node = replace(node, quarantine=None, pardoned_at_ns=draft.time_ns)
+        node = with_event(draft, node, "Quarantine ended by an operator", "Quarantine")
     if node is not stored:
         store_node(draft, stored, node)
-    for evaluation in command.evaluations:
-        draft.put_eval(evaluation)
+    draft.put_evals(command.evaluations)
 
 
 def lock_out(draft: Draft, node: Node, why: str) -> None:
     """Place nothing more on a node whose heartbeats are refused from now on. An accepted one makes it ready again."""
     if node.status == NodeStatus.READY:
-        event = NodeEvent(message=why, subsystem="Cluster", timestamp_ns=draft.time_ns)
-        events = (*node.events, event)[-EVENTS_KEPT:]
-        store_node(draft, node, replace(node, status=NodeStatus.INITIALIZING, events=events))
+        store_node(draft, node, with_event(draft, replace(node, status=NodeStatus.INITIALIZING), why))
 
 
 def store_node(draft: Draft, before: Node, after: Node) -> None:
@@ -300,8 +277,7 @@ def apply_quarantine(draft: Draft, command: NodesQuarantine) -> None:
             draft.drop(node_id, "an operator has ended its quarantine")
         elif mark is not None or stored.quarantine is not None:
             store_node(draft, stored, _marked(draft, stored, mark))
-    for evaluation in command.evaluations:
-        draft.put_eval(evaluation)
+    draft.put_evals(command.evaluations)
 
 
 def _marked(draft: Draft, stored: Node, mark: NodeQuarantine | None) -> Node:
@@ -314,5 +290,4 @@ def _marked(draft: Draft, stored: Node, mark: NodeQuarantine | None) -> Node:
         held = f" ({mark.held_back})" if mark.held_back else ""
         words = f"{'Would be quarantined' if held else 'Quarantined'}: {mark.reason}{held}"
         details = {"reason": mark.reason, "held_back": mark.held_back}
-    event = NodeEvent(message=words, subsystem="Quarantine", timestamp_ns=draft.time_ns, details=details)
-    return replace(stored, quarantine=mark, events=(*stored.events, event)[-EVENTS_KEPT:])
+    return with_event(draft, replace(stored, quarantine=mark), words, "Quarantine", details=details)

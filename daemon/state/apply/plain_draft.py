@@ -3,7 +3,7 @@
 Consumers that need such a row read it again.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
 from msgspec.structs import replace
@@ -79,6 +79,11 @@ class PlainDraft:
             if table.name in _WITH_EVENTS:
                 self.pair(table, before, None)
         return before is not None
+
+    def remove_where[V](self, table: Table[Any, V], matches: Callable[[V], bool]) -> None:
+        """Remove the rows that match, in the order of their keys, which is the same on all servers."""
+        for key in sorted(table.key_of(row) for row in table.values() if matches(row)):
+            self.remove(table, key)
 
     def pair(self, table: Table[Any, Any], before: Any, after: Any) -> None:
         """Keep a row as it was and as it is, for the event stream."""

@@ -299,10 +299,7 @@ def _store_alloc(run: _Pass, alloc: Allocation) -> None:
     if len(draft.tables.volumes) and _sticky(run, alloc.job_version, alloc.task_group):
         _claim(run, alloc)
     if before is not None and before.id not in (alloc.id, alloc.overlaps):
-        after = replace(
-            before, next_allocation=alloc.id, modify_index=draft.index, modify_time_ns=draft.time_ns
-        )
-        draft.put_alloc(before, after)
+        draft.change_alloc(before, next_allocation=alloc.id)
 
 
 def _stop(run: _Pass, stop: AllocStop) -> None:

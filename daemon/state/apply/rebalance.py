@@ -51,8 +51,7 @@ def apply_step(draft: Draft, command: RebalanceStep) -> None:
     if row.status == RUNNING and (command.failure or not moves):
         row = replace(row, status=FAILED if command.failure else COMPLETE, description=command.failure)
     _put(draft, row)
-    for evaluation in command.evaluations:
-        draft.put_eval(evaluation)
+    draft.put_evals(command.evaluations)
 
 
 @applies(RebalanceCancel)

@@ -14,7 +14,9 @@ from daemon.state.commands.registry_logins import RegistryLoginDelete, RegistryL
 def apply_put(draft: Draft, command: RegistryLoginPut) -> None:
     """Store a login in a namespace that exists and has room for it."""
     tables, login = draft.tables, command.login
-    others = set(_keys_in(draft, login.namespace)) - {login.key}
+    others = {row.key for row in tables.registry_logins.values() if row.namespace == login.namespace} - {
+        login.key
+    }
     if login.namespace != DEFAULT and login.namespace not in tables.namespaces:
         draft.changes.result = NotFound(
             f"there is no namespace {login.namespace!r}; `encamp namespace list` lists them"
@@ -37,15 +39,3 @@ def apply_delete(draft: Draft, command: RegistryLoginDelete) -> None:
             f"the namespace {command.namespace!r} has no login for {command.registry}; "
             "`encamp registry list` lists those that it has"
         )
-
-
-def forget_registry_logins(draft: Draft, namespace: str) -> None:
-    """Remove those of a deleted namespace: whoever gets its name next must not inherit them."""
-    for key in _keys_in(draft, namespace):
-        draft.remove(draft.tables.registry_logins, key)
-
-
-def _keys_in(draft: Draft, namespace: str) -> list[str]:
-    return sorted(
-        login.key for login in draft.tables.registry_logins.values() if login.namespace == namespace
-    )

@@ -51,9 +51,8 @@ def _refusal(draft: Draft, row: JobRehearsals, command: RehearsalBegin) -> Encam
     )
     if is_gone or is_taken:
         return Conflict(f'job "{row.job_id}" or its node has just changed; try again')
-    for value in command.values:
-        if fault := key_fault(draft, value.secret):
-            return fault
+    if fault := key_fault(draft, *(value.secret for value in command.values)):
+        return fault
     return removed_upload(draft, command.copy)
 
 

@@ -95,8 +95,7 @@ def _waits_for_its_data(draft: Draft, node: Node, job: Job, alloc: Allocation) -
 
 
 def _may_continue(draft: Draft, node: Node, job: Job, alloc: Allocation) -> bool:
-    versions = (job, *(draft.tables.old_versions.get(job.key) or ()))
-    own = next((each for each in versions if each.version == alloc.job_version), None)
+    own = draft.tables.version(job.key, alloc.job_version)
     group = own.group(alloc.task_group) if own is not None else None
     # with stop_on_client_after, the node has stopped the tasks itself
     if own is None or group is None or group.self_stop_limit_ns is not None:
@@ -195,7 +194,7 @@ def _continue(draft: Draft, lost: Allocation) -> Allocation:
         assert row is not None and volume is not None
         draft.put(tables.csi_attachments, row)
         draft.upsert(tables.csi_volumes, volume)
-    revived = replace(
+    return draft.change_alloc(
         lost,
         desired_status=DesiredStatus.RUN,
         desired_description="",
@@ -204,9 +203,5 @@ def _continue(draft: Draft, lost: Allocation) -> Allocation:
         client_description="its node has returned",
         followup_eval_id="",
         away_since_ns=0,
-        modify_index=draft.index,
-        modify_time_ns=draft.time_ns,
-        alloc_modify_index=draft.index,
+        tells_node=True,
     )
-    draft.put_alloc(lost, revived)
-    return revived

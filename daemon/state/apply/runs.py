@@ -9,7 +9,7 @@ from daemon.model.job import Job
 from daemon.model.launch import Run
 from daemon.state.apply.acl import key_fault
 from daemon.state.apply.draft import Draft, applies
-from daemon.state.apply.jobs import is_on_nodes, purge_run
+from daemon.state.apply.jobs import is_on_nodes, purge_with_evaluations
 from daemon.state.apply.launches import add_child, with_run
 from daemon.state.apply.run_stops import stop_run
 from daemon.state.apply.uploads import removed_upload
@@ -81,9 +81,8 @@ def _refusal(draft: Draft, run: Job, new_values: tuple[EncryptedValue, ...]) -> 
     parent = draft.tables.jobs.get((run.namespace, run.parent_id))
     if parent is None or parent.stop:
         return Conflict(f'nothing was run, because job "{run.parent_id}" has just been stopped')
-    for value in new_values:
-        if fault := key_fault(draft, value.secret):
-            return fault
+    if fault := key_fault(draft, *(value.secret for value in new_values)):
+        return fault
     needed_keys = value_keys([run]) - {value.key for value in new_values}
     if not all(key in draft.tables.encrypted_values for key in needed_keys):
         return Conflict(f'nothing was run, because job "{run.parent_id}" has just changed; try again')
@@ -100,4 +99,4 @@ def apply_remove(draft: Draft, command: RunsRemove) -> None:
             stop_run(draft, run)
             draft.put(draft.tables.purges, run.key)
         else:
-            purge_run(draft, run)
+            purge_with_evaluations(draft, run)

@@ -1,27 +1,25 @@
 """Apply: settings of the scheduler, namespaces, node pools. Pure."""
 
+from typing import Any
+
 from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput
-from daemon.model.job import Job
 from daemon.model.scheduler_config import ALGORITHMS, QUARANTINE_MODES, QuarantineConfig
 from daemon.model.scopes import BUILT_IN_POOLS, DEFAULT, DeletedNamespace
 from daemon.model.usage import DAY_S, HISTORY_S
+from daemon.model.vault import authority_name
 from daemon.state import since
 from daemon.state.apply.acl import detach_policies
 from daemon.state.apply.alerts import end_silences
-from daemon.state.apply.collect import purge_with_evaluations
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.env import forget_waiting_env
 from daemon.state.apply.ingress import forget_certificates
-from daemon.state.apply.intentions import forget_intentions
+from daemon.state.apply.jobs import is_on_nodes, purge_with_evaluations
 from daemon.state.apply.nodes import lock_out
 from daemon.state.apply.quotas import put_namespace
-from daemon.state.apply.registry_logins import forget_registry_logins
-from daemon.state.apply.uploads import forget_uploads
-from daemon.state.apply.vault import forget_namespace
 from daemon.state.commands import (
     NamespaceDelete,
     NamespaceUpsert,
@@ -78,7 +76,7 @@ def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
     jobs = [job for job in tables.jobs.values() if job.namespace == name]
     ended = sorted((job for job in jobs if job.status == JobStatus.DEAD), key=lambda job: job.id)
     takes_ended = tables.feature_level >= since.DELETED_ENDED_JOBS
-    stopping = [job.id for job in ended if takes_ended and _has_tasks(draft, job)]
+    stopping = [job.id for job in ended if takes_ended and is_on_nodes(draft, job)]
     contents = {
         "non-terminal jobs": [job.id for job in jobs if job.status != JobStatus.DEAD],
         "ended jobs": [] if takes_ended else [job.id for job in ended],
@@ -98,20 +96,8 @@ def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
         )
     elif draft.remove(draft.tables.namespaces, name):
         for job in ended:
-            purge_with_evaluations(draft, job)
-        forget_namespace(draft, name)
-        forget_intentions(draft, name)
-        forget_registry_logins(draft, name)
-        forget_uploads(draft, name)
-        forget_waiting_env(draft, name)
-        for job_id in sorted(each.job_id for each in tables.failures.values() if each.namespace == name):
-            draft.remove(tables.failures, (name, job_id))
-        for key in sorted(each.key for each in tables.job_logs.values() if each.namespace == name):
-            draft.remove(tables.job_logs, key)
-        for job_id in sorted(each.job_id for each in tables.bindings.values() if each.namespace == name):
-            draft.remove(tables.bindings, (name, job_id))
-        for key in sorted(each.key for each in tables.rollouts.values() if each.namespace == name):
-            draft.remove(tables.rollouts, key)
+            purge_with_evaluations(draft, job, keeps_history=True)
+        _forget_contents(draft, name)
         if tables.feature_level >= since.DELETED_LEFTOVERS:
             detach_policies(draft, name)
             forget_certificates(draft, name)
@@ -121,16 +107,27 @@ def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
         draft.drop(name, "there is no such namespace")
 
 
+def _forget_contents(draft: Draft, name: str) -> None:
+    """Remove the rows of a deleted namespace: whoever gets its name next must not inherit them."""
+    tables = draft.tables
+
+    def is_in_namespace(row: Any) -> bool:
+        return bool(row.namespace == name)
+
+    draft.remove_where(tables.vault_grants, is_in_namespace)
+    draft.remove_where(tables.authorities, lambda row: row.name.startswith(authority_name(name, "")))
+    draft.remove_where(tables.intentions, lambda row: name in (row.namespace, row.source_namespace))
+    draft.remove_where(tables.registry_logins, is_in_namespace)
+    draft.remove_where(tables.uploads, is_in_namespace)
+    forget_waiting_env(draft, name)
+    for table in (tables.failures, tables.job_logs, tables.bindings, tables.rollouts):
+        draft.remove_where(table, is_in_namespace)
+
+
 def _record_deletion(draft: Draft, name: str) -> None:
     rows = draft.tables.deleted_namespaces
-    outdated = [row.name for row in rows.values() if row.day_ns < draft.day_ns - _DELETION_KEPT_NS]
-    for each in sorted(outdated):
-        draft.remove(rows, each)
+    draft.remove_where(rows, lambda row: row.day_ns < draft.day_ns - _DELETION_KEPT_NS)
     draft.put(rows, DeletedNamespace(name=name, day_ns=draft.day_ns))
-
-
-def _has_tasks(draft: Draft, job: Job) -> bool:
-    return any(not alloc.client_terminal for alloc in draft.tables.allocs.by_job(job.key, brief=True))
 
 
 @applies(NodePoolUpsert)

@@ -18,17 +18,14 @@ _WITHOUT_DEADLINE = {reason: StopRecord(reason=reason) for reason in StopReason}
 
 def stop_alloc(draft: Draft, alloc: Allocation, reason: StopReason) -> None:
     """Stop an allocation without a plan."""
-    stopped = replace(
+    draft.change_alloc(
         alloc,
         desired_status=DesiredStatus.STOP,
         desired_description=STOP_DESCRIPTIONS[reason],
         stop=stop_record(draft, alloc, reason),
         holds_quota=draft.quotas is not None and counts_stops(draft.tables),
-        modify_index=draft.index,
-        modify_time_ns=draft.time_ns,
-        alloc_modify_index=draft.index,
+        tells_node=True,
     )
-    draft.put_alloc(alloc, stopped)
 
 
 def stop_record(draft: Draft, alloc: Allocation, reason: StopReason | None) -> StopRecord | None:

@@ -16,7 +16,7 @@ from daemon.state.commands import JobStable, JobTag
 def apply_stable(draft: Draft, command: JobStable) -> None:
     """Store whether a version is known to be good."""
     key = (command.namespace, command.job_id)
-    if _version(draft, key, command.version) is None:
+    if draft.tables.version(key, command.version) is None:
         draft.changes.result = _unknown(key, command.version)
         return
     set_stable(draft, key, command.version, command.stable)
@@ -27,7 +27,7 @@ def apply_stable(draft: Draft, command: JobStable) -> None:
 def apply_tag(draft: Draft, command: JobTag) -> None:
     """Set or remove the tag of a version. A tag belongs to one version of a job."""
     key = (command.namespace, command.job_id)
-    holder = next((job for job in _versions(draft, key) if _is_named(job, command.name)), None)
+    holder = next((job for job in draft.tables.versions(key) if _is_named(job, command.name)), None)
     if command.version < 0:
         if holder is None:
             draft.changes.result = NotFound(
@@ -38,7 +38,7 @@ def apply_tag(draft: Draft, command: JobTag) -> None:
         _set(draft, key, holder.version, version_tag=None)
         _answer(draft, key, holder.version)
         return
-    if _version(draft, key, command.version) is None:
+    if draft.tables.version(key, command.version) is None:
         draft.changes.result = _unknown(key, command.version)
         return
     if holder is not None and holder.version != command.version:
@@ -54,7 +54,7 @@ def apply_tag(draft: Draft, command: JobTag) -> None:
 
 def set_stable(draft: Draft, key: JobKey, version: int, stable: bool) -> None:
     """Store whether a version is known to be good, if it still exists."""
-    found = _version(draft, key, version)
+    found = draft.tables.version(key, version)
     if found is not None and found.stable != stable:
         _set(draft, key, version, stable=stable)
 
@@ -76,15 +76,6 @@ def _set(draft: Draft, key: JobKey, version: int, **facts: Any) -> None:
 
 def _is_named(job: Job, name: str) -> bool:
     return job.version_tag is not None and job.version_tag.name == name
-
-
-def _versions(draft: Draft, key: JobKey) -> tuple[Job, ...]:
-    latest = draft.tables.jobs.get(key)
-    return (latest, *(draft.tables.old_versions.get(key) or ())) if latest is not None else ()
-
-
-def _version(draft: Draft, key: JobKey, version: int) -> Job | None:
-    return next((job for job in _versions(draft, key) if job.version == version), None)
 
 
 def _unknown(key: JobKey, version: int) -> NotFound:

@@ -123,7 +123,7 @@ def _jobs_with_volume(draft: Draft, repository: BackupRepository) -> list[str]:
 def _run_at(draft: Draft, repository: BackupRepository, job_id: str, day_ns: int) -> list[Job]:
     """The version that was the newest at that time of day, and those that still run, as during a deployment."""
     tables = draft.tables
-    versions = list(Uploads(tables).versions(repository.namespace, job_id))
+    versions = tables.versions((repository.namespace, job_id))
     earlier = [version for version in versions if tables.calendar.day_ns(version.submit_time_ns) <= day_ns]
     allocs = tables.allocs.by_job((repository.namespace, job_id), brief=True)
     running = {alloc.job_version for alloc in allocs if not alloc.client_terminal}
@@ -134,9 +134,3 @@ def removed_upload(draft: Draft, job: Job) -> InvalidInput | None:
     """Admission has found the job's uploads, but an earlier entry may have removed one since."""
     problems = list(Uploads(draft.tables).lacking(job))
     return InvalidInput(f"job {job.id}: {'; '.join(problems)}") if problems else None
-
-
-def forget_uploads(draft: Draft, namespace: str) -> None:
-    """Remove the uploads of a deleted namespace."""
-    for key in sorted(upload.key for upload in Uploads(draft.tables).of(namespace)):
-        draft.remove(draft.tables.uploads, key)

@@ -1,7 +1,6 @@
 """Apply: the grants that stand for Vault's policies. Pure."""
 
 from daemon.model.errors import NotFound
-from daemon.model.vault import authority_name
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands.vault import VaultGrantsChange
 from daemon.state.scopes import Scopes
@@ -18,14 +17,3 @@ def apply_grants(draft: Draft, command: VaultGrantsChange) -> None:
         draft.remove(draft.tables.vault_grants, grant.key)
     for grant in command.added:
         draft.put(draft.tables.vault_grants, grant)
-
-
-def forget_namespace(draft: Draft, name: str) -> None:
-    """Remove the grants and certificate authorities of a namespace, so that its next owner does not inherit them."""
-    grants, authorities = draft.tables.vault_grants, draft.tables.authorities
-    for key in sorted(each.key for each in grants.values() if each.namespace == name):
-        draft.remove(grants, key)
-    for own in sorted(
-        each.name for each in authorities.values() if each.name.startswith(authority_name(name, ""))
-    ):
-        draft.remove(authorities, own)

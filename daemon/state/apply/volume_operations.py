@@ -99,8 +99,7 @@ def apply_switch(draft: Draft, command: VolumeSwitch) -> None:
     for user in Volumes(draft.tables).users(records, leaving=True):
         _end(draft, user)
     _switch(draft, records)
-    for evaluation in command.evaluations:
-        draft.put_eval(evaluation)
+    draft.put_evals(command.evaluations)
 
 
 @applies(VolumeStepEnd)
@@ -124,8 +123,7 @@ def apply_step_end(draft: Draft, command: VolumeStepEnd) -> None:
             return
         needs_evaluations = _advance(draft, records, command.revert)
     if needs_evaluations:
-        for evaluation in command.evaluations:
-            draft.put_eval(evaluation)
+        draft.put_evals(command.evaluations)
 
 
 def _with_earlier_warning(command: VolumeStepEnd, record: DynamicVolume) -> VolumeStepEnd:

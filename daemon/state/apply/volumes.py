@@ -66,8 +66,7 @@ def apply_volumes_put(draft: Draft, command: VolumesPut) -> None:
         # a new record for an existing directory may hold the anonymous volumes of running allocations
         if is_new and volume.directory:
             _bind_users(draft, volume)
-    for evaluation in command.evaluations:
-        draft.put_eval(evaluation)
+    draft.put_evals(command.evaluations)
 
 
 def _bind_users(draft: Draft, volume: DynamicVolume) -> None:
@@ -111,8 +110,7 @@ def apply_volumes_forget(draft: Draft, command: VolumesForget) -> None:
         draft.drop(volume_id, "there is no such volume")
     for claims in list(draft.tables.claims.values()):
         _keep_claims(draft, claims, tuple(claim for claim in claims if claim.volume_id not in gone))
-    for evaluation in command.evaluations:
-        draft.put_eval(evaluation)
+    draft.put_evals(command.evaluations)
 
 
 @applies(VolumeClaimRemove)
@@ -132,8 +130,7 @@ def apply_claim_remove(draft: Draft, command: VolumeClaimRemove) -> None:
         (claim.namespace, claim.job_id),
         lambda each: each.group == claim.task_group and any(map(each.is_to, volumes)),
     )
-    for evaluation in command.evaluations:
-        draft.put_eval(evaluation)
+    draft.put_evals(command.evaluations)
 
 
 @applies(BindingsRelease)
@@ -144,8 +141,7 @@ def apply_release(draft: Draft, command: BindingsRelease) -> None:
     if claims := draft.tables.claims.get(key):
         ids = {each.id for each in draft.tables.volumes.values() if each.name == command.volume}
         _keep_claims(draft, claims, tuple(each for each in claims if each.volume_id not in ids))
-    for evaluation in command.evaluations:
-        draft.put_eval(evaluation)
+    draft.put_evals(command.evaluations)
 
 
 def _unbind(draft: Draft, key: tuple[str, str], ends: Callable[[Binding], bool]) -> None:
