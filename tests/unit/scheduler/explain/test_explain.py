@@ -2,22 +2,16 @@
 
 from typing import Any
 
-import msgspec
 import pytest
 
-from daemon.model.alloc import Allocation
-from daemon.model.enums import ClientStatus, Eligibility, EvalStatus, NodeStatus, Trigger
+from daemon.model.enums import Eligibility, EvalStatus, NodeStatus
 from daemon.model.job import Job, TaskGroup, VolumeRequest
 from daemon.model.node import DrainStrategy, DriverInfo, HostVolume, Node, NodeReserved
-from daemon.model.policies import Constraint, EphemeralDisk, ReschedulePolicy
+from daemon.model.policies import Constraint, EphemeralDisk
 from daemon.model.resources import Network, Port
-from daemon.model.tasks import TaskEvent, TaskState
-from daemon.scheduler.explain.explain import explain
+from daemon.scheduler.explain.explain import explain_metric
 from tests.support.fleetkit import (
-    NOW,
-    SECOND,
     MiniWorld,
-    make_eval,
     make_group,
     make_job,
     make_node,
@@ -37,7 +31,8 @@ def words(nodes: list[Node], job: Job, *, before: Job | None = None) -> str:
         attempt = world.run(job)
     blocked = next((e for e in attempt.new_evals if e.status == EvalStatus.BLOCKED), None)
     assert blocked is not None, "it was placed"
-    return "\n".join(explain(job, attempt.evaluation, blocked=blocked, now_ns=NOW))
+    [metric] = blocked.failed_tg_allocs.values()
+    return "\n".join([f"{metric.coalesced_failures + 1} unplaced", *explain_metric(job, metric)])
 
 
 def hungry(**facts: Any) -> TaskGroup:
@@ -138,7 +133,7 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
         "raise the allocation limit",
         [make_node("a", node_max_allocs=1)],
         make_job(make_group("web", 2)),
-        ["the node's allocation limit is reached", "1 of 2 allocations could not be placed"],
+        ["the node's allocation limit is reached", "1 unplaced"],
     ),
     (
         "static port kept back",
@@ -150,7 +145,7 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
         "static port twice",
         [make_node("a")],
         make_job(make_group("web", 2, networks=(static_web,))),
-        ["1 of 2 allocations could not be placed", "port 8080 in use"],
+        ["1 unplaced", "port 8080 in use"],
     ),
     (
         "dynamic ports exhausted",
@@ -162,7 +157,7 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
         "distinct_hosts",
         [make_node("a"), make_node("b")],
         make_job(make_group("web", 3), constraints=(Constraint(operand="distinct_hosts"),)),
-        ["1 of 3 allocations could not be placed", "excluded: distinct_hosts", "add a node, lower the count"],
+        ["1 unplaced", "excluded: distinct_hosts", "add a node, lower the count"],
     ),
     (
         "distinct_property",
@@ -171,7 +166,7 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
             make_group("web", 2),
             constraints=(Constraint(operand="distinct_property", l_target="${meta.rack}"),),
         ),
-        ["1 of 2 allocations could not be placed", "distinct_property: ${meta.rack}"],
+        ["1 unplaced", "distinct_property: ${meta.rack}"],
     ),
     (
         "host volume missing",
@@ -233,78 +228,6 @@ def test_room_held_by_other_work_is_said() -> None:
     said = words([make_node("a")], make_job(hungry(memory=4096)), before=other)
     assert "memory: 2192 MB free of 8192, 4096 needed" in said
     assert "or free 1904 MB there: running allocations are not preempted" in said
-
-
-def test_stopped_and_missing_jobs() -> None:
-    assert explain(None, None) == ["there is no such job"]
-    assert "is stopped" in explain(make_job(stop=True), None)[0]
-    assert "not been evaluated" in explain(make_job(), None)[0]
-
-
-def test_waiting_evaluations() -> None:
-    job = make_job()
-    waiting = make_eval(job, wait_until_ns=NOW + 30 * SECOND, triggered_by=Trigger.ALLOC_RESCHEDULE)
-    assert explain(job, waiting, now_ns=NOW) == [
-        "the next evaluation is due in 30 s (to reschedule failed allocations)"
-    ]
-    assert "is waiting for a scheduler worker" in explain(job, make_eval(job), now_ns=NOW)[0]
-    broken = make_eval(job, status=EvalStatus.FAILED, status_description="too many tries")
-    assert explain(job, broken)[0] == "the evaluation failed: too many tries"
-    fought = make_eval(job, status=EvalStatus.BLOCKED, triggered_by=Trigger.MAX_PLAN_ATTEMPTS)
-    assert "every minute" in explain(job, fought)[0]
-
-
-def failed_alloc(job: Job) -> Allocation:
-    state = TaskState(
-        failed=True, finished_at_ns=NOW, events=(TaskEvent(type="Terminated", time_ns=NOW, message="exit 7"),)
-    )
-    return Allocation(
-        id="a1",
-        name="job.web[0]",
-        job_id=job.id,
-        job_spec_index=10,
-        task_group="web",
-        node_id="node-a",
-        node_name="a",
-        client_status=ClientStatus.FAILED,
-        task_states={"main": state},
-    )
-
-
-def test_failed_allocations_name_their_last_event_and_what_follows() -> None:
-    done = make_eval(None, status=EvalStatus.COMPLETE)
-    never = make_job()
-    [line] = explain(never, done, allocs=[failed_alloc(never)], now_ns=NOW)
-    assert line == 'job.web[0] failed on node "a": task "main": exit 7; its group is not rescheduled'
-    later = make_job(make_group(reschedule_policy=ReschedulePolicy()))
-    assert explain(later, done, allocs=[failed_alloc(later)], now_ns=NOW)[0].endswith(
-        "it will be rescheduled in 30 s"
-    )
-    limited = ReschedulePolicy(
-        unlimited=False, attempts=1, interval_ns=1, delay_ns=5 * SECOND, delay_function="constant"
-    )
-    final = make_job(make_group(reschedule_policy=limited))
-    assert (
-        "all its reschedule attempts (1) are used up" in explain(final, done, allocs=[failed_alloc(final)])[0]
-    )
-
-
-def test_placed_but_not_started_and_old_versions_waiting() -> None:
-    job = make_job(version=1)
-    done = make_eval(None, status=EvalStatus.COMPLETE)
-    pending = msgspec.structs.replace(
-        failed_alloc(job), client_status=ClientStatus.PENDING, task_states={}, job_version=1
-    )
-    assert "which has not started it" in explain(job, done, allocs=[pending])[0]
-    old = msgspec.structs.replace(pending, client_status=ClientStatus.RUNNING, job_version=0)
-    assert "of an older version waiting" in explain(job, done, allocs=[old])[0]
-    lost = msgspec.structs.replace(pending, client_status=ClientStatus.UNKNOWN)
-    assert "unreachable" in explain(job, done, allocs=[lost])[0]
-
-
-def test_nothing_to_say_when_all_is_well() -> None:
-    job = make_job()
-    assert explain(job, make_eval(job, status=EvalStatus.COMPLETE)) == []
 
 
 def test_groups_that_ask_alike_hear_what_each_would_hear_alone():

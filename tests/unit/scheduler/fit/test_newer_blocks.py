@@ -5,8 +5,8 @@ import pytest
 from daemon.model.enums import EvalStatus
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.levels import ATTRIBUTE, newest, newest_level
-from daemon.scheduler.explain.explain import explain
-from tests.support.fleetkit import NOW, MiniWorld, make_group, make_job, make_node, make_task
+from daemon.scheduler.explain.explain import explain_metric
+from tests.support.fleetkit import MiniWorld, make_group, make_job, make_node, make_task
 from tests.support.newer import newer
 
 
@@ -49,7 +49,7 @@ def test_a_job_without_it_goes_anywhere(asking):
 def test_the_reason_names_the_block_and_the_agent(asking):
     attempt = MiniWorld([old_node()]).run(asking)
     [blocked] = [each for each in attempt.new_evals if each.status == EvalStatus.BLOCKED]
-    words = "\n".join(explain(asking, attempt.evaluation, blocked=blocked, now_ns=NOW))
+    words = "\n".join(explain_metric(asking, blocked.failed_tg_allocs["web"]))
     place = newest(asking).place.removeprefix("task_groups.web.")
     assert f"agent is too old to support {place}" in words and 'upgrade encamp on node "old"' in words
 
