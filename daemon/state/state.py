@@ -173,7 +173,7 @@ class State:
 
     def snapshot(self) -> StateSnapshot:
         """A frozen copy of the current state, made in microseconds; another thread may encode it."""
-        return StateSnapshot(self._tables.freeze())
+        return StateSnapshot(self._tables)
 
     @classmethod
     def restore(cls, pieces: Iterable[bytes]) -> State:

@@ -111,32 +111,6 @@ class Membership:
     members: bytes = b""
 
 
-@dataclass(frozen=True, slots=True)
-class Frozen:
-    """The rows at one moment: shards that will not change any more."""
-
-    index: int
-    shift: int
-    restored_index: int
-    time_ns: int
-    calendar: Calendar
-    cluster_id: str
-    table_indexes: dict[str, int]
-    next_block: int
-    scheduler_config: SchedulerConfig
-    autopilot: AutopilotConfig
-    membership: Membership
-    feature_level: int
-    #: index of the latest write that was forgotten (write_table.py).
-    writes_forgotten: int
-    node_ids: list[str]
-    node_names: list[str]
-    #: id and parts of a backup that is being restored.
-    incoming: tuple[str, tuple[bytes, ...]] | None
-    #: table name -> (`Stored.dump`, shards), in the order in which they are restored.
-    shards: dict[str, tuple[Callable[[Any, Any], Any], tuple[dict[Any, Any], ...]]]
-
-
 def _job_key(row: Any) -> JobKey:
     return row.namespace, row.job_id
 
@@ -405,28 +379,6 @@ class Tables:
         """(all, not ended) evaluations of a job."""
         found = self._job_evals.get(key)
         return (len(found.ids), len(found.open)) if found is not None else (0, 0)
-
-    def freeze(self) -> Frozen:
-        """What a snapshot contains. Costs microseconds; the first later write to each shard copies it."""
-        return Frozen(
-            self.index,
-            self.shift,
-            self.restored_index,
-            self.time_ns,
-            self.calendar,
-            self.cluster_id,
-            dict(self.table_indexes),
-            self.allocs.next_block,
-            self.scheduler_config,
-            self.autopilot,
-            self.membership,
-            self.feature_level,
-            self.writes.forgotten,
-            list(self.codes.ids),
-            list(self.codes.names),
-            (self.incoming.id, tuple(self.incoming.parts)) if self.incoming is not None else None,
-            {name: (each.dump, each.rows.freeze()) for name, each in self.stored.items()},
-        )
 
 
 #: the names under which changes are reported, as `State.table_index` takes them.

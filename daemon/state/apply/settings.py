@@ -120,8 +120,10 @@ def _forget_contents(draft: Draft, name: str) -> None:
     draft.remove_where(tables.registry_logins, is_in_namespace)
     draft.remove_where(tables.uploads, is_in_namespace)
     forget_waiting_env(draft, name)
-    for table in (tables.failures, tables.job_logs, tables.bindings, tables.rollouts):
-        draft.remove_where(table, is_in_namespace)
+    draft.remove_where(tables.failures, is_in_namespace)
+    draft.remove_where(tables.job_logs, is_in_namespace)
+    draft.remove_where(tables.bindings, is_in_namespace)
+    draft.remove_where(tables.rollouts, is_in_namespace)
 
 
 def _record_deletion(draft: Draft, name: str) -> None:

@@ -20,7 +20,7 @@ from daemon.model.autopilot import AutopilotConfig
 from daemon.model.base import Strict, encode
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.state.calendar import read_calendar
-from daemon.state.tables import Frozen
+from daemon.state.tables import Tables
 
 FRAME = Struct("<II")
 #: rows per piece: small enough that encoding a piece takes only a millisecond or two.
@@ -48,6 +48,7 @@ class Header(Strict, frozen=True, kw_only=True):
     feature_level: int = 1
     shift: int = 0
     restored_index: int = 0
+    #: index of the latest write that was forgotten (write_table.py).
     writes_forgotten: int = 0
     #: steps of the calendar: (from, ahead).
     calendar: tuple[tuple[int, int], ...] = ()
@@ -69,18 +70,26 @@ class Piece(Strict, frozen=True, kw_only=True, array_like=True):
 class StateSnapshot:
     """A state at one index, frozen."""
 
-    def __init__(self, frozen: Frozen) -> None:
-        self._frozen = frozen
+    def __init__(self, tables: Tables) -> None:
+        """Costs microseconds; the first later write to each shard copies it."""
+        self._header = _header_of(tables)
+        self._node_ids = list(tables.codes.ids)
+        self._node_names = list(tables.codes.names)
+        incoming = tables.incoming
+        #: the parts of a backup that is being restored, each with its id.
+        self._incoming = [(incoming.id, part) for part in incoming.parts] if incoming is not None else []
+        #: table name -> (`Stored.dump`, shards that will not change any more), in the order in which they are restored.
+        self._shards = {name: (each.dump, each.rows.freeze()) for name, each in tables.stored.items()}
 
     @property
     def index(self) -> int:
         """Log index of the last entry in it."""
-        return self._frozen.index
+        return self._header.index
 
     @property
     def cluster_id(self) -> str:
         """The cluster that it belongs to."""
-        return self._frozen.cluster_id
+        return self._header.cluster_id
 
     def pieces(self) -> Iterator[bytes]:
         """The encoded snapshot; may run in another thread."""
@@ -92,39 +101,37 @@ class StateSnapshot:
         yield _framed(number, "end", encode(number))
 
     def _parts(self) -> Iterator[tuple[str, Any]]:
-        frozen = self._frozen
-        yield (
-            "header",
-            Header(
-                schema=frozen.feature_level,
-                cluster_id=frozen.cluster_id,
-                index=frozen.index,
-                time_ns=frozen.time_ns,
-                table_indexes=dict(sorted(frozen.table_indexes.items())),
-                next_block=frozen.next_block,
-                scheduler_config=frozen.scheduler_config,
-                autopilot=frozen.autopilot,
-                members=frozen.membership.members,
-                members_index=frozen.membership.index,
-                feature_level=frozen.feature_level,
-                shift=frozen.shift,
-                restored_index=frozen.restored_index,
-                calendar=frozen.calendar.steps,
-                writes_forgotten=frozen.writes_forgotten,
-            ),
-        )
-        codes = list(zip(frozen.node_ids, frozen.node_names, strict=True))
+        yield "header", self._header
+        codes = list(zip(self._node_ids, self._node_names, strict=True))
         for start in range(0, len(codes), _ROWS["codes"]):
             yield "codes", codes[start : start + _ROWS["codes"]]
-        if frozen.incoming is not None:
-            restore_id, parts = frozen.incoming
-            for part in parts:
-                yield "incoming", (restore_id, part)
-        for name, (dump, shards) in frozen.shards.items():
+        for part in self._incoming:
+            yield "incoming", part
+        for name, (dump, shards) in self._shards.items():
             kind, size = _KINDS.get(name, name), _ROWS.get(name, _ROWS_DEFAULT)
             rows = (dump(key, shard[key]) for shard in shards for key in sorted(shard))
             while some := list(islice(rows, size)):
                 yield kind, some
+
+
+def _header_of(tables: Tables) -> Header:
+    return Header(
+        schema=tables.feature_level,
+        cluster_id=tables.cluster_id,
+        index=tables.index,
+        time_ns=tables.time_ns,
+        table_indexes=dict(sorted(tables.table_indexes.items())),
+        next_block=tables.allocs.next_block,
+        scheduler_config=tables.scheduler_config,
+        autopilot=tables.autopilot,
+        members=tables.membership.members,
+        members_index=tables.membership.index,
+        feature_level=tables.feature_level,
+        shift=tables.shift,
+        restored_index=tables.restored_index,
+        calendar=tables.calendar.steps,
+        writes_forgotten=tables.writes.forgotten,
+    )
 
 
 def _encoded(rows: Any) -> Iterator[bytes]:
