@@ -30,17 +30,12 @@ from daemon.model.evaluation import Evaluation
 
 JobKey = tuple[str, str]
 
-
-@dataclass(frozen=True)
-class BrokerSettings:
-    """Durations in ns, and the limit of deliveries."""
-
-    nack_timeout_ns: int = 60 * NS_PER_S
-    delivery_limit: int = 3
-    first_nack_delay_ns: int = 1 * NS_PER_S
-    later_nack_delay_ns: int = 20 * NS_PER_S
-    #: the longest wait for higher priorities: on a busy cluster, a job that never fits is evaluated all the time.
-    yield_ns: int = 1 * NS_PER_S
+_NACK_TIMEOUT_NS = 60 * NS_PER_S
+_DELIVERY_LIMIT = 3
+_FIRST_NACK_DELAY_NS = 1 * NS_PER_S
+_LATER_NACK_DELAY_NS = 20 * NS_PER_S
+#: the longest wait for higher priorities: on a busy cluster, a job that never fits is evaluated all the time.
+_YIELD_NS = 1 * NS_PER_S
 
 
 class _Entry(msgspec.Struct):
@@ -49,8 +44,6 @@ class _Entry(msgspec.Struct):
     since_ns: int
     deliveries: int = 0
     token: str = ""
-    #: waiting: when it becomes ready; outstanding: when it is delivered again, 0 while the timer is paused.
-    due_ns: int = 0
     #: the evaluation was enqueued again while it was outstanding: what to queue after the ack.
     again: Evaluation | None = None
     stamp: int = 0
@@ -72,10 +65,7 @@ class BrokerStats:
 class Broker:
     """Owned by the leader. Methods get the current time as an argument; none of them blocks."""
 
-    def __init__(self, prefix: str = "t", settings: BrokerSettings | None = None) -> None:
-        self.settings = settings or BrokerSettings()
-        #: makes the tokens of this leadership different from those of any other.
-        self._prefix = prefix
+    def __init__(self) -> None:
         self._entries: dict[str, _Entry] = {}
         self._slots: dict[JobKey, str] = {}
         self._pending: dict[JobKey, list[str]] = {}
@@ -153,7 +143,7 @@ class Broker:
         rivals = self._running if entry.evaluation.status == EvalStatus.BLOCKED else self._running_blocked
         if (
             rivals
-            and now_ns < entry.since_ns + self.settings.yield_ns
+            and now_ns < entry.since_ns + _YIELD_NS
             and max(rivals.values()) > entry.evaluation.priority
         ):
             return None
@@ -161,8 +151,8 @@ class Broker:
         self._put(entry, "outstanding")
         entry.deliveries += 1
         self._stamps += 1
-        entry.token = f"{self._prefix}-{self._stamps}"
-        self._arm(entry, now_ns + self.settings.nack_timeout_ns)
+        entry.token = f"t-{self._stamps}"
+        self._arm(entry, now_ns + _NACK_TIMEOUT_NS)
         return entry.evaluation, entry.token
 
     def ack(self, eval_id: str, token: str, now_ns: int) -> None:
@@ -202,7 +192,7 @@ class Broker:
 
     def flush(self) -> None:
         """Forget everything, after the loss of leadership."""
-        self.__init__(self._prefix, self.settings)  # type: ignore[misc]
+        self.__init__()  # type: ignore[misc]
 
     # -- while it is held --------------------------------------------------------------------------
 
@@ -213,13 +203,11 @@ class Broker:
 
     def touch(self, eval_id: str, token: str, now_ns: int) -> None:
         """Restart the evaluation's timer, because there is progress. Raises: the same as `ack`."""
-        self._arm(self._held(eval_id, token), now_ns + self.settings.nack_timeout_ns)
+        self._arm(self._held(eval_id, token), now_ns + _NACK_TIMEOUT_NS)
 
     def pause(self, eval_id: str, token: str) -> None:
         """Stop the evaluation's timer while its plan waits. `touch` starts it again. Raises: the same as `ack`."""
-        entry = self._held(eval_id, token)
-        entry.due_ns = 0
-        entry.stamp = 0
+        self._held(eval_id, token).stamp = 0
 
     # -- time --------------------------------------------------------------------------------------
 
@@ -333,14 +321,14 @@ class Broker:
     def _return(self, entry: _Entry, now_ns: int) -> None:
         entry.token = ""
         entry.again = None
-        if entry.deliveries >= self.settings.delivery_limit:
+        if entry.deliveries >= _DELIVERY_LIMIT:
             self._put(entry, "failed")
             entry.stamp = 0
             self._failed.append(entry.evaluation.id)
         elif entry.deliveries == 1:
-            self._wait(entry, now_ns + self.settings.first_nack_delay_ns)
+            self._wait(entry, now_ns + _FIRST_NACK_DELAY_NS)
         else:
-            self._wait(entry, now_ns + (entry.deliveries - 1) * self.settings.later_nack_delay_ns)
+            self._wait(entry, now_ns + (entry.deliveries - 1) * _LATER_NACK_DELAY_NS)
 
     def _wait(self, entry: _Entry, until_ns: int) -> None:
         self._put(entry, "waiting")
@@ -348,7 +336,7 @@ class Broker:
 
     def _arm(self, entry: _Entry, due_ns: int) -> None:
         self._stamps += 1
-        entry.due_ns, entry.stamp = due_ns, self._stamps
+        entry.stamp = self._stamps
         heapq.heappush(self._timers, (due_ns, self._stamps, entry.evaluation.id))
 
     def _forget(self, entry: _Entry) -> None:

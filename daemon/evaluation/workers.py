@@ -20,7 +20,7 @@ import socket
 import sys
 import tempfile
 import time
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
@@ -149,31 +149,31 @@ class WorkerProcesses:
         #: workers that were killed intentionally.
         self._told: set[str] = set()
         self._scope = Scope("workers")
-        self._directory: tempfile.TemporaryDirectory[str] | None = None
-        self._context: zmq.Context[zmq.Socket[bytes]] | None = None
+        self._opened = ExitStack()
         self._pump: Pump | None = None
-        self._socket: zmq.Socket[bytes] | None = None
         self._address = ""
 
     async def start(self) -> None:
         """Bind the socket and start the processes; each of them reports when it is ready."""
         sweep()
         try:
-            self._directory = tempfile.TemporaryDirectory(prefix=_PREFIX, dir=_place())
+            directory = self._opened.enter_context(tempfile.TemporaryDirectory(prefix=_PREFIX, dir=_place()))
         except OSError as error:
             raise Unavailable(
                 f"cannot create the socket of the evaluation workers: {error}; set TMPDIR to a directory with a "
                 "short path that this user may write to"
             ) from error
-        self._context = zmq.Context()
-        self._socket = self._context.socket(zmq.ROUTER)
-        self._socket.setsockopt(zmq.LINGER, 0)
-        self._socket.setsockopt(zmq.ROUTER_MANDATORY, 1)
+        context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
+        self._opened.callback(context.term)
+        router = self._opened.enter_context(context.socket(zmq.ROUTER))
+        router.setsockopt(zmq.LINGER, 0)
+        router.setsockopt(zmq.ROUTER_MANDATORY, 1)
         # the socket may not have noticed yet that the last process of that name is gone
-        self._socket.setsockopt(zmq.ROUTER_HANDOVER, 1)
-        self._address = f"ipc://{Path(self._directory.name) / _SOCKET}"
-        self._socket.bind(self._address)
-        self._pump = Pump(self._socket, self._on_message, on_unreachable=lambda identity: None)
+        router.setsockopt(zmq.ROUTER_HANDOVER, 1)
+        self._address = f"ipc://{Path(directory) / _SOCKET}"
+        router.bind(self._address)
+        self._pump = Pump(router, self._on_message, on_unreachable=lambda identity: None)
+        self._opened.callback(self._pump.close)
         for number in range(self.size):
             self._scope.spawn(self._keep(), f"worker {number}")
 
@@ -316,15 +316,5 @@ class WorkerProcesses:
         """Kill all workers and wait for their end. Idempotent."""
         self._owner = None
         await self._scope.close()
-        if self._pump is not None:
-            self._pump.close()
-            self._pump = None
-        if self._socket is not None:
-            self._socket.close(0)
-            self._socket = None
-        if self._context is not None:
-            self._context.term()
-            self._context = None
-        if self._directory is not None:
-            self._directory.cleanup()
-            self._directory = None
+        self._opened.close()
+        self._pump = None

@@ -101,13 +101,9 @@ class World:
         """Nodes are lost, all at once. What was placed there had begun: its jobs may want to wait for it."""
         ids = tuple(node_ids)
         for node_id in ids:
-            begun = tuple(
-                ClientUpdate(alloc_id=alloc.id, client_status=ClientStatus.RUNNING)
-                for alloc in self.state.allocs_by_node(node_id)
-                if alloc.client_status == ClientStatus.PENDING and not alloc.server_terminal
-            )
-            if begun:
-                self._apply(AllocClientUpdate(time_ns=self.now_ns, node_id=node_id, updates=begun))
+            wanted = (alloc for alloc in self.state.allocs_by_node(node_id) if not alloc.server_terminal)
+            pending = [alloc for alloc in wanted if alloc.client_status == ClientStatus.PENDING]
+            self._report(pending, ClientStatus.RUNNING, None)
         self._apply(NodeStatusUpdate(time_ns=self.now_ns, node_ids=ids, status=NodeStatus.DOWN))
 
     def start_all(self) -> None:

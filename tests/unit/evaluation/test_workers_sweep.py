@@ -19,9 +19,10 @@ async def test_a_long_path_for_temporary_files_is_no_hindrance(
     monkeypatch.setattr(tempfile, "tempdir", str(long))
     processes = workers.WorkerProcesses(0)
     await processes.start()
-    assert processes._directory is not None and processes._directory.name.startswith("/tmp/encamp-pool-")
+    directory = Path(processes._address.removeprefix("ipc://")).parent
+    assert directory.match("/tmp/encamp-pool-*") and directory.exists()
     await processes.close()
-    assert not Path(processes._directory.name if processes._directory else "/none").exists()
+    assert not directory.exists()
 
 
 @pytest.fixture
