@@ -4,7 +4,6 @@ Theory: Nomad has a block of this name, which says how to reach Consul. Whatever
 and must switch nothing on. So only encamp's own keys are read, and all else causes a warning.
 """
 
-import ipaddress
 from collections.abc import Callable
 
 from daemon.config.merge import Layers
@@ -12,6 +11,7 @@ from daemon.jobspec.body import Block, Body
 from daemon.jobspec.diagnostics import nearest, warning
 from daemon.jobspec.schema.blocks import Key, block
 from daemon.jobspec.schema.reader import Reader
+from daemon.model.addresses import is_loopback
 from daemon.model.consul import ConsulSettings
 
 # fmt: off
@@ -62,8 +62,9 @@ def check_consul(settings: ConsulSettings, need: Callable[[bool, str, str, str],
     """Report what is wrong with the settings."""
     for key, port in (("http_port", settings.http_port), ("dns_port", settings.dns_port)):
         need(0 <= port <= 65535, f"consul.{key}", f"a port must be between 1 and 65535, not {port}", "")
-    message = f'dns_address "{settings.dns_address}" is not an IPv4 loopback address'
-    is_good = not settings.dns_address or _is_loopback(settings.dns_address)
+    address = settings.dns_address
+    message = f'dns_address "{address}" is not an IPv4 loopback address'
+    is_good = not address or (address.startswith("127.") and is_loopback(address))
     need(is_good, "consul.dns_address", message, 'dns_address = "127.0.0.86"')
     is_good = bool(settings.namespaces) and all(
         each and not {"*", ","} & set(each) for each in settings.namespaces
@@ -73,10 +74,3 @@ def check_consul(settings: ConsulSettings, need: Callable[[bool, str, str, str],
     is_good = all(each.strip("/") for each in settings.public_kv_prefixes)
     message = "an empty prefix would make all variables public"
     need(is_good, "consul.public_kv_prefixes", message, 'public_kv_prefixes = ["fabio"]')
-
-
-def _is_loopback(text: str) -> bool:
-    try:
-        return ipaddress.IPv4Address(text).is_loopback
-    except ValueError:
-        return False

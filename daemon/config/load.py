@@ -22,12 +22,13 @@ from daemon.config.http import HEADERS, HTTP, UI
 from daemon.config.merge import Layers, add_fields, add_joined_servers
 from daemon.config.nomad_keys import SUPPORT
 from daemon.config.options import apply_options
-from daemon.config.rules import PluginCheck, check_config, check_plugins, doubtful
+from daemon.config.rules import PluginCheck, check_config, doubtful
 from daemon.config.settings import AgentConfig
 from daemon.config.tables import AGENT, LOG
 from daemon.config.vault import add_vaults, vault_settings, vault_warnings
 from daemon.jobspec.body import Block, wrap
 from daemon.jobspec.diagnostics import Diagnostic, error, nearest, ordered, render
+from daemon.jobspec.driverconfig import check_plugin_config
 from daemon.jobspec.read import Document, decode_text, read_plain
 from daemon.jobspec.schema.reader import Reader
 from daemon.jobspec.schema.values import convert
@@ -66,7 +67,7 @@ def load_config(
     *,
     dev: bool = False,
     overrides: Mapping[str, Any] | None = None,
-    check_plugin: PluginCheck | None = check_plugins,
+    check_plugin: PluginCheck | None = check_plugin_config,
 ) -> AgentConfig:
     """Read the configuration.
 

@@ -158,9 +158,6 @@ def _add_synonyms(layers: Layers, fields: Fields, reader: Reader) -> None:
             layers.put(("plugin", driver, "config", "chroot_env"), shown, client.range)
 
 
-_COUNT_MAX = 65536
-
-
 def parse_ranges(text: str, low: int, high: int) -> tuple[int, ...]:
     """The numbers in ascending order, without duplicates.
 
@@ -182,6 +179,4 @@ def parse_ranges(text: str, low: int, high: int) -> tuple[int, ...]:
         if int(first) > int(last):
             raise ValueError(f"the range {piece!r} ends before it begins")
         found.update(range(int(first), int(last) + 1))
-        if len(found) > _COUNT_MAX:
-            raise ValueError("too many numbers")
     return tuple(sorted(found))

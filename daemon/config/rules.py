@@ -23,7 +23,7 @@ from daemon.config.settings import (
 from daemon.config.tables import LOG
 from daemon.fetch.addresses import networks_of
 from daemon.jobspec.diagnostics import Diagnostic, error, nearest
-from daemon.jobspec.driverconfig import check_plugin_config, goes_by_record
+from daemon.jobspec.driverconfig import goes_by_record
 from daemon.model.addresses import host_port, parse_ip
 from daemon.model.login import is_web_url
 from daemon.model.private_network import is_endpoint
@@ -35,6 +35,30 @@ PluginCheck = Callable[[str, dict[str, Any]], list[tuple[str, str]]]
 _LEVELS = ("TRACE", "DEBUG", "INFO", "WARN", "ERROR", "OFF")
 _WORD = re.compile(r"[A-Za-z0-9_-]+")
 _BRIDGE = re.compile(r"[a-z][a-z0-9-]{0,10}")
+#: a rule for numbers, in the words of its error -> its test, and the settings that it applies to.
+_BOUNDS: dict[str, tuple[Callable[[float], bool], str]] = {
+    "cannot be negative": (
+        lambda value: value >= 0,
+        """log_rotate_bytes log_rotate_max_files server.upload_limit_mb server.result_limit_mb server.node_restart_grace
+        client.max_kill_timeout client.cpu_total_compute client.memory_total_mb client.disk_total_mb
+        client.node_max_allocs client.usage_history_mb client.log_archive_mb client.workspace_cache_mb
+        client.artifact.cache_size""",
+    ),
+    "must be greater than 0": (
+        lambda value: value > 0,
+        """log_rotate_duration server.job_gc_interval server.job_gc_threshold server.eval_gc_threshold
+        server.batch_eval_gc_threshold server.deployment_gc_threshold server.node_gc_threshold client.gc_interval
+        client.artifact.http_read_timeout client.artifact.http_max_size client.artifact.git_timeout
+        client.artifact.git_file_count_limit client.artifact.decompression_size_limit
+        client.artifact.decompression_file_count_limit""",
+    ),
+    "must be at least 1": (
+        lambda value: value >= 1,
+        "server.snapshot.retain client.gc_max_allocs client.gc_parallel_destroys",
+    ),
+    "must be between 50 and 100": (lambda value: 50 <= value <= 100, "server.job_max_priority"),
+    "must be between 1 and 512": (lambda value: 1 <= value <= 512, "server.num_schedulers"),
+}
 
 
 class _Judge:
@@ -70,6 +94,7 @@ def check_config(config: AgentConfig, layers: Layers, check_plugin: PluginCheck 
     judge.found += check_keys(config, layers)
     _check_ports(config, need)
     _check_log(config, need)
+    _check_bounds(layers, need)
     check_consul(config.consul, need)
     _check_server(config.server, layers, need)
     _check_client(config.client, need)
@@ -92,15 +117,21 @@ def check_config(config: AgentConfig, layers: Layers, check_plugin: PluginCheck 
                 continue
             for path, message in check_plugin(name, settings):
                 where = path.split(".")[0].split("[")[0]
-                place = layers.place("plugin", name, "config", where) or layers.place(
-                    "plugin", name, "is_set"
-                )
+                place = layers.place("plugin", name, "config", where)
                 inside = f" {path}" if path else ""
                 judge.found.append(error(f'plugin "{name}"{inside}: {message}', place))
     return judge.found
 
 
 Need = Callable[..., None]
+
+
+def _check_bounds(layers: Layers, need: Need) -> None:
+    for rule, (holds, settings) in _BOUNDS.items():
+        for setting in settings.split():
+            path = setting.split(".")
+            value = layers.get(*path)
+            need(value is None or holds(value), setting, f"{path[-1]} {rule}")
 
 
 def _check_paths(config: AgentConfig, need: Need) -> None:
@@ -155,9 +186,6 @@ def _check_log(config: AgentConfig, need: Need) -> None:
         "log_format",
         f'log_format must be "text" or "json", not "{log.format}"',
     )
-    need(log.rotate_bytes >= 0, "log_rotate_bytes", "log_rotate_bytes cannot be negative")
-    need(log.rotate_duration_s > 0, "log_rotate_duration", "log_rotate_duration must be greater than 0")
-    need(log.rotate_max_files >= 0, "log_rotate_max_files", "log_rotate_max_files cannot be negative")
 
 
 def _check_server(server: ServerSettings, layers: Layers, need: Need) -> None:
@@ -168,49 +196,24 @@ def _check_server(server: ServerSettings, layers: Layers, need: Need) -> None:
             "server.bootstrap_expect",
             "bootstrap_expect is set, but this agent is not a server",
         )
-    for address in server.retry_join_wan:
-        message = f'"{address}" is not an address such as 10.0.0.6:4647'
-        need(reachable(address), "server.retry_join_wan", message)
-    expect, joins = server.bootstrap_expect, server.retry_join
+    expect = server.bootstrap_expect
     need(
         0 <= expect <= 9, "server.bootstrap_expect", f"bootstrap_expect must be between 0 and 9, not {expect}"
     )
     message = f"{expect} servers are expected, but retry_join lists no other server"
     advice = 'server_join { retry_join = ["10.0.0.6:4647"] }'
-    need(expect <= 1 or bool(joins), "server.bootstrap_expect", message, advice)
-    for address in joins:
-        need(reachable(address), "server.retry_join", f'"{address}" is not an address such as 10.0.0.6:4647')
+    need(expect <= 1 or bool(server.retry_join), "server.bootstrap_expect", message, advice)
+    for key in ("retry_join", "retry_join_wan"):
+        for address in getattr(server, key):
+            need(reachable(address), f"server.{key}", f'"{address}" is not an address such as 10.0.0.6:4647')
     issuer, message = server.oidc_issuer, "oidc_issuer must be an https or http URL without a query"
     is_valid = not issuer or (is_web_url(issuer) and "?" not in issuer)
     need(is_valid, "server.oidc_issuer", message, 'oidc_issuer = "https://encamp.example.com"')
-    need(
-        50 <= server.job_max_priority <= 100,
-        "server.job_max_priority",
-        "job_max_priority must be between 50 and 100",
-    )
-    need(server.upload_limit_mb >= 0, "server.upload_limit_mb", "upload_limit_mb cannot be negative")
-    need(server.result_limit_mb >= 0, "server.result_limit_mb", "result_limit_mb cannot be negative")
-    need(
-        server.node_restart_grace_s >= 0, "server.node_restart_grace", "node_restart_grace cannot be negative"
-    )
     snapshot = server.snapshot
     if layers.get("server", "snapshot", "interval") or layers.get("server", "snapshot", "retain"):
         message = "backups need a directory"
         need(bool(snapshot.directory), "server.snapshot", message, 'directory = "/var/backups/encamp"')
     need(snapshot.interval_s >= 1, "server.snapshot.interval", "interval must be at least 1s")
-    need(snapshot.retain >= 1, "server.snapshot.retain", "retain must be at least 1")
-    need(
-        1 <= server.num_schedulers <= 512, "server.num_schedulers", "num_schedulers must be between 1 and 512"
-    )
-    for key in (
-        "job_gc_interval",
-        "job_gc_threshold",
-        "eval_gc_threshold",
-        "batch_eval_gc_threshold",
-        "deployment_gc_threshold",
-        "node_gc_threshold",
-    ):
-        need(getattr(server, f"{key}_s") > 0, f"server.{key}", f"{key} must be greater than 0")
 
 
 def _is_range(text: str) -> bool:
@@ -256,21 +259,9 @@ def _check_client(client: ClientSettings, need: Need) -> None:
     need(1 <= high <= 65535, "client.max_dynamic_port", f"a port must be between 1 and 65535, not {high}")
     message = f"min_dynamic_port ({low}) must not be greater than max_dynamic_port ({high})"
     need(low <= high, "client.min_dynamic_port", message)
-    _check_garbage_collection(client, need)
-    need(
-        (client.max_kill_timeout_s or 0) >= 0,
-        "client.max_kill_timeout",
-        "max_kill_timeout cannot be negative",
-    )
-    for key in (
-        "cpu_total_compute",
-        "memory_total_mb",
-        "disk_total_mb",
-        "node_max_allocs",
-        "usage_history_mb",
-        "log_archive_mb",
-    ):
-        need(getattr(client, key) >= 0, f"client.{key}", f"{key} cannot be negative")
+    for key in ("gc_disk_usage_threshold", "gc_inode_usage_threshold"):
+        value = getattr(client, key)
+        need(0 < value <= 100, f"client.{key}", f"{key} must be a percentage, not {value}")
     for key, value in (
         ("cpu", client.reserved.cpu),
         ("memory", client.reserved.memory_mb),
@@ -293,20 +284,6 @@ def _check_client(client: ClientSettings, need: Need) -> None:
         host, _, port = address.rpartition(":")
         good = bool(host or port) and (not host or (port.isdigit() and 0 < int(port) < 65536))
         need(good, "client.servers", f'"{address}" is not an address such as 127.0.0.1:4647')
-
-
-def _check_garbage_collection(client: ClientSettings, need: Need) -> None:
-    for key in ("gc_disk_usage_threshold", "gc_inode_usage_threshold"):
-        value = getattr(client, key)
-        need(0 < value <= 100, f"client.{key}", f"{key} must be a percentage, not {value}")
-    need(client.gc_interval_s > 0, "client.gc_interval", "gc_interval must be greater than 0")
-    need(client.gc_max_allocs >= 1, "client.gc_max_allocs", "gc_max_allocs must be at least 1")
-    need(client.workspace_cache_mb >= 0, "client.workspace_cache_mb", "workspace_cache_mb cannot be negative")
-    need(
-        client.gc_parallel_destroys >= 1,
-        "client.gc_parallel_destroys",
-        "gc_parallel_destroys must be at least 1",
-    )
 
 
 def _check_ingress(ingress: IngressNodeSettings, need: Need) -> None:
@@ -340,13 +317,6 @@ def _proxy_fault(network: str) -> str:
 
 
 def _check_artifact(artifact: ArtifactSettings, need: Need) -> None:
-    for key in artifact.__struct_fields__:
-        value = getattr(artifact, key)
-        name = key.removesuffix("_s")
-        if key == "cache_size":
-            need(value >= 0, f"client.artifact.{name}", f"{name} cannot be negative")
-        elif key not in ("refused_networks", "allow_loopback"):
-            need(value > 0, f"client.artifact.{name}", f"{name} must be greater than 0")
     for network in artifact.refused_networks:
         try:
             networks_of(network)
@@ -367,11 +337,6 @@ def _check_host_network(name: str, network: HostNetworkSettings, need: Need) -> 
         ipaddress.ip_network(network.cidr or "::/0", strict=False)
     except ValueError:
         need(False, f"{where}.cidr", f'"{network.cidr}" is not a range of addresses', 'cidr = "10.0.0.0/8"')
-
-
-def check_plugins(name: str, settings: dict[str, Any]) -> list[tuple[str, str]]:
-    """Let the plugin check its settings; a plugin that is not installed is an error."""
-    return check_plugin_config(name, settings)
 
 
 def doubtful(config: AgentConfig, layers: Layers) -> tuple[str, ...]:

@@ -1,6 +1,6 @@
 """The `vault` blocks of the agent's configuration: their keys, and the settings that they make. Pure."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from urllib.parse import urlsplit
 
 from daemon.config.merge import Layers
@@ -64,28 +64,20 @@ def vault_settings(layers: Layers, found: list[Diagnostic]) -> dict[str, VaultSe
             {path: value for path, value in layers.values.items() if value or "extra_claims" in path}
         )
         vault = given.settings(VAULT, ("vault", name), found)
-        for key, holds, message in (
-            (
-                "name",
-                CLUSTER_NAME.fullmatch(name),
-                "the name of a vault block has only letters, digits, _ and -",
-            ),
-            ("address", not vault.address or is_url(vault.address), 'write address = "https://HOST:8200"'),
-            (
-                "namespace",
-                NAMESPACE.fullmatch(vault.namespace),
-                "a namespace has only ASCII characters, and no spaces",
-            ),
-            (
-                "default_identity",
-                vault.default_identity.ttl_ns > 0,
-                "the ttl of default_identity cannot be negative",
-            ),
-        ):
-            if not holds:
-                found.append(error(message, layers.place("vault", name, key)))
+        found += [error(message, layers.place("vault", name, key)) for key, message in _mistakes(name, vault)]
         vaults[name] = vault
     return vaults
+
+
+def _mistakes(name: str, vault: VaultSettings) -> Iterator[tuple[str, str]]:
+    if not CLUSTER_NAME.fullmatch(name):
+        yield "name", "the name of a vault block has only letters, digits, _ and -"
+    if vault.address and not is_url(vault.address):
+        yield "address", 'write address = "https://HOST:8200"'
+    if not NAMESPACE.fullmatch(vault.namespace):
+        yield "namespace", "a namespace has only ASCII characters, and no spaces"
+    if vault.default_identity.ttl_ns <= 0:
+        yield "default_identity", "the ttl of default_identity cannot be negative"
 
 
 def is_url(address: str) -> bool:
