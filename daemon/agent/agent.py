@@ -83,7 +83,7 @@ class Agent:
     """Made by run.py. `start` and `close` are ordered lists of steps; `close` also works after a partial `start`."""
 
     def __init__(
-        self, config: AgentConfig, data_dir: Path, monitor: MonitorHandler, notifier: Notifier | None = None
+        self, config: AgentConfig, data_dir: Path, monitor: MonitorHandler, notifier: Notifier
     ) -> None:
         self.config = config
         self.data_dir = data_dir
@@ -110,10 +110,7 @@ class Agent:
         self.runs = Runs(data_dir)
         self._diagnosis = NodeDiagnosis(config, data_dir, self._http, self.runs, lambda: self._node)
         self._telemetry = Telemetry(
-            config,
-            notifier or Notifier({}),
-            lambda: (self._server, self._node),
-            self._http.certificate_expires_ns,
+            config, notifier, lambda: (self._server, self._node), self._http.certificate_expires_ns
         )
 
     # ---- start ----
@@ -261,8 +258,7 @@ class Agent:
             self._back.add(*endpoints)
 
     async def _listen(self) -> None:
-        self._name = WellKnownName(Path())
-        own = socket_path(self.data_dir, self._name.path)
+        own = socket_path(self.data_dir)
         await self._bind(Address("ipc", str(own)))
         self._name = WellKnownName(own)
         if not self._name.claim():
@@ -347,7 +343,7 @@ class Agent:
     async def wait_fatal(self) -> str:
         """Wait for an error after which the process must not continue; return its description."""
         assert self._fatal is not None
-        waits: list[asyncio.Future[Any]] = [asyncio.ensure_future(_value(self._fatal))]
+        waits: list[asyncio.Future[Any]] = [asyncio.shield(self._fatal)]
         if self._node is not None:
             waits.append(asyncio.ensure_future(self._node.run()))
         try:
@@ -415,7 +411,3 @@ class Agent:
         if self._lock is not None:
             os.close(self._lock)
             self._lock = None
-
-
-async def _value(future: asyncio.Future[str]) -> str:
-    return await asyncio.shield(future)

@@ -17,7 +17,7 @@ lazy from cryptography import x509
 from daemon.agent.advertise import advertised
 from daemon.agent.http_channel import Channel
 from daemon.agent.http_setup import HttpSetup
-from daemon.agent.socket_claim import WellKnownName, socket_path
+from daemon.agent.socket_claim import socket_path
 from daemon.aio.activation import Activation
 from daemon.aio.scope import Scope
 from daemon.api.access import Role
@@ -101,7 +101,7 @@ class HttpListener:
         Raises: Unavailable, when the metrics cannot be served where the configuration wants them.
         """
         self._dispatcher = dispatcher
-        self._rpc_path = socket_path(data_dir, WellKnownName(Path()).path, "http.sock")
+        self._rpc_path = socket_path(data_dir, "http.sock")
         http, metrics, port = self._config.http, self._config.telemetry, self._config.ports.http
         address = self._config.http_address
         self._load(self._tls)

@@ -71,17 +71,13 @@ class MonitorHandler(logging.Handler):
     def __init__(self) -> None:
         super().__init__(level=logging.DEBUG)
         self.records: deque[tuple[int, logging.LogRecord]] = deque(maxlen=RECENT_MAX)
-        self._count = 0
+        #: number of the newest record.
+        self.count = 0
 
     def emit(self, record: logging.LogRecord) -> None:
         """Keep the record. Readers poll the counter, because records come from any thread."""
-        self._count += 1
-        self.records.append((self._count, record))
-
-    @property
-    def count(self) -> int:
-        """Number of the newest record."""
-        return self._count
+        self.count += 1
+        self.records.append((self.count, record))
 
     def since(self, count: int) -> list[tuple[int, logging.LogRecord]]:
         """Records after number `count`, as far as they are still kept."""

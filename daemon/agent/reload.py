@@ -54,17 +54,12 @@ def accept(old: AgentKeys, new: AgentKeys) -> tuple[AgentKeys, bool]:
     old.credentials.servers = new.credentials.servers
     if old.operator is not None and new.operator is not None:
         old.operator.servers = new.operator.servers
-    is_new = (
-        old.credentials.public != new.credentials.public
-        or (old.operator is None) != (new.operator is None)
-        or (
-            old.operator is not None
-            and new.operator is not None
-            and old.operator.public != new.operator.public
-        )
-    )
     cluster = new.cluster
     if cluster is not None:
         cluster = msgspec.structs.replace(cluster, credentials=old.credentials)
     keys = msgspec.structs.replace(old, cluster=cluster, joins=new.joins)
-    return keys, is_new
+    return keys, _own_keys(old) != _own_keys(new)
+
+
+def _own_keys(keys: AgentKeys) -> list[str]:
+    return [each.public for each in (keys.credentials, keys.operator) if each is not None]

@@ -80,7 +80,7 @@ def _remove_temporary(data_dir: Path) -> None:
         log.warning("the temporary directory %s cannot be removed: %s", data_dir, error)
 
 
-def run_agent(config: AgentConfig, read_again: Callable[[], AgentConfig] | None = None) -> int:
+def run_agent(config: AgentConfig, read_again: Callable[[], AgentConfig]) -> int:
     """Run an agent until it is told to stop. Returns the exit code: 0, or 1 after an error that was printed."""
     stop = _Stop()
     with contextlib.ExitStack() as stack:
@@ -153,9 +153,7 @@ def _reload(agent: Agent, notifier: Notifier, read_again: Callable[[], AgentConf
     notifier.ready()
 
 
-async def _main(
-    agent: Agent, notifier: Notifier, read_again: Callable[[], AgentConfig] | None, asked: _Stop
-) -> int:
+async def _main(agent: Agent, notifier: Notifier, read_again: Callable[[], AgentConfig], asked: _Stop) -> int:
     """Start the agent, wait for the end, close it."""
     loop = asyncio.get_running_loop()
     stop: asyncio.Future[Any] = asyncio.ensure_future(asked.wait())
@@ -177,8 +175,7 @@ async def _main(
             gc.collect()
             gc.freeze()
             syscalls.malloc_trim()
-            if read_again is not None:
-                loop.add_signal_handler(signal.SIGHUP, _reload, agent, notifier, read_again)
+            loop.add_signal_handler(signal.SIGHUP, _reload, agent, notifier, read_again)
             notifier.ready()
             ending: asyncio.Future[Any] = asyncio.ensure_future(agent.wait_fatal())
             await asyncio.wait([ending, stop], return_when=asyncio.FIRST_COMPLETED)
@@ -200,8 +197,7 @@ async def _main(
         async with Scope("stop") as scope:
             scope.spawn(_ask_for_time(agent, notifier), "stop timeout")
             await agent.close()
-        if not stop.done():
-            stop.cancel()
+        stop.cancel()
     return code
 
 

@@ -16,13 +16,13 @@ from daemon.rpc import local_agents
 from daemon.rpc.address import SOCKET_BYTES_MAX, SOCKET_NAME, default_socket
 
 
-def socket_path(data_dir: Path, well_known: Path, name: str = SOCKET_NAME) -> Path:
+def socket_path(data_dir: Path, name: str = SOCKET_NAME) -> Path:
     """Path of a socket on which the agent of this data_dir listens."""
     path = data_dir / name
     if len(os.fsencode(path)) <= SOCKET_BYTES_MAX:
         return path
     digest = hashlib.sha256(os.fsencode(data_dir)).hexdigest()[:16]
-    return well_known.parent / f"{path.stem}-{digest}.sock"
+    return Path(default_socket(os.environ)).parent / f"{path.stem}-{digest}.sock"
 
 
 class WellKnownName:
@@ -30,18 +30,14 @@ class WellKnownName:
 
     def __init__(self, target: Path, link: Path | None = None) -> None:
         self._target = target
-        self._link = link or Path(default_socket(os.environ))
-        self._entry = Path(local_agents.entry(self._link, target))
+        self.path = link or Path(default_socket(os.environ))
+        self._entry = Path(local_agents.entry(self.path, target))
         self.held = False
-
-    @property
-    def path(self) -> Path:
-        return self._link
 
     def claim(self) -> bool:
         """Point the well-known path to our socket, unless a live agent has it. False also without permission."""
         try:
-            self._link.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            self.path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._entry.parent.mkdir(mode=0o700, exist_ok=True)
             for entry in self._entry.parent.iterdir():
                 # an agent that was killed has left its entry, and every command would try it
@@ -49,17 +45,17 @@ class WellKnownName:
                     entry.unlink(missing_ok=True)
             self._point(self._entry)
             # after a crash the old link answers again, because we listen at its target
-            is_foreign = self._link.is_symlink() and self._link.readlink() != self._target
-            if is_foreign and local_agents.answers(self._link):
+            is_foreign = self.path.is_symlink() and self.path.readlink() != self._target
+            if is_foreign and local_agents.answers(self.path):
                 return False
-            self._point(self._link)
+            self._point(self.path)
         except OSError:
             return False
         self.held = True
         return True
 
     def _point(self, link: Path) -> None:
-        fresh = self._link.with_name(f".{os.getpid()}.link")
+        fresh = self.path.with_name(f".{os.getpid()}.link")
         fresh.unlink(missing_ok=True)
         fresh.symlink_to(self._target)
         fresh.replace(link)
@@ -71,8 +67,6 @@ class WellKnownName:
         if not self.held:
             return
         self.held = False
-        try:
-            if self._link.readlink() == self._target:
-                self._link.unlink()
-        except OSError:
-            return
+        with suppress(OSError):
+            if self.path.readlink() == self._target:
+                self.path.unlink()

@@ -108,11 +108,9 @@ def candidates(explicit: str | None, environment: Mapping[str, str]) -> Iterator
     if environment.get("XDG_RUNTIME_DIR"):
         paths.append(os.path.join(environment["XDG_RUNTIME_DIR"], "encamp", SOCKET_NAME))
     paths.append(default_socket(environment))
-    seen: list[str] = []
-    for path in paths:
-        if path not in seen and _usable(path, is_systems=path == paths[0]):
+    for path in dict.fromkeys(paths):
+        if _usable(path):
             yield Address("ipc", path)
-        seen.append(path)
     yield Address("tcp", f"127.0.0.1:{DEFAULT_PORT}")
 
 
@@ -131,7 +129,7 @@ def forbidden_socket(explicit: str | None, environment: Mapping[str, str]) -> st
     return "" if os.access(address.target, os.R_OK | os.W_OK) else address.target
 
 
-def _usable(path: str, *, is_systems: bool) -> bool:
+def _usable(path: str) -> bool:
     """True for a socket that we may open and that belongs to us, to root, or to the machine's service.
 
     Only root can create /run/encamp, so the owner of what is there can be trusted.
@@ -140,5 +138,5 @@ def _usable(path: str, *, is_systems: bool) -> bool:
         status = os.stat(path)
     except OSError:
         return False
-    mine = is_systems or status.st_uid in (os.geteuid(), 0)
+    mine = path == _SYSTEMS or status.st_uid in (os.geteuid(), 0)
     return stat.S_ISSOCK(status.st_mode) and mine and os.access(path, os.R_OK | os.W_OK)

@@ -105,20 +105,16 @@ def read_keys(path: Path) -> Keys:
         data = file.read(FILE_BYTES_MAX + 1)
     if len(data) > FILE_BYTES_MAX:
         raise InvalidInput(f"{path} is too large for a key file; was another file meant?")
-    keys = parse_keys(_text(data, path), str(path))
+    try:
+        keys = parse_keys(read_text(data), str(path))
+    except NotText as error:
+        raise InvalidInput(f"{path} is not a key file: {error}") from None
     if mode & 0o027 and (keys.cluster or keys.join or keys.operator or keys.agent):
         raise InvalidInput(
             f"{path} holds secret keys and others may read or change it (mode {mode:04o}): run `chmod 600 {path}`; "
             "if somebody else could read it, make new keys"
         )
     return keys
-
-
-def _text(data: bytes, path: Path) -> str:
-    try:
-        return read_text(data)
-    except NotText as error:
-        raise InvalidInput(f"{path} is not a key file: {error}") from None
 
 
 def join_proof(join_key: bytes, key: str, node_id: str) -> bytes:

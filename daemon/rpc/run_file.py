@@ -9,6 +9,7 @@ from pathlib import Path
 import msgspec
 
 from daemon.model.crashes import RunRecord
+from plugins.private import stored_json
 
 _NAME = "runs.json"
 _BYTES = 8192
@@ -16,10 +17,7 @@ _BYTES = 8192
 
 def read_runs(data_dir: Path) -> RunRecord:
     """A file that is missing, damaged or forbidden counts as empty."""
-    try:
-        return msgspec.json.decode((data_dir / _NAME).read_bytes(), type=RunRecord)
-    except OSError, msgspec.DecodeError, UnicodeDecodeError:
-        return RunRecord()
+    return stored_json(data_dir / _NAME, RunRecord) or RunRecord()
 
 
 def write_runs(data_dir: Path, record: RunRecord) -> None:

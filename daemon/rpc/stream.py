@@ -35,12 +35,12 @@ class Stream:
 
         Raises: the error that ended the stream, if there is one.
         """
-        while self._credit <= 0 and self._error is None and not self._closed_for_sending():
+        while self._credit <= 0 and self._error is None and not self._our_end:
             self._changed.clear()
             await self._changed.wait()
         if self._error is not None:
             raise self._error
-        if self._closed_for_sending():
+        if self._our_end:
             raise PeerFault("the stream has ended; nothing can be sent on it any more")
         if len(data) >= CHUNK_BYTES:
             keep_buffers()
@@ -71,9 +71,6 @@ class Stream:
         if not self._our_end and self._error is None:
             self._our_end = True
             self._frame(Kind.END, b"")
-
-    def _closed_for_sending(self) -> bool:
-        return self._our_end
 
     def _frame(self, kind: Kind, data: bytes, number: int = 0) -> None:
         self._send_frame(Header(kind, self._initiator, self._call_id, number=number), data)

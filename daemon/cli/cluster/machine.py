@@ -18,7 +18,7 @@ from pathlib import Path
 
 import click
 
-from daemon.agent.socket_claim import WellKnownName, socket_path
+from daemon.agent.socket_claim import socket_path
 from daemon.cli import connect
 from daemon.cli.console import Console
 from daemon.cli.framework import option
@@ -221,7 +221,7 @@ class Machine:
         return True
 
     def socket(self, config: AgentConfig) -> Path:
-        return socket_path(Path(config.data_dir), WellKnownName(Path()).path)
+        return socket_path(Path(config.data_dir))
 
     @contextmanager
     def session(self, config: AgentConfig, console: Console) -> Iterator[Session]:

@@ -11,7 +11,6 @@ from pathlib import Path
 import click
 
 from daemon.agent.roles import node_config
-from daemon.agent.socket_claim import WellKnownName
 from daemon.api import catalog as api
 from daemon.cli.cluster.joiner import Joiner
 from daemon.cli.cluster.machine import Machine
@@ -27,6 +26,7 @@ from daemon.model.errors import Conflict, EncampError
 from daemon.model.join_token import JoinTicket
 from daemon.node.identity import load_identity
 from daemon.node.network.programs import NAMESPACES
+from daemon.rpc.address import default_socket
 from daemon.rpc.keys import read_keys
 from daemon.rpc.local_agents import answers, live_sockets
 from plugins import memory_files, mounts
@@ -75,7 +75,7 @@ def uninstall(
     data_dir = Path(config.data_dir) if config else machine.data_dir
     kept = [path for path in (data_dir, machine.config_dir) if path.exists()]
     program = None if folder or keep_program else _installation()
-    if config is None and folder is None and (sockets := live_sockets(WellKnownName(Path()).path)):
+    if config is None and folder is None and (sockets := live_sockets(default_socket(os.environ))):
         raise Conflict(
             f"{machine.config_dir} has no configuration, but an agent runs at {sockets[0]}; add -dir"
         )

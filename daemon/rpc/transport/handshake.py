@@ -5,8 +5,6 @@ handshake fails: the keys do not match. The server refuses our key. Or the conne
 during the handshake looks the same as one with other keys, so only a repeated failure says that the keys do not match.
 """
 
-from typing import Any
-
 import zmq
 
 from daemon.model.errors import EncampError, PermissionDenied, Unavailable
@@ -44,9 +42,9 @@ def failure(event: int, address: Address, *, has_keys: bool) -> EncampError | No
             key_refused=True,
         )
     if event in (zmq.EVENT_CLOSED, zmq.EVENT_CONNECT_RETRIED):
-        return Unavailable(f"nothing responds at {address}", **_soon())
+        return Unavailable(f"nothing responds at {address}", retry_after_s=1)
     if event == zmq.EVENT_DISCONNECTED:
-        return Unavailable(f"the connection to {address} was lost", **_soon())
+        return Unavailable(f"the connection to {address} was lost", retry_after_s=1)
     if has_keys:
         return PermissionDenied(
             f"the agent at {address} does not have the expected server key: the key file belongs to another "
@@ -63,7 +61,3 @@ def failure(event: int, address: Address, *, has_keys: bool) -> EncampError | No
 def is_unconfirmed(error: EncampError) -> bool:
     """Whether the handshake broke off without a reason, so that another try may end differently."""
     return bool(error.details.get("unconfirmed"))
-
-
-def _soon() -> dict[str, Any]:
-    return {"retry_after_s": 1}
