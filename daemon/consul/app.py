@@ -14,7 +14,8 @@ from daemon.agent.http_setup import host_name, is_plain_host
 from daemon.aio.signal import Signal
 from daemon.api.consul import CatalogResponse
 from daemon.consul.catalog import ALL, Catalog
-from daemon.consul.routes import Refusal, Route, View, find_route
+from daemon.consul.routes import Route, View, find_route
+from daemon.http.errors import HttpError
 from daemon.model.consul import LocalAgent
 from daemon.node.consul.clients import Clients
 from daemon.node.services.loopback import substitutes
@@ -56,19 +57,19 @@ class ConsulApi:
         headers = {"X-Content-Type-Options": "nosniff"}
         try:
             response = await self._answer(Request(scope, receive), headers)
-        except Refusal as refusal:
-            response = PlainTextResponse(str(refusal), refusal.status)
+        except HttpError as refusal:
+            response = PlainTextResponse(refusal.text, refusal.status)
         response.headers.update(headers)
         await response(scope, receive, send)
 
     async def _answer(self, request: Request, headers: dict[str, str]) -> Response:
-        """Raises: Refusal."""
+        """Raises: HttpError."""
         self._admit(request)
         route, name = find_route(request.scope["path"])
         query = _query(request.scope["query_string"])
         index, wait_s = _blocking(query)
         if not await self._copies.wait_past(0, FIRST_COPY_S):
-            raise Refusal(500, "No cluster leader")
+            raise HttpError(500, "No cluster leader")
         here = request.scope["server"][0]
         others = substitutes(self._catalog.agent.member.address, "" if here.startswith("127.") else here)
         view = View(self._catalog, name, query, others)
@@ -95,7 +96,7 @@ class ConsulApi:
 
     def _admit(self, request: Request) -> None:
         if request.client is None or ipaddress.IPv4Address(request.client.host) not in self._clients:
-            raise Refusal(403, "this port serves only its own node and the containers on it")
+            raise HttpError(403, "this port serves only its own node and the containers on it")
         host = request.headers.get("host", "")
         name = host_name(host).removesuffix(".")
         # a web page of another site can make its own name resolve to this machine, but none of these
@@ -105,11 +106,11 @@ class ConsulApi:
             or name == self._catalog.agent.member.name.lower()
         )
         if not is_local and not is_plain_host(host):
-            raise Refusal(
+            raise HttpError(
                 403, "use an IP address, the node's name, or a name that ends in .consul as the host name"
             )
         if request.method not in ("GET", "HEAD"):
-            raise Refusal(403, "Permission denied: encamp serves only the read side of Consul's API")
+            raise HttpError(403, "Permission denied: encamp serves only the read side of Consul's API")
 
     async def _wait(self, topic: str, wait_s: float, request: Request) -> None:
         """Until the topic changes, the time is over, or the client has gone."""
@@ -135,15 +136,15 @@ def _query(text: bytes) -> Query:
     try:
         return parse_qs(text.decode(errors="replace"), keep_blank_values=True, max_num_fields=_PARAMETERS_MAX)
     except ValueError:
-        raise Refusal(400, f"a request may have at most {_PARAMETERS_MAX} parameters") from None
+        raise HttpError(400, f"a request may have at most {_PARAMETERS_MAX} parameters") from None
 
 
 def _blocking(query: Query) -> tuple[int, float]:
-    """Take the index and the time to wait out of a query. Raises: Refusal."""
+    """Take the index and the time to wait out of a query. Raises: HttpError."""
     index, wait = query.pop("index", [""])[0] or "0", query.pop("wait", [""])[0] or "0s"
     if not index.isascii() or not index.isdigit() or len(index) > _DIGITS_MAX:
-        raise Refusal(400, "index must be a number, from the header X-Consul-Index of an earlier response")
+        raise HttpError(400, "index must be a number, from the header X-Consul-Index of an earlier response")
     with suppress(ValueError):
         wait_s = parse_duration(wait) / 1e9
         return int(index), min(wait_s, _WAIT_MAX_S) if wait_s > 0 else _WAIT_S
-    raise Refusal(400, "wait must be a duration, such as 30s")
+    raise HttpError(400, "wait must be a duration, such as 30s")

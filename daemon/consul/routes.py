@@ -7,19 +7,12 @@ from msgspec.structs import replace
 
 from daemon.consul import shapes
 from daemon.consul.catalog import ALL, KEYS, MEMBERS, Catalog, service_topic
+from daemon.http.errors import HttpError
 from daemon.model.connect import PROXY_SUFFIX
 from daemon.model.consul import CONSUL_VERSION, CatalogMember, status_of
 from daemon.model.service import ServiceInstance
 
 _STATES = ("any", "passing", "warning", "critical")
-
-
-class Refusal(Exception):
-    """An answer that is not a success."""
-
-    def __init__(self, status: int, text: str) -> None:
-        super().__init__(text)
-        self.status = status
 
 
 class View:
@@ -31,16 +24,18 @@ class View:
     def __init__(
         self, catalog: Catalog, name: str, query: Mapping[str, list[str]], substitutes: Mapping[str, str]
     ) -> None:
-        """Raises: Refusal."""
+        """Raises: HttpError."""
         self._catalog = catalog
         self._name = name
         self._query = query
         self._substitutes = substitutes
         self._datacenter = self._one("dc")
         if self._one("filter"):
-            raise Refusal(400, "filter expressions are not supported; select instances with tag and passing")
+            raise HttpError(
+                400, "filter expressions are not supported; select instances with tag and passing"
+            )
         if self._datacenter and self._datacenter not in self.datacenters():
-            raise Refusal(500, "No path to datacenter")
+            raise HttpError(500, "No path to datacenter")
 
     def _one(self, name: str) -> str:
         return self._query.get(name, [""])[0]
@@ -48,7 +43,7 @@ class View:
     def _is_set(self, name: str) -> bool:
         value = self._one(name).lower()
         if value not in ("", "1", "t", "true", "0", "f", "false"):
-            raise Refusal(400, f"{name} must be true or false")
+            raise HttpError(400, f"{name} must be true or false")
         return name in self._query and value not in ("0", "f", "false")
 
     def _shows(self, member: CatalogMember) -> bool:
@@ -162,25 +157,25 @@ class View:
     def state(self) -> Any:
         """All checks with one status."""
         if self._name not in _STATES:
-            raise Refusal(400, f"the state must be one of {', '.join(_STATES)}")
+            raise HttpError(400, f"the state must be one of {', '.join(_STATES)}")
         found = _checks(
             filter(self._shows, self._catalog.nodes.values()), self._placed(self._catalog.instances())
         )
         return [each for each in found if self._name in ("any", each["Status"])]
 
     def kv(self) -> Any:
-        """One key, or those below a prefix; bytes for `raw`. Raises: Refusal."""
+        """One key, or those below a prefix; bytes for `raw`. Raises: HttpError."""
         keys, prefix = self._catalog.keys, self._name
         is_list = "keys" in self._query or "recurse" in self._query
         if not is_list and not prefix:
-            raise Refusal(400, "the path has no key; add one, or ask with recurse or keys")
+            raise HttpError(400, "the path has no key; add one, or ask with recurse or keys")
         found = sorted(key for key in keys if (key.startswith(prefix) if is_list else key == prefix))
         if "keys" in self._query and (found or not prefix):
             separator = self._one("separator")
             parts = (key[len(prefix) :].partition(separator)[:2] for key in found) if separator else None
             return list(dict.fromkeys(prefix + "".join(each) for each in parts)) if parts else found
         if not found:
-            raise Refusal(404, "")
+            raise HttpError(404, "")
         if "raw" in self._query and not is_list:
             return keys[prefix].value.encode()
         return [shapes.key_entry(keys[key]) for key in found]
@@ -227,12 +222,12 @@ ROUTES = {
 
 
 def find_route(path: str) -> tuple[Route, str]:
-    """The route with its topic, and the name in the path. Raises: Refusal."""
+    """The route with its topic, and the name in the path. Raises: HttpError."""
     for start, route in ROUTES.items():
         name = path.removeprefix(f"/v1/{start}")
         if name != path and (start.endswith("/") or not name):
             if start.endswith("/") and not name and route.topic != KEYS:
-                raise Refusal(400, f"a name must follow /v1/{start}")
+                raise HttpError(400, f"a name must follow /v1/{start}")
             name += route.suffix
             return route._replace(topic=route.topic or service_topic(name)), name
-    raise Refusal(404, "encamp serves only a part of Consul's API; see `encamp help consul`")
+    raise HttpError(404, "encamp serves only a part of Consul's API; see `encamp help consul`")

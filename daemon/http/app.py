@@ -156,8 +156,7 @@ class Api:
 
 async def translate(exchange: Exchange) -> Any:
     """The handler of a route without a function."""
-    operation, field = exchange.route.operation, exchange.route.answer
-    assert operation is not None
+    operation, field = exchange.operation, exchange.route.answer
     if field and get_origin(operation.response.__annotations__.get(field)) is tuple:
         return await listed(exchange, operation, field, **exchange.given())
     answer = await exchange.ask(operation, **exchange.given())

@@ -11,6 +11,7 @@ from starlette.requests import HTTPConnection
 from starlette.types import Receive
 
 from daemon.agent.http_setup import HttpSetup
+from daemon.aio.futures import first
 from daemon.api.access import Entry, Principal
 from daemon.api.acl import ACL_CHECK, CheckRequest
 from daemon.api.autopilot import SERVER_MEMBERS
@@ -86,6 +87,12 @@ class Exchange:
         self._warnings_of_servers: list[str] = []
         self._given: dict[str, Any] = {}
 
+    @property
+    def operation(self) -> Operation[Any, Any]:
+        """The operation of a route that has one."""
+        assert self.route.operation is not None
+        return self.route.operation
+
     def all_warnings(self) -> list[str]:
         """When the handler has ended: its warnings, those of the servers, and what it has not read of the request."""
         unread = self.body.unread() if isinstance(self.body, NotedBody) else []
@@ -135,9 +142,7 @@ class Exchange:
 
         `known`: other keys of the body, which the handler reads itself. Raises: HttpError, InvalidInput.
         """
-        assert self.route.operation is not None
-        request: Any = self.route.operation.request
-        fields = own_fields(request)
+        fields = own_fields(self.operation.request)
         found: dict[str, Any] = {}
         if name := self.route.body:
             found[name] = from_nomad(self.require_body(), fields[name][1], self.warnings)
@@ -243,18 +248,9 @@ class Exchange:
                 return await self.client.call(operation, signed, timeout_s=CALL_S)
         if not (isinstance(request, Query) and request.min_query_index):
             return await self.client.call(operation, request, timeout_s=CALL_S)
-        asking = asyncio.ensure_future(
-            self.client.call(operation, request, timeout_s=CALL_S + _wait_s(request))
-        )
-        leaving = asyncio.ensure_future(self._gone())
-        try:
-            await asyncio.wait([asking, leaving], return_when=asyncio.FIRST_COMPLETED)
-            if not asking.done():
-                raise Unavailable("the client has gone")
-            return asking.result()
-        finally:
-            asking.cancel()
-            leaving.cancel()
+        asking = self.client.call(operation, request, timeout_s=CALL_S + _wait_s(request))
+        answer: A = await first(asking, self._gone())
+        return answer
 
     def stream(self, operation: Operation[Any, Any], /, **fields: Any) -> AbstractAsyncContextManager[Stream]:
         """Open a stream to the agent; see `request`."""
@@ -263,6 +259,7 @@ class Exchange:
     async def _gone(self) -> None:
         while (await self._receive())["type"] != "http.disconnect":
             pass
+        raise Unavailable("the client has gone")
 
 
 def _wait_s(request: Query) -> float:

@@ -5,14 +5,13 @@ credit. So a client that does not read costs a bounded buffer, and slows down no
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, Coroutine
+from collections.abc import AsyncGenerator
 from contextlib import AbstractAsyncContextManager, aclosing
-from typing import Any
 
 from starlette.responses import Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
-from daemon.aio import scope as tasks
+from daemon.aio.futures import first
 from daemon.model.base import decode
 from daemon.model.errors import DeadlineExceeded, EncampError
 from daemon.rpc.stream import Stream
@@ -47,18 +46,10 @@ async def frames[F](
         raise DeadlineExceeded(f"the server has sent nothing for {silence_s:g} s") from None
 
 
-async def until_one_ends(*works: Coroutine[Any, Any, None]) -> None:
-    """Run them together. The first one that ends cancels the others, and its error is raised."""
-    async with tasks.Scope("stream", on_failure=lambda name, error: None) as scope:
-        running = [scope.spawn(each, "part") for each in works]
-        await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
-        next(each for each in running if each.done()).result()
-
-
 class _Streamed(StreamingResponse):
-    def __init__(self, first: bytes, chunks: Chunks, media_type: str) -> None:
+    def __init__(self, head: bytes, chunks: Chunks, media_type: str) -> None:
         super().__init__(chunks, media_type=media_type)
-        self._first = first
+        self._head = head
         self._chunks = chunks
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -66,14 +57,14 @@ class _Streamed(StreamingResponse):
             await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
             try:
                 if scope["method"] != "HEAD":
-                    await until_one_ends(self._send_all(send), self.listen_for_disconnect(receive))
+                    await first(self._send_all(send), self.listen_for_disconnect(receive))
             except EncampError:
                 # without its last chunk, the client sees that the body is incomplete
                 return
         await send({"type": "http.response.body", "body": b""})
 
     async def _send_all(self, send: Send) -> None:
-        chunk: bytes | None = self._first
+        chunk: bytes | None = self._head
         while chunk is not None:
             await send({"type": "http.response.body", "body": chunk, "more_body": True})
             chunk = await anext(self._chunks, None)

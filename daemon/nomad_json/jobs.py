@@ -15,11 +15,11 @@ from daemon.model.payload import unpack_payload
 from daemon.model.policies import MigrateStrategy, PeriodicConfig
 from daemon.model.resources import Network, Resources
 from daemon.model.scaling import ScalingEvent, ScalingPolicy
-from daemon.model.scaling_policy import HORIZONTAL, policy_id
+from daemon.model.scaling_policy import policy_id
 from daemon.model.service import Check, Service
 from daemon.model.summary import GroupSummary
 from daemon.model.template import ChangeScript, Template
-from daemon.nomad_json.shapes import PLAIN, SHAPES, shape
+from daemon.nomad_json.shapes import PLAIN, SHAPES, nulls, shape
 from daemon.nomad_json.write import to_nomad
 
 #: what Nomad shows as the `Update` of a job; the groups have the values that count.
@@ -41,20 +41,19 @@ def _job(job: Job, found: dict[str, Any]) -> None:
     for group, shown in zip(job.task_groups, found["TaskGroups"] or (), strict=True):
         if job.type is JobType.SERVICE and group.migrate is None:
             shown["Migrate"] = to_nomad(MigrateStrategy())
+        target = {"Namespace": job.namespace, "Job": job.id, "Group": group.name}
         if group.scaling is not None:
-            shown["Scaling"]["Target"] = {"Namespace": job.namespace, "Job": job.id, "Group": group.name}
-            if job.create_index:
-                shown["Scaling"]["ID"] = policy_id(HORIZONTAL, shown["Scaling"]["Target"])
+            _aim(job, shown["Scaling"], target)
         for task in shown["Tasks"] or ():
             for policy in task["ScalingPolicies"] or ():
-                policy["Target"] = {
-                    "Namespace": job.namespace,
-                    "Job": job.id,
-                    "Group": group.name,
-                    "Task": task["Name"],
-                }
-                if job.create_index:
-                    policy["ID"] = policy_id(policy["Type"], policy["Target"])
+                _aim(job, policy, target | {"Task": task["Name"]})
+
+
+def _aim(job: Job, policy: dict[str, Any], target: dict[str, str]) -> None:
+    """Give a scaling policy its target, and the id that follows from it once the job is stored."""
+    policy["Target"] = target
+    if job.create_index:
+        policy["ID"] = policy_id(policy["Type"], target)
 
 
 def _group(_: TaskGroup, found: dict[str, Any]) -> None:
@@ -102,10 +101,6 @@ def summary_json(
     }
 
 
-def _nulls(keys: str) -> dict[str, None]:
-    return dict.fromkeys(keys.split())
-
-
 def _texts(keys: str) -> dict[str, str]:
     return dict.fromkeys(keys.split(), "")
 
@@ -115,16 +110,16 @@ shape(Job, finish=_job, hidden=("enclosure", "env_overrides", "env_file_tasks", 
                                 "excused_groups", "mounts", "files_id", "plain_versions", "rehearsal"),
       constants=_texts("ConsulNamespace VaultNamespace NomadTokenID"))
 shape(TaskGroup, null_if_unset=("shutdown_delay_ns", "max_run_duration_ns"), finish=_group,
-      constants=_nulls("Consul MaxClientDisconnect StopAfterClientDisconnect") | {"PreventRescheduleOnLost": False})
-shape(Task, finish=_task, constants=_nulls("Consul Schedule") | _texts("Kind"))
-shape(Resources, constants=_nulls("NUMA Networks") | {"DiskMB": 0, "IOPS": 0})
+      constants=nulls("Consul MaxClientDisconnect StopAfterClientDisconnect") | {"PreventRescheduleOnLost": False})
+shape(Task, finish=_task, constants=nulls("Consul Schedule") | _texts("Kind"))
+shape(Resources, constants=nulls("NUMA Networks") | {"DiskMB": 0, "IOPS": 0})
 shape(Network, constants=_texts("CIDR Device IP"))
-shape(Service, constants=_nulls("CheckRestart Identity TaggedAddresses Weights") | _texts("Kind TaskName")
+shape(Service, constants=nulls("CheckRestart Identity TaggedAddresses Weights") | _texts("Kind TaskName")
       | {"EnableTagOverride": False, "Cluster": "default", "Namespace": "default", "OnUpdate": "require_healthy"})
 shape(Check, constants=_texts("Advertise InitialStatus Notes") | {"FailuresBeforeWarning": 0},
       finish=lambda check, found: found.update(GRPCService=check.grpc_service or ""))
 shape(Template, constants={"VaultGrace": 0})
-shape(Identity, constants=_nulls("ExtraClaims") | _texts("ServiceName"))
+shape(Identity, constants=nulls("ExtraClaims") | _texts("ServiceName"))
 shape(PeriodicConfig, never_null=("specs",), constants={"SpecType": "cron"}, finish=_periodic)
 shape(ScalingPolicy, constants={"Type": "horizontal", "ID": "", "Namespace": "", "CreateIndex": 0, "ModifyIndex": 0})
 shape(ChangeScript, never_null=("args",))
@@ -132,7 +127,7 @@ shape(JobLink, finish=lambda link, found: found.update(Url=link.url))
 shape(ScalingEvent, hidden=("data",), null_if_unset=("eval_id",), finish=_scaling_event)
 shape(JobSource, keys={"variables": "VariableFlags", "variables_text": "Variables"}, hidden=("written_counts",))
 for kind in (JobStub, WholeJobStub):
-    shape(kind, hidden=("job_summary", "children", "encoded_job"), constants=_nulls("Multiregion"), finish=_stub)
+    shape(kind, hidden=("job_summary", "children", "encoded_job"), constants=nulls("Multiregion"), finish=_stub)
 shape(GroupAnnotation, constants={"Disconnect": 0, "Reconnect": 0})
 # fmt: on
 for block in JOB.walk():

@@ -8,6 +8,7 @@ from daemon.jobspec.schema.reader import Fields
 from daemon.jobspec.schema.tables import JOB
 from daemon.model.job import Job
 from daemon.model.policies import UpdateStrategy
+from daemon.nomad_json.shapes import nulls
 from daemon.nomad_json.write import to_nomad
 
 _SET_BY_SERVERS = (
@@ -15,34 +16,29 @@ _SET_BY_SERVERS = (
 )
 _INDEXES = "CreateIndex ModifyIndex JobModifyIndex"
 
-
-def _nulls(keys: str) -> dict[str, None]:
-    return dict.fromkeys(keys.split())
-
-
 #: kind of block -> the value of a key that the file does not set, even with defaults.
 _NEVER_FILLED: dict[str, dict[str, Any]] = {
-    "job": _nulls("Datacenters DispatchIdempotencyToken SubmitTime Migrate Reschedule")
+    "job": nulls("Datacenters DispatchIdempotencyToken SubmitTime Migrate Reschedule")
     | {"NodePool": "", "Status": ""},
-    "group": _nulls("PreventRescheduleOnLost"),
-    "task": _nulls("Identity"),
-    "resources": _nulls("DiskMB IOPS MemoryMaxMB SecretsMB"),
-    "logs": _nulls("Enabled"),
+    "group": nulls("PreventRescheduleOnLost"),
+    "task": nulls("Identity"),
+    "resources": nulls("DiskMB IOPS MemoryMaxMB SecretsMB"),
+    "logs": nulls("Enabled"),
     "network": {"MBits": None, "Mode": ""},
     "port": {"HostNetwork": ""},
     "check": dict.fromkeys(("Name", "AddressMode", "Protocol", "Method"), "")
     | {"SuccessBeforePassing": 0, "FailuresBeforeCritical": 0},
-    "template": _nulls("Uid Gid"),
+    "template": nulls("Uid Gid"),
 }
 #: the same without defaults.
 _UNSET: dict[str, dict[str, Any]] = {
-    "job": _nulls(f"AllAtOnce Namespace NodePool Priority Region Type {_SET_BY_SERVERS} {_INDEXES}"),
-    "group": _nulls("Count"),
-    "task": _nulls("KillTimeout"),
-    "resources": _nulls("CPU Cores MemoryMB"),
+    "job": nulls(f"AllAtOnce Namespace NodePool Priority Region Type {_SET_BY_SERVERS} {_INDEXES}"),
+    "group": nulls("Count"),
+    "task": nulls("KillTimeout"),
+    "resources": nulls("CPU Cores MemoryMB"),
     "service": dict.fromkeys(("AddressMode", "Cluster", "OnUpdate", "Provider"), ""),
     "check": {"OnUpdate": ""},
-    "template": _nulls("ChangeSignal EmbeddedTmpl Envvars LeftDelim Once RightDelim SourcePath VaultGrace"),
+    "template": nulls("ChangeSignal EmbeddedTmpl Envvars LeftDelim Once RightDelim SourcePath VaultGrace"),
 }
 #: blocks whose keys are merged one by one with those of an outer block or with defaults.
 _MERGED = {

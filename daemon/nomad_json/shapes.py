@@ -66,6 +66,11 @@ def shape(kind: type, **exceptions: Any) -> None:
     SHAPES[kind] = Shape(**exceptions)
 
 
+def nulls(keys: str) -> dict[str, None]:
+    """Keys, separated by spaces, that are `null`."""
+    return dict.fromkeys(keys.split())
+
+
 @cache
 def shape_of(kind: type) -> Shape:
     """The shape of a struct."""

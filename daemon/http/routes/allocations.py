@@ -44,7 +44,6 @@ async def allocations(exchange: Exchange) -> list[dict[str, Any]]:
 @route(DEPLOYMENT_ALLOCS)
 async def allocations_of(exchange: Exchange) -> list[dict[str, Any]]:
     """The allocations of one job, evaluation or deployment."""
-    assert exchange.route.operation is not None
     # the id of an evaluation is enough to find it, in any namespace
     scope = {"namespace": "*"} if "eval" in exchange.path else {}
     try:
@@ -60,8 +59,7 @@ async def allocations_of(exchange: Exchange) -> list[dict[str, Any]]:
 
 async def _all(exchange: Exchange, field: str, **fields: Any) -> list[Any]:
     """All pages of the route's list, newest first."""
-    operation, fields = exchange.route.operation, fields | exchange.path
-    assert operation is not None
+    operation, fields = exchange.operation, fields | exchange.path
     answer = await exchange.ask(operation, **fields, per_page=0, next_token="", prefix="")
     exchange.headers.pop("X-Nomad-NextToken", None)
     found = list(getattr(answer, field))

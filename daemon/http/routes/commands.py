@@ -11,6 +11,7 @@ from typing import Annotated, Any
 import msgspec
 from starlette.websockets import WebSocket, WebSocketDisconnect, WebSocketState
 
+from daemon.aio.futures import first
 from daemon.api.alloc_files import ALLOC_EXEC, ExecInput, ExecOutput
 from daemon.api.allocs import ALLOC_GET
 from daemon.api.jobs import JOB_GET
@@ -18,7 +19,7 @@ from daemon.api.runs import ALLOC_ATTACH
 from daemon.http.errors import UNKNOWN_ALLOCATION, HttpError, http_error
 from daemon.http.exchange import CALL_S, Exchange
 from daemon.http.route import route
-from daemon.http.streaming import received, until_one_ends
+from daemon.http.streaming import received
 from daemon.model.base import decode, encode
 from daemon.model.errors import EncampError, PeerFault
 from daemon.rpc.stream import Stream
@@ -114,8 +115,6 @@ async def _session(
     exchange: Exchange, alloc_id: str, fields: Callable[[], Awaitable[dict[str, Any]]]
 ) -> None:
     socket: WebSocket = exchange.connection
-    operation = exchange.route.operation
-    assert operation is not None
     failure = None
     with suppress(WebSocketDisconnect):
         await socket.accept()
@@ -123,8 +122,8 @@ async def _session(
             if exchange.flag("ws_handshake"):
                 exchange.token = await _token(socket) or exchange.token
             asked = {"task": exchange.query.get("task", ""), **await fields()}
-            async with exchange.stream(operation, id=alloc_id, **asked) as stream:
-                await until_one_ends(_pass_output(stream, socket), _pass_input(socket, stream))
+            async with exchange.stream(exchange.operation, id=alloc_id, **asked) as stream:
+                await first(_pass_output(stream, socket), _pass_input(socket, stream))
         except HttpError as error:
             failure = error
         except EncampError as error:

@@ -51,11 +51,10 @@ async def unblock(exchange: Exchange) -> object:
 
 
 async def _change(exchange: Exchange, verb: str, **defaults: object) -> object:
-    assert exchange.route.operation is not None
     if exchange.member("DeploymentID", str) not in (None, exchange.path["deployment_id"]):
         raise HttpError(400, "Deployment ID does not match")
     try:
-        return await exchange.ask(exchange.route.operation, **defaults | exchange.given())
+        return await exchange.ask(exchange.operation, **defaults | exchange.given())
     except Conflict as error:
         if error.details.get("has_ended"):
             raise HttpError(500, f"can't {verb} terminal deployment", error.message) from error

@@ -41,9 +41,8 @@ def _is_default_cluster(key: str, value: Any) -> bool:
 
 
 async def _delete(exchange: Exchange) -> Response:
-    assert exchange.route.operation is not None
     with refusals_as(500):
-        await exchange.ask(exchange.route.operation, name=exchange.path["name"])
+        await exchange.ask(exchange.operation, name=exchange.path["name"])
     return Response()
 
 

@@ -2,7 +2,7 @@
 
 import { path, request } from "./api.js";
 import { toast } from "./dialog.js";
-import { h } from "./dom.js";
+import { h, save } from "./dom.js";
 import { bytes } from "./format.js";
 import { to } from "./page.js";
 import { ago, button, card, empty, link, mono, muted, notice, table } from "./widgets.js";
@@ -18,9 +18,7 @@ export async function files(page, current) {
 
   async function download() {
     try {
-      const url = URL.createObjectURL(new Blob([await (await read("cat")).blob()], { type: "application/octet-stream" }));
-      Object.assign(document.createElement("a"), { href: url, download: parts.at(-1) }).click();
-      URL.revokeObjectURL(url);
+      save(new Blob([await (await read("cat")).blob()], { type: "application/octet-stream" }), parts.at(-1));
     } catch (error) {
       toast(error.message);
     }

@@ -1,7 +1,7 @@
 // The output of a task, or of all tasks of a job. The nodes search it, and a server merges it and names its gaps.
 
 import { follow, path, request } from "./api.js";
-import { h } from "./dom.js";
+import { h, save } from "./dom.js";
 import { date, plural, sentence, short } from "./format.js";
 import { coloured } from "./log_colours.js";
 import { card, muted, notice, searchBox, select } from "./widgets.js";
@@ -189,10 +189,4 @@ function described(line, hasSource) {
     h("time", { title: time.toString() }, day + CLOCK.format(time)),
     h("span", hasSource && muted(`${short(line.AllocID)} ${line.Task}  `), coloured(`${line.Text}\n`)));
   return line.element;
-}
-
-function save(blob, name) {
-  const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(blob), download: name });
-  link.click();
-  URL.revokeObjectURL(link.href);
 }

@@ -97,20 +97,14 @@ export class Page {
     this.#verdicts = new Map(verdicts.map((verdict) => [verdict.Operation, verdict]));
   }
 
-  /** Whether the token may call all of these operations, or has these capabilities. */
+  /** Whether the token may call all of these operations, or has these capabilities. The servers decide in any case. */
   may(...operations) {
-    return !operations.some((operation) => this.refusal(operation));
+    return operations.every((operation) => this.#verdicts.get(operation)?.Allowed ?? true);
   }
 
   /** Whether it may run commands in a task. `askRights` must have asked about `alloc-node-exec`. */
   mayExec(task) {
     return this.may("Allocations.Exec") && (ISOLATING_DRIVERS.includes(task?.Driver) || this.may("alloc-node-exec"));
-  }
-
-  /** Why the token may not call an operation; "" if it may. The servers decide in any case. */
-  refusal(operation) {
-    const verdict = this.#verdicts.get(operation);
-    return verdict && !verdict.Allowed ? `Your token lacks ${verdict.Needs}` : "";
   }
 
   #note(source, error) {

@@ -14,12 +14,6 @@ const MEASURES = {
   cpu: { title: "CPU", of: (resources) => resources?.Cpu?.CpuShares ?? 0, format: megahertz },
 };
 
-function grouped(rows, key) {
-  const found = new Map();
-  for (const row of rows) (found.get(row[key]) ?? found.set(row[key], []).get(row[key])).push(row);
-  return found;
-}
-
 export async function topology(page) {
   page.title = "Topology";
   let frame, details, drawn;
@@ -38,9 +32,9 @@ export async function topology(page) {
       optional(page.get("allocations", { namespace: "*", resources: true, task_states: false, filter })),
     ]);
     // steps of the golden angle keep any number of hues apart
-    const jobs = [...grouped(allocs ?? [], "JobID").keys()].sort();
+    const jobs = [...new Set(allocs?.map((alloc) => alloc.JobID))].sort();
     const hues = new Map(jobs.map((each, at) => [each, (170 + 137.5 * at) % 360]));
-    [details, drawn] = [{ nodes: grouped(nodes, "Name"), allocs: grouped(allocs ?? [], "NodeName"), hues }, null];
+    [details, drawn] = [{ nodes: Map.groupBy(nodes, (node) => node.Name), allocs: Map.groupBy(allocs ?? [], (alloc) => alloc.NodeName), hues }, null];
   });
 
   const measure = () => (page.query("by") === "cpu" ? "cpu" : "memory");
@@ -68,7 +62,7 @@ export async function topology(page) {
     !details && h(".legend", h("span.accent", "ready"), h("span.warn", "accepts no new allocations"), h("span.bad", "down")),
     details?.hues.size <= LEGEND_MAX && h(".legend", [...details.hues].map(([job, hue]) => h("span.job", { style: `--hue:${hue}` }, job))),
     // 10,000 squares are described again only when they have changed
-    (drawn ??= [...grouped(frame.rows, group())].sort(([a], [b]) => a.localeCompare(b)).map(section)),
+    (drawn ??= [...Map.groupBy(frame.rows, (row) => row[group()])].sort(([a], [b]) => a.localeCompare(b)).map(section)),
     !frame.rows.length && card("", empty(frame.Problem ? `Your token may not see this: ${frame.Problem}.` : "No node has joined yet.")),
   ];
 }
