@@ -142,7 +142,8 @@ class Exchange:
 
         `known`: other keys of the body, which the handler reads itself. Raises: HttpError, InvalidInput.
         """
-        fields = own_fields(self.operation.request)
+        request: Any = self.operation.request
+        fields = own_fields(request)
         found: dict[str, Any] = {}
         if name := self.route.body:
             found[name] = from_nomad(self.require_body(), fields[name][1], self.warnings)
