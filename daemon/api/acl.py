@@ -1,7 +1,7 @@
 """Messages about policies, roles and tokens. Pure."""
 
 from daemon.api.access import InCluster
-from daemon.api.base import Answer, Empty, IdQuery, Query, Write
+from daemon.api.base import Answer, Empty, IdQuery, IdWrite, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.api.resource import Resource
 from daemon.model.acl import AclRole, Policy, PolicyStub, Token, TokenStub
@@ -18,12 +18,6 @@ class NameWrite(Write, frozen=True, kw_only=True):
     """Delete one object by its name."""
 
     name: str
-
-
-class IdWrite(Write, frozen=True, kw_only=True):
-    """Delete one object by its id; for a token, that is its accessor."""
-
-    id: str
 
 
 class PolicyPutRequest(Write, frozen=True, kw_only=True):

@@ -56,6 +56,12 @@ class IdQuery(Query, frozen=True, kw_only=True):
     id: str
 
 
+class IdWrite(Write, frozen=True, kw_only=True):
+    """Delete or change one object by its id; for a token, that is its accessor."""
+
+    id: str
+
+
 class EvalIdResponse(Answer, frozen=True, kw_only=True):
     """The evaluation that a write has created."""
 

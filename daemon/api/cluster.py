@@ -81,13 +81,9 @@ class WorkerLendRequest(Wire, frozen=True, kw_only=True):
     name: str
 
 
-class ServerStatusRequest(Query, frozen=True, kw_only=True):
-    """Ask a server for its identity."""
-
-
 # fmt: off
 SERVER_STATUS = Operation(
-    "Server.Status", ServerStatusRequest, ServerStatusResponse, Kind.READ, served_by="agent",
+    "Server.Status", Query, ServerStatusResponse, Kind.READ, served_by="agent",
     needs=Servers(), http=None)
 SERVER_PLEDGE = Operation(
     "Server.Pledge", PledgeRequest, PledgeResponse, Kind.IDEMPOTENT, needs=Servers(), http=None, served_by="agent")

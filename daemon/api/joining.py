@@ -3,7 +3,7 @@
 from typing import Any
 
 from daemon.api.access import InCluster, OwnKey
-from daemon.api.base import Answer, Empty, Query, Write
+from daemon.api.base import Answer, Empty, IdWrite, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import NS_PER_S, Wire
 from daemon.model.join_token import JoinToken, MachineRole
@@ -32,12 +32,6 @@ class JoinTokenListResponse(Answer, frozen=True, kw_only=True):
     """Tokens, the oldest first."""
 
     join_tokens: tuple[JoinToken, ...] = ()
-
-
-class JoinTokenRevokeRequest(Write, frozen=True, kw_only=True):
-    """Machines that have used the token stay in the cluster."""
-
-    id: str
 
 
 class JoinCheckRequest(Query, frozen=True, kw_only=True):
@@ -112,8 +106,9 @@ JOIN_TOKEN_CREATE = Operation(
 JOIN_TOKEN_LIST = Operation(
     "JoinToken.List", Query, JoinTokenListResponse, Kind.READ,
     needs=InCluster("operator:read"), http="GET /v1/operator/join-tokens")
+#: machines that have used the token stay in the cluster.
 JOIN_TOKEN_REVOKE = Operation(
-    "JoinToken.Revoke", JoinTokenRevokeRequest, Empty, Kind.IDEMPOTENT,
+    "JoinToken.Revoke", IdWrite, Empty, Kind.IDEMPOTENT,
     needs=_MANAGE, http="DELETE /v1/operator/join-token/{id}")
 JOIN_CHECK = Operation("JoinToken.Check", JoinCheckRequest, JoinOffer, Kind.LEADER_READ, needs=OwnKey(), http=None)
 JOIN_REDEEM = Operation(

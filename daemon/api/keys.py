@@ -1,7 +1,7 @@
 """Messages about keys. Pure."""
 
 from daemon.api.access import InCluster, OwnKey
-from daemon.api.base import Answer, Empty, Query, Write
+from daemon.api.base import Answer, Empty, IdWrite, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.key import EnrolledKey
 
@@ -36,12 +36,6 @@ class KeyListResponse(Answer, frozen=True, kw_only=True):
     keys: tuple[EnrolledKey, ...] = ()
 
 
-class KeyRevokeRequest(Write, frozen=True, kw_only=True):
-    """Revoke a key. `id` is the id of the key, a prefix of it, or the id of the node that uses the key."""
-
-    id: str
-
-
 class KeyRevokeResponse(Answer, frozen=True, kw_only=True):
     """The key after the change."""
 
@@ -56,6 +50,7 @@ KEY_ADD = Operation(
     needs=InCluster("cluster:manage"), http="PUT /v1/operator/keys")
 KEY_LIST = Operation(
     "Key.List", Query, KeyListResponse, Kind.READ, needs=InCluster("operator:read"), http="GET /v1/operator/keys")
+#: `id` is the id of the key, a prefix of it, or the id of the node that uses the key.
 KEY_REVOKE = Operation(
-    "Key.Revoke", KeyRevokeRequest, KeyRevokeResponse, Kind.AT_MOST_ONCE,
+    "Key.Revoke", IdWrite, KeyRevokeResponse, Kind.AT_MOST_ONCE,
     needs=InCluster("cluster:manage"), http="DELETE /v1/operator/key/{id}")

@@ -1,8 +1,8 @@
 """Messages about auth methods, binding rules and logins. Pure."""
 
 from daemon.api.access import InCluster
-from daemon.api.acl import IdWrite, NameQuery, NameWrite, TokenResponse
-from daemon.api.base import Answer, Empty, IdQuery, Query, Write
+from daemon.api.acl import NameQuery, NameWrite, TokenResponse
+from daemon.api.base import Answer, Empty, IdQuery, IdWrite, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.api.resource import Resource
 from daemon.model.login import AuthMethod, AuthMethodStub, BindingRule

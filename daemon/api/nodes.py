@@ -1,7 +1,7 @@
 """Messages about nodes, and messages that nodes send. Pure."""
 
 from daemon.api.access import InCluster, OwnNode, Servers, Target
-from daemon.api.base import Answer, Empty, EvalIdResponse, IdQuery, Query, Write
+from daemon.api.base import Answer, Empty, EvalIdResponse, IdQuery, IdWrite, Query, Write
 from daemon.api.devices import DeviceUsage
 from daemon.api.operation import Kind, Operation
 from daemon.model.alloc import Allocation
@@ -72,12 +72,6 @@ class NodeEvalsResponse(Answer, frozen=True, kw_only=True):
     """The evaluations that a write has created, ordered by id."""
 
     eval_ids: tuple[str, ...] = ()
-
-
-class NodeGcRequest(Write, frozen=True, kw_only=True):
-    """Remove the files of all ended allocations from the node with this id."""
-
-    id: str
 
 
 class CoreUsage(Wire, frozen=True, kw_only=True):
@@ -253,8 +247,9 @@ NODE_EVALUATE = Operation(
 NODE_PURGE = Operation(
     "Node.Deregister", NodeWrite, NodeEvalsResponse, Kind.WRITE,
     needs=InCluster("node:write", of=Target("node", "node_id")), http="PUT /v1/node/{node_id}/purge")
+#: remove the files of all ended allocations from the node with this id.
 NODE_GC = Operation(
-    "Allocations.GarbageCollectAll", NodeGcRequest, Empty, Kind.IDEMPOTENT, served_by="node",
+    "Allocations.GarbageCollectAll", IdWrite, Empty, Kind.IDEMPOTENT, served_by="node",
     needs=InCluster("node:write", of=Target("node")), http="GET /v1/client/gc")
 NODE_STATS = Operation(
     "ClientStats.Stats", IdQuery, HostStatsResponse, Kind.READ, served_by="node",

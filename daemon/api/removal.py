@@ -1,7 +1,7 @@
 """Messages about the removal of a machine from the cluster. Pure."""
 
 from daemon.api.access import InCluster, OwnKey, Servers, Target
-from daemon.api.base import Answer, Empty, IdQuery, Query, Write
+from daemon.api.base import Answer, Empty, IdQuery, IdWrite, Query
 from daemon.api.operation import Kind, Operation
 from daemon.api.volume_data import ArrivingTask
 
@@ -34,12 +34,6 @@ class RemovalPlan(Answer, frozen=True, kw_only=True):
     data_left: tuple[str, ...] = ()
     #: why it cannot be removed, each with a remedy.
     obstacles: tuple[str, ...] = ()
-
-
-class RemoveRequest(Write, frozen=True, kw_only=True):
-    """Forget a machine that has neither work nor data any more. `id`: that of its node or its server."""
-
-    id: str
 
 
 class WasRemovedRequest(Query, frozen=True, kw_only=True):
@@ -82,5 +76,6 @@ NODE_PREFLIGHT = Operation(
     needs=Servers(of=Target("node")), http=None)
 REMOVAL_PLAN = Operation(
     "Machine.PlanRemoval", IdQuery, RemovalPlan, Kind.LEADER_READ, needs=InCluster("cluster:manage"), http=None)
+#: forget a machine that has neither work nor data any more. `id`: that of its node or its server.
 MACHINE_REMOVE = Operation(
-    "Machine.Remove", RemoveRequest, Empty, Kind.IDEMPOTENT, needs=InCluster("cluster:manage"), http=None)
+    "Machine.Remove", IdWrite, Empty, Kind.IDEMPOTENT, needs=InCluster("cluster:manage"), http=None)

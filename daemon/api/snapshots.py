@@ -5,11 +5,6 @@ from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
 
 
-class SnapshotSaveRequest(Query, frozen=True, kw_only=True):
-    """Ask for the whole state. `allow_stale`: the state of the server that answers, which may lag behind the
-    leader's."""
-
-
 class SnapshotRestoreRequest(Write, frozen=True, kw_only=True):
     """Restore a backup. Its pieces follow as data; the end of sending marks the last one."""
 
@@ -31,8 +26,9 @@ class SnapshotRestored(Answer, frozen=True, kw_only=True):
 
 # fmt: off
 #: a backup contains the secrets of the nodes.
+#: with `allow_stale`, the state of the server that answers, which may lag behind the leader's.
 SNAPSHOT_SAVE = Operation(
-    "Operator.SnapshotSave", SnapshotSaveRequest, Empty, Kind.READ, is_stream=True,
+    "Operator.SnapshotSave", Query, Empty, Kind.READ, is_stream=True,
     needs=InCluster("snapshot:save"), http="GET /v1/operator/snapshot")
 SNAPSHOT_RESTORE = Operation(
     "Operator.SnapshotRestore", SnapshotRestoreRequest, SnapshotRestored, Kind.AT_MOST_ONCE, is_stream=True,

@@ -6,7 +6,7 @@ servers copy among themselves and the same request will succeed later.
 """
 
 from daemon.api.access import Filtered, InNamespace, OwnNode, Servers
-from daemon.api.base import Answer, Empty, IdQuery, Query, Request, Write
+from daemon.api.base import Answer, Empty, IdQuery, IdWrite, Query, Request, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
 from daemon.model.upload import Blob, Upload
@@ -44,12 +44,6 @@ class UploadWriteResponse(Answer, frozen=True, kw_only=True):
 
 class UploadPutRequest(Write, frozen=True, kw_only=True):
     upload: Upload
-
-
-class UploadDeleteRequest(Write, frozen=True, kw_only=True):
-    """`id`: a name, an id, or a unique prefix of an id."""
-
-    id: str
 
 
 class UploadResponse(Answer, frozen=True, kw_only=True):
@@ -175,8 +169,9 @@ UPLOAD_GET = Operation(
     "Upload.Get", IdQuery, UploadResponse, Kind.READ, needs=InNamespace("read-job"), http=None)
 UPLOAD_LIST = Operation(
     "Upload.List", Query, UploadListResponse, Kind.READ, needs=Filtered("read-job"), http="GET /v1/encamp/uploads")
+#: `id`: a name, an id, or a unique prefix of an id.
 UPLOAD_DELETE = Operation(
-    "Upload.Delete", UploadDeleteRequest, Empty, Kind.WRITE, needs=_MAY_SUBMIT, http="DELETE /v1/encamp/upload/{id}")
+    "Upload.Delete", IdWrite, Empty, Kind.WRITE, needs=_MAY_SUBMIT, http="DELETE /v1/encamp/upload/{id}")
 NODE_GET_UPLOAD = Operation(
     "Node.GetUpload", NodeUploadRequest, UploadResponse, Kind.LOCAL_READ, needs=OwnNode(), http=None)
 NODE_READ_BLOB = Operation(

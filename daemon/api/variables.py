@@ -1,7 +1,7 @@
 """Messages about variables and the keys that encrypt them. Pure."""
 
 from daemon.api.access import Filtered, InCluster, OnVariable
-from daemon.api.base import Answer, Empty, Query, Write
+from daemon.api.base import Answer, Empty, IdWrite, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.variable import RootKey, Variable, VariableLock, VariableStub
 
@@ -103,16 +103,6 @@ class IssuerResponse(Answer, frozen=True, kw_only=True):
     issuer: str = ""
 
 
-class RootKeyRotateRequest(Write, frozen=True, kw_only=True):
-    """Encrypt all variables with a new key."""
-
-
-class RootKeyRemoveRequest(Write, frozen=True, kw_only=True):
-    """Forget an old key."""
-
-    id: str
-
-
 # fmt: off
 VARIABLE_LIST = Operation(
     "Variables.List", Query, VariableListResponse, Kind.READ, needs=Filtered("list-variables"), http="GET /v1/vars")
@@ -141,8 +131,8 @@ ISSUER_GET = Operation(
     "Keyring.GetConfig", Query, IssuerResponse, Kind.READ,
     needs=InCluster("status:read"), http="GET /.well-known/openid-configuration")
 ROOT_KEY_REMOVE = Operation(
-    "Keyring.Delete", RootKeyRemoveRequest, Empty, Kind.WRITE,
+    "Keyring.Delete", IdWrite, Empty, Kind.WRITE,
     needs=InCluster("keyring:delete"), http="DELETE /v1/operator/keyring/key/{id}")
 ROOT_KEY_ROTATE = Operation(
-    "Keyring.Rotate", RootKeyRotateRequest, Empty, Kind.WRITE,
+    "Keyring.Rotate", Write, Empty, Kind.WRITE,
     needs=InCluster("keyring:rotate"), http="PUT /v1/operator/keyring/rotate")

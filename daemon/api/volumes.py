@@ -1,7 +1,7 @@
 """Messages about dynamic host volumes. Pure."""
 
 from daemon.api.access import Filtered, InNamespace, OwnNode
-from daemon.api.base import Answer, Empty, IdQuery, Query, Write
+from daemon.api.base import Answer, Empty, IdQuery, IdWrite, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.alloc import Allocation
 from daemon.model.backup import BackupRepository
@@ -135,12 +135,6 @@ class ClaimListResponse(Answer, frozen=True, kw_only=True):
     claims: tuple[ClaimStub, ...] = ()
 
 
-class ClaimDeleteRequest(Write, frozen=True, kw_only=True):
-    """Remove a claim, so that the next allocation of its group may take another volume."""
-
-    id: str
-
-
 class VolumeReportRequest(Write, frozen=True, kw_only=True):
     """A node tells what came of a volume."""
 
@@ -171,8 +165,9 @@ VOLUME_GET = Operation(
 CLAIM_LIST = Operation(
     "HostVolume.ListClaims", ClaimListRequest, ClaimListResponse, Kind.READ,
     needs=Filtered("host-volume-read"), http="GET /v1/volumes/claims")
+#: the next allocation of the claim's group may then take another volume.
 CLAIM_DELETE = Operation(
-    "HostVolume.DeleteClaim", ClaimDeleteRequest, Empty, Kind.WRITE,
+    "HostVolume.DeleteClaim", IdWrite, Empty, Kind.WRITE,
     needs=InNamespace("host-volume-delete"), http="DELETE /v1/volumes/claim/{id}")
 #: a late copy does no harm: the node reports again whenever the record differs from what it knows.
 NODE_REPORT_VOLUME = Operation(

@@ -124,7 +124,7 @@ class NodeEndpoints:
         return msgspec.structs.replace(host, devices=devices, cpu_mhz=cpu_mhz)
 
     @handles(api.NODE_GC)
-    async def collect(self, request: api.NodeGcRequest, call: Call) -> api.Empty:
+    async def collect(self, request: api.IdWrite, call: Call) -> api.Empty:
         """Allocations.GarbageCollectAll."""
         await self._collect_all()
         return api.Empty()

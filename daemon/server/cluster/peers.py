@@ -5,7 +5,8 @@ from collections.abc import Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager
 from typing import Any, Protocol
 
-from daemon.api.cluster import SERVER_STATUS, ServerStatusRequest, ServerStatusResponse
+from daemon.api.base import Query
+from daemon.api.cluster import SERVER_STATUS, ServerStatusResponse
 from daemon.api.joining import ServerPortList
 from daemon.api.operation import Operation
 from daemon.model.errors import EncampError, Unavailable
@@ -88,7 +89,7 @@ class Peers:
     async def status(self, address: str) -> ServerStatusResponse:
         """The status of the server there. Raises: EncampError, when it does not answer within STATUS_S."""
         connection = await self.at(address)
-        return await connection.call(SERVER_STATUS, ServerStatusRequest(), timeout_s=STATUS_S)
+        return await connection.call(SERVER_STATUS, Query(), timeout_s=STATUS_S)
 
     async def listeners(self, servers: Iterable[ServerRecord]) -> tuple[ServerPortList, ...]:
         """Ask the servers where they listen."""

@@ -27,7 +27,7 @@ class ClusterEndpoints(Endpoints):
         self._bootstrap = bootstrap
 
     @handles(api.SERVER_STATUS)
-    async def status(self, request: api.ServerStatusRequest, call: Call) -> api.ServerStatusResponse:
+    async def status(self, request: api.Query, call: Call) -> api.ServerStatusResponse:
         """Who this server is, and which cluster it belongs to."""
         return self._bootstrap.status()
 

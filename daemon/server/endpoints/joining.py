@@ -89,7 +89,7 @@ class JoinEndpoints(Endpoints):
         )
 
     @handles(api.JOIN_TOKEN_REVOKE)
-    async def revoke(self, request: api.JoinTokenRevokeRequest, call: Call) -> api.Empty:
+    async def revoke(self, request: api.IdWrite, call: Call) -> api.Empty:
         """Revoke a join token."""
         command = JoinTokenRevoke(time_ns=self._context.clock.now_ns(), id=request.id[:13])
         return await self._commit(command)

@@ -84,7 +84,7 @@ class KeyEndpoints(Endpoints):
         return api.KeyListResponse(index=max(1, self._context.state.table_index("keys")), keys=keys)
 
     @handles(api.KEY_REVOKE)
-    async def revoke(self, request: api.KeyRevokeRequest, call: Call) -> api.KeyRevokeResponse:
+    async def revoke(self, request: api.IdWrite, call: Call) -> api.KeyRevokeResponse:
         """Revoke a key. Every server closes the key's connections when it applies the entry."""
         key = self._find(request.id)
         if self._context.state.keys.get(key.id) is None:

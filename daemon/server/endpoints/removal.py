@@ -49,7 +49,7 @@ class RemovalEndpoints(Endpoints):
         return api.WasRemovedResponse(was_removed=is_trusted or has_secret)
 
     @handles(api.MACHINE_REMOVE)
-    async def remove(self, request: api.RemoveRequest, call: Call) -> api.Empty:
+    async def remove(self, request: api.IdWrite, call: Call) -> api.Empty:
         """Remove a drained machine. Its server goes last, because the request may have come through it.
 
         Raises: NotFound, Conflict.

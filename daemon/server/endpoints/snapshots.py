@@ -36,7 +36,7 @@ class SnapshotEndpoints(Endpoints):
         self._without_services = without_services
 
     @handles(api.SNAPSHOT_SAVE)
-    async def save(self, request: api.SnapshotSaveRequest, call: Call) -> None:
+    async def save(self, request: api.Query, call: Call) -> None:
         """Send the state as it is now."""
         if not self._context.state.cluster_id:
             raise Unavailable(

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from daemon.api import uploads as api
-from daemon.api.base import Empty, IdQuery, Query
+from daemon.api.base import Empty, IdQuery, IdWrite, Query
 from daemon.model.upload import GRACE_NS, Upload, check_upload, content_id
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints, blocks_on
@@ -60,7 +60,7 @@ class UploadEndpoints(Endpoints):
         return api.UploadResponse(index=state.table_index("uploads"), upload=upload)
 
     @handles(api.UPLOAD_DELETE)
-    async def delete(self, request: api.UploadDeleteRequest, call: Call) -> Empty:
+    async def delete(self, request: IdWrite, call: Call) -> Empty:
         """Remove an upload that is not in use."""
         context = self._context
         upload = context.state.uploads.find(namespace_of(request.namespace), request.id)

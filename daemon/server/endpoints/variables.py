@@ -173,13 +173,13 @@ class VariableEndpoints(Endpoints):
         return api.IssuerResponse(index=1, issuer=self._context.oidc_issuer)
 
     @handles(api.ROOT_KEY_REMOVE)
-    async def remove(self, request: api.RootKeyRemoveRequest, call: Call) -> Empty:
+    async def remove(self, request: api.IdWrite, call: Call) -> Empty:
         """Forget an old key. Raises: NotFound; Conflict, when it is in use."""
         await self._leader().key_rotation.remove(require(request.id, "the id of the key"))
         return Empty(index=self._context.state.variables.root_keys_index)
 
     @handles(api.ROOT_KEY_ROTATE)
-    async def rotate(self, request: api.RootKeyRotateRequest, call: Call) -> Empty:
+    async def rotate(self, request: api.Write, call: Call) -> Empty:
         """Encrypt all variables with a new key, and forget the old one."""
         if not self._context.state.variables.root_keys:
             raise Unavailable("there are no variables yet, so there is no key to replace")

@@ -347,7 +347,7 @@ class VolumeEndpoints(Endpoints):
         return await blocking(self._context, request, read, "volumes")
 
     @handles(api.CLAIM_DELETE)
-    async def delete_claim(self, request: api.ClaimDeleteRequest, call: Call) -> Empty:
+    async def delete_claim(self, request: api.IdWrite, call: Call) -> Empty:
         """Remove a claim. Raises: NotFound, Conflict."""
         context = self._context
         namespace = namespace_of(request.namespace)

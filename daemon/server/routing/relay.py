@@ -45,9 +45,7 @@ class Relay:
             try:
                 connection = await self._peers.at(server.rpc_address)
                 # a link may be broken in one direction only: then nothing refuses the connection, and nothing answers
-                await connection.call(
-                    api.SERVER_STATUS, api.ServerStatusRequest(), timeout_s=min(PROBE_S, timeout_s / 4)
-                )
+                await connection.call(api.SERVER_STATUS, api.Query(), timeout_s=min(PROBE_S, timeout_s / 4))
             except EncampError:
                 continue
             try:

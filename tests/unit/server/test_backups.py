@@ -38,7 +38,7 @@ async def network() -> AsyncIterator[Network]:
 
 async def save(host: Host, **fields: bool) -> list[bytes]:
     pieces = []
-    request = api.SnapshotSaveRequest(**fields)
+    request = api.Query(**fields)
     async with host.stream(api.SNAPSHOT_SAVE, request) as stream:
         while (piece := await stream.recv()) is not None:
             pieces.append(piece)

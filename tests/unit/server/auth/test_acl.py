@@ -201,9 +201,9 @@ async def test_secrets_are_stored_encrypted_and_survive_rotation_and_snapshots(g
     caplog.set_level(logging.DEBUG)
     state, token = guarded.server.context.state, await token_for(guarded, "read", READ)
     [old] = state.variables.root_keys
-    await guarded.call(api.ROOT_KEY_ROTATE, api.RootKeyRotateRequest())
+    await guarded.call(api.ROOT_KEY_ROTATE, api.Write())
     await guarded.until("the new key", lambda: all(each[2].key_id != old.id for each in state.acl.secrets()))
-    await guarded.call(api.ROOT_KEY_REMOVE, api.RootKeyRemoveRequest(id=old.id))
+    await guarded.call(api.ROOT_KEY_REMOVE, api.IdWrite(id=old.id))
     pieces = list(state.snapshot().pieces())
     assert token.secret_id.encode() not in b"".join(pieces) and token.secret_id not in caplog.text + repr(
         token

@@ -142,7 +142,7 @@ async def test_a_revoked_key_is_cut_off_and_stays_out(kit: Guarded, cluster: Clu
         query = api.NodeAllocsRequest(node_id=mine.id, secret_id=mine.secret_id, min_query_index=10**9)
         waiting = asyncio.ensure_future(client.call(api.NODE_ALLOCS, query, timeout_s=60))
         await asyncio.sleep(0)
-        revoked = await kit.call(api.KEY_REVOKE, api.KeyRevokeRequest(id=mine.id))
+        revoked = await kit.call(api.KEY_REVOKE, api.IdWrite(id=mine.id))
         assert revoked.key.revoked
         with pytest.raises(Unavailable):
             await asyncio.wait_for(waiting, 5)
@@ -177,7 +177,7 @@ async def test_operators_are_told_apart_and_revoked_alone(kit: Guarded, cluster:
             listed = await hers.call(api.KEY_LIST, api.Query())
             assert {key.name for key in listed.keys} == {"alice", "operator keygen"}
             # also the key that comes with the cluster key can be revoked
-            await hers.call(api.KEY_REVOKE, api.KeyRevokeRequest(id=operator(first).public[:12]))
+            await hers.call(api.KEY_REVOKE, api.IdWrite(id=operator(first).public[:12]))
             with pytest.raises(Unavailable, match="refuses our key|lost"):
                 await client.call(api.KEY_LIST, api.Query(), timeout_s=1)
             assert len((await hers.call(api.KEY_LIST, api.Query())).keys) == 2
@@ -212,4 +212,4 @@ async def test_what_is_no_key_is_said(kit: Guarded) -> None:
     with pytest.raises(InvalidInput, match="printable"):
         await kit.call(api.KEY_ADD, api.KeyAddRequest(key="ab" * 32, name="\x1b[2J"))
     with pytest.raises(NotFound, match="no|neither"):
-        await kit.call(api.KEY_REVOKE, api.KeyRevokeRequest(id="ffff"))
+        await kit.call(api.KEY_REVOKE, api.IdWrite(id="ffff"))

@@ -107,9 +107,9 @@ async def test_peers_that_have_missed_rotations_accept_the_new_certificates(kit)
 
 async def test_the_keys_are_stored_encrypted_and_outlive_their_root_key(kit):
     before = await kit.cas.ensure("one")
-    await kit.call(api.ROOT_KEY_ROTATE, api.RootKeyRotateRequest())
+    await kit.call(api.ROOT_KEY_ROTATE, api.Write())
     await kit.until("the new root key", lambda: kit.cas.get("one").secret.key_id != before.secret.key_id)
-    await kit.call(api.ROOT_KEY_REMOVE, api.RootKeyRemoveRequest(id=before.secret.key_id))
+    await kit.call(api.ROOT_KEY_REMOVE, api.IdWrite(id=before.secret.key_id))
     assert verifies(kit, kit.cas.sign("one", public_key(), WEB, HOUR_NS), before.bundle)
     pieces = list(kit.server.context.state.snapshot().pieces())
     assert b"PRIVATE KEY" not in b"".join(pieces)

@@ -209,9 +209,9 @@ async def test_the_client_secret_is_encrypted_redacted_and_kept(kit, idp):
     state = kit.server.context.state
     assert b"hunter2" not in encode(state.acl.auth_methods.get("ci"))
     old = state.variables.root_keys[0].id
-    await kit.call(api.ROOT_KEY_ROTATE, api.RootKeyRotateRequest())
+    await kit.call(api.ROOT_KEY_ROTATE, api.Write())
     await kit.until("a new key", lambda: state.acl.auth_methods.get("ci").secret.key_id != old)
-    await kit.call(api.ROOT_KEY_REMOVE, api.RootKeyRemoveRequest(id=old))
+    await kit.call(api.ROOT_KEY_REMOVE, api.IdWrite(id=old))
     await ask(kit, api.OIDC_COMPLETE, **await begin(kit, idp))
 
 

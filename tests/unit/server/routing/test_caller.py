@@ -65,7 +65,7 @@ async def test_in_a_stream_to_the_leader(network: Network) -> None:
         "the leader to be known", lambda: follower.log.leader and len(follower.log.state.servers()) == 3
     )
     connection = MemoryConnection(follower, follower.name, Caller(Role.OPERATOR, key=READER.key))
-    async with connection.stream(api.SNAPSHOT_SAVE, api.SnapshotSaveRequest()) as stream:
+    async with connection.stream(api.SNAPSHOT_SAVE, api.Query()) as stream:
         assert await stream.recv() is None
     assert seen == [(Role.OPERATOR, "", READER.key)]
 

@@ -166,7 +166,7 @@ async def requests(kit: Kit) -> dict[str, api.Write]:
     await kit.run(make_job("clock", type="batch", periodic=PeriodicConfig(specs=("0 0 1 1 *",))))
     await kit.call(api.VARIABLE_PUT, api.VariablePutRequest(path="b", items={"k": "v"}))
     (old_key,) = (key.id for key in kit.server.context.state.variables.root_keys)
-    await kit.call(api.ROOT_KEY_ROTATE, api.RootKeyRotateRequest())
+    await kit.call(api.ROOT_KEY_ROTATE, api.Write())
     variables = kit.server.context.state.variables
     await kit.until("the new key", lambda: variables.get("default", "b").key_id != old_key)
     spare = await kit.node("n2")
@@ -198,11 +198,11 @@ async def requests(kit: Kit) -> dict[str, api.Write]:
         "Variables.Delete": api.VariableDeleteRequest(path="a"),
         "HostVolume.Put": api.VolumePutRequest(volume=volume, is_new=True),
         "HostVolume.Delete": api.VolumeDeleteRequest(id="data", force=True),
-        "HostVolume.DeleteClaim": api.ClaimDeleteRequest(id=claim.id),
+        "HostVolume.DeleteClaim": api.IdWrite(id=claim.id),
         "Node.Evaluate": api.NodeWrite(node_id=node.id),
         "Node.Deregister": api.NodeWrite(node_id=spare.id),
-        "Keyring.Rotate": api.RootKeyRotateRequest(),
-        "Keyring.Delete": api.RootKeyRemoveRequest(id=old_key),
+        "Keyring.Rotate": api.Write(),
+        "Keyring.Delete": api.IdWrite(id=old_key),
         "Node.UpdateEligibility": api.NodeEligibilityRequest(node_id=node.id, eligibility="ineligible"),
         "Job.Evaluate": api.JobEvaluateRequest(id="web"),
         "Job.Register": api.JobRegisterRequest(job=make_job("new")),

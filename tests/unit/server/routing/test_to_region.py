@@ -175,7 +175,7 @@ async def test_each_region_judges_a_key_by_itself(network: Network) -> None:
         lambda: all(host.log.state.keys.get(alice) for host in network.hosts.values()),
     )
     await here.call(api.JOB_LIST, request, operator(alice))
-    await there.call(api.KEY_REVOKE, api.KeyRevokeRequest(id=alice))
+    await there.call(api.KEY_REVOKE, api.IdWrite(id=alice))
     await until(
         "its end", lambda: all(host.server.keyring.identify(alice) is None for host in network.hosts.values())
     )
@@ -189,7 +189,7 @@ async def test_a_key_that_one_region_revokes_is_refused_in_all(network: Network)
     for key, regions in ((known, ("", "west")), (unknown, ("west",))):
         for region in regions:
             await here.call(api.KEY_ADD, api.KeyAddRequest(key=key, name="bob", region=region))
-        await there.call(api.KEY_REVOKE, api.KeyRevokeRequest(id=key))
+        await there.call(api.KEY_REVOKE, api.IdWrite(id=key))
     keyring = here.server.keyring
     await until("both to be refused", lambda: keyring.identify(known) is keyring.identify(unknown) is None)
     with pytest.raises(PermissionDenied, match="was revoked"):

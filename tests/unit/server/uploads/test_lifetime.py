@@ -67,7 +67,7 @@ def test_a_deletion_that_arrives_twice_spares_the_earlier_upload_of_that_name(se
     session = servers.start().session()
     earlier = push(session, b"one")
     push(session, b"two")
-    request = api.UploadDeleteRequest(id="shop:1", write_id=WriteId(writer="laptop", number=1))
+    request = api.IdWrite(id="shop:1", write_id=WriteId(writer="laptop", number=1))
     assert servers.call(api.UPLOAD_DELETE, request) == servers.call(api.UPLOAD_DELETE, request)
     assert ids(servers) == {earlier.id}
 

@@ -86,14 +86,14 @@ async def test_only_the_node_that_runs_the_task_gets_tokens(kit):
 async def test_tokens_outlive_the_rotation_of_keys_until_the_old_key_is_removed(kit):
     node, alloc = await runs(kit, VAULT)
     old = (await tokens(kit, node, alloc))["vault"]
-    await kit.call(api.ROOT_KEY_ROTATE, api.RootKeyRotateRequest())
+    await kit.call(api.ROOT_KEY_ROTATE, api.Write())
     new = (await tokens(kit, node, alloc))["vault"]
     keys = await public_keys(kit)
     assert read(old, keys) and read(new, keys) and len(keys["keys"]) == 2
     first, second = (each["kid"] for each in keys["keys"])
     with pytest.raises(Conflict, match="in use"):
-        await kit.call(api.ROOT_KEY_REMOVE, api.RootKeyRemoveRequest(id=first))
-    await kit.call(api.ROOT_KEY_REMOVE, api.RootKeyRemoveRequest(id=second))
+        await kit.call(api.ROOT_KEY_REMOVE, api.IdWrite(id=first))
+    await kit.call(api.ROOT_KEY_REMOVE, api.IdWrite(id=second))
     with pytest.raises(KeyError):
         read(old, await public_keys(kit))
 

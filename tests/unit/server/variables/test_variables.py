@@ -244,7 +244,7 @@ async def test_a_new_root_key_encrypts_all_variables(kit):
     index = await put(kit)
     before = await kit.call(api.ROOT_KEY_LIST, api.Query())
     data = kit.server.context.state.variables.get("default", "app/db").data
-    await kit.call(api.ROOT_KEY_ROTATE, api.RootKeyRotateRequest())
+    await kit.call(api.ROOT_KEY_ROTATE, api.Write())
     variables = kit.server.context.state.variables
     await kit.until("the variable", lambda: variables.get("default", "app/db").key_id != before.keys[0].id)
     after = await kit.call(api.ROOT_KEY_LIST, api.Query())

@@ -234,7 +234,7 @@ async def test_secrets_are_encrypted_survive_a_rotation_and_reach_only_nodes_wit
         await kit.call(api.NODE_CSI_VOLUME, request)
     await kit.run_and_settle(user())
     old = records(kit).volume.secret.key_id
-    await kit.call(api.ROOT_KEY_ROTATE, api.RootKeyRotateRequest())
+    await kit.call(api.ROOT_KEY_ROTATE, api.Write())
     await kit.until("the new key", lambda: records(kit).volume.secret.key_id != old)
     assert (await kit.call(api.NODE_CSI_VOLUME, request)).secrets == secrets
     assert b"planted" not in b"".join(state.snapshot().pieces())
