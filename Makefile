@@ -72,7 +72,7 @@ QUICK := tests/stories tests/sim tests/unit
 test: $(VENV)/.test  ## units, simulations and a few stories with real agents; needs no root, takes under 5 minutes
 	@$(PYTEST) --dist worksteal --hypothesis-profile sample -m "not long and not thorough" $(QUICK)
 
-LAPTOP := tests/unit/compose tests/unit/jobspec tests/unit/folders tests/unit/cli/views tests/unit/cli/test_contexts.py tests/unit/cli/test_manual.py
+LAPTOP := tests/unit/compose tests/unit/jobspec tests/unit/folders tests/unit/cli/views tests/unit/cli/connection/test_contexts.py tests/unit/cli/test_manual.py
 # not the stamp .test, which imports the agent
 test-laptop: $(VENV)/.base  ## the tests of the command that need no agent, and so also run on macOS
 	@$(INSTALL) -e '.[test]'

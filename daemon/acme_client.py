@@ -23,7 +23,7 @@ lazy from acme.client import ClientNetwork, ClientV2
 lazy from cryptography import x509
 lazy from josepy import b64, json_util, jwa, jwk
 
-from daemon.model.ingress import CHALLENGE_PATH
+from daemon.model.networking.ingress import CHALLENGE_PATH
 from plugins.syscalls import memfd_create
 from plugins.tls import client_context, configure_libraries
 

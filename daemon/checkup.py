@@ -20,8 +20,8 @@ from daemon.api.volumes import VOLUME_LIST
 from daemon.health.facts import LEVELS, Examined, Facts, Level
 from daemon.health.findings import Finding, findings
 from daemon.model.base import NS_PER_S, Wire
-from daemon.model.crashes import Crashes
 from daemon.model.errors import DeadlineExceeded, NotFound, NotLeader, Unavailable
+from daemon.model.monitoring.crashes import Crashes
 
 #: unless all are wanted, nodes are examined in random order for this long.
 _NODES_S = 5.0

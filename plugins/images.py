@@ -25,7 +25,7 @@ class ImageOwner(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PinnedImage(msgspec.Struct, frozen=True, kw_only=True):
-    """The only image that a task may run; see daemon/model/pins.py."""
+    """The only image that a task may run; see daemon/model/releases/pins.py."""
 
     owner: ImageOwner
     contents: tuple[str, ...]

@@ -18,9 +18,9 @@ from textual.events import Event, Key, Paste
 from textual.reactive import Reactive
 
 from daemon.api.views import ViewFrame, ViewSpec
+from daemon.cli.connection.settings import Settings
 from daemon.cli.registry import TABLE
-from daemon.cli.settings import Settings
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from daemon.model.errors import EncampError, PermissionDenied
 from tui import run_page
 from tui.actions import ACTIONS, UNLISTED_CAPABILITIES

@@ -16,7 +16,7 @@ from daemon.api.jobs import JOB_GET
 from daemon.api.rehearsals import REHEARSAL_LIST
 from daemon.api.views import ViewFrame, ViewSpec
 from daemon.api.volumes import VOLUME_SUMMARIES
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from daemon.model.enums import JobType
 from daemon.model.errors import EncampError, NotFound
 from tui import frame as draw

@@ -10,15 +10,15 @@ from daemon.api.batch import BatchStatus
 from daemon.api.ingress import RouteStatus
 from daemon.api.jobs import JobResponse
 from daemon.api.volumes import VolumeSummary
-from daemon.cli.text import age, clean, span
+from daemon.cli.terminal.text import age, clean, span
 from daemon.cli.views.batch import summary
 from daemon.cli.views.releases import images_of
-from daemon.model.alert import Alert
 from daemon.model.alloc import Allocation
-from daemon.model.deployment import Deployment, is_to_retry
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job, TaskGroup
-from daemon.model.rehearsal import JobRehearsals, Result
+from daemon.model.monitoring.alert import Alert
+from daemon.model.releases.deployment import Deployment, is_to_retry
+from daemon.model.releases.rehearsal import JobRehearsals, Result
 from daemon.model.suggestions import in_namespace
 from tui.formatting import progress, status
 from tui.layout import wrapped

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from rich.text import Text
 
-from daemon.cli.text import clean, many
+from daemon.cli.terminal.text import clean, many
 from tui.formatting import fit, hertz, megabytes, status
 from tui.tables import Row
 from tui.targets import qualified

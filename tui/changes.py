@@ -7,7 +7,7 @@ from importlib import import_module
 from os.path import expanduser
 
 from daemon.api.jobs import JOB_GET, JOB_VERSIONS
-from daemon.cli.text import Report, Styled, clean, span
+from daemon.cli.terminal.text import Report, Styled, clean, span
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.job import Job
 from daemon.model.suggestions import in_namespace

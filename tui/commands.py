@@ -20,13 +20,13 @@ import click
 
 from daemon.api.operation import Operation
 from daemon.api.resource import payload
-from daemon.cli import connect
-from daemon.cli.console import Console
+from daemon.cli.connection import connect
+from daemon.cli.connection.session import ConnectionPort, Session
+from daemon.cli.connection.settings import TLS_OPTIONS, Settings
 from daemon.cli.framework import load
 from daemon.cli.registry import TABLE, Entry
-from daemon.cli.session import ConnectionPort, Session
-from daemon.cli.settings import TLS_OPTIONS, Settings
-from daemon.cli.text import Block, Pairs, Report, Section, Spans, Styled, render
+from daemon.cli.terminal.console import Console
+from daemon.cli.terminal.text import Block, Pairs, Report, Section, Spans, Styled, render
 from daemon.model.base import to_json
 from daemon.model.errors import DeadlineExceeded, EncampError, PermissionDenied, Unavailable
 from plugins.python_command import python_command

@@ -8,7 +8,7 @@ from rich.text import Text
 from textual.app import ComposeResult
 from textual.containers import Horizontal
 
-from daemon.cli.text import Report, Styled, clean
+from daemon.cli.terminal.text import Report, Styled, clean
 from daemon.model.errors import EncampError
 from tui import charts
 from tui.formatting import fit, hertz, megabytes, progress

@@ -12,7 +12,7 @@ from textual.screen import ModalScreen
 from textual.widgets import Input, OptionList, Static
 from textual.widgets.option_list import Option
 
-from daemon.cli.text import Report
+from daemon.cli.terminal.text import Report
 from tui.actions import Action
 from tui.host import Host
 from tui.layout import entries

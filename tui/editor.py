@@ -20,7 +20,7 @@ from textual.widget import Widget
 from textual.widgets import TextArea
 
 from daemon.api.jobs import JOB_COMPARE_SOURCE, JOB_GET, JOB_SOURCE
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from daemon.cli.views.plan import ADVICE, RUN_COMMAND
 from daemon.folders.text import read_text
 from daemon.model.errors import EncampError, NotFound

@@ -1,9 +1,9 @@
 """The encrypted environment of a job: its page, and `encamp env set` and `unset`."""
 
 from daemon.api.env import ENV_LIST, ENV_REVEAL, EnvEntry
-from daemon.cli.text import clean
-from daemon.model.env_overrides import check_name
+from daemon.cli.terminal.text import clean
 from daemon.model.errors import InvalidInput
+from daemon.model.releases.env_overrides import check_name
 from tui import run_page
 from tui.actions import by_id, is_permitted
 from tui.dialogs import Ask, AskSecret, Confirm, Menu

@@ -10,8 +10,8 @@ from copy import copy
 from typing import Any
 
 from daemon.api.agent import EVENT_STREAM, EventStreamRequest
-from daemon.cli import connect
-from daemon.cli.settings import Settings
+from daemon.cli.connection import connect
+from daemon.cli.connection.settings import Settings
 from daemon.model.errors import EncampError, Unavailable
 from tui.output import Pane
 from tui.own_rows import OwnRowsPage

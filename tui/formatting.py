@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from rich.cells import cell_len, set_cell_size
 
-from daemon.cli.text import clean, span
-from daemon.model.severity import SEVERITY_OF, Severity
+from daemon.cli.terminal.text import clean, span
+from daemon.model.monitoring.severity import SEVERITY_OF, Severity
 
 
 class Styled(NamedTuple):

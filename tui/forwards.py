@@ -3,7 +3,7 @@
 import asyncio
 from collections import deque
 
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from daemon.model.errors import Conflict
 from daemon.model.job import TaskGroup
 from tui.commands import Forwarded

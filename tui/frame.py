@@ -7,7 +7,7 @@ from datetime import datetime, tzinfo
 from rich.text import Text
 
 from daemon.api.views import ViewFrame
-from daemon.cli.text import clean, many, span
+from daemon.cli.terminal.text import clean, many, span
 from daemon.model.enums import JobHealth
 from tui.actions import ACTIONS, Action, is_permitted
 from tui.dialogs import keys_of

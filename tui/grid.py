@@ -16,7 +16,7 @@ from textual.message import Message
 from textual.scroll_view import ScrollView
 from textual.strip import Strip
 
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from tui.actions import bindings_of
 from tui.formatting import fit, fit_with_namespace
 from tui.host import Host

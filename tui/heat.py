@@ -7,7 +7,7 @@ screen allows: with the node's name, as a square, as one sign, or one sign for s
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from daemon.cli.text import clean, many
+from daemon.cli.terminal.text import clean, many
 from tui.formatting import Styled, bar, fit, status
 from tui.tables import Row
 

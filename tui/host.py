@@ -8,7 +8,7 @@ from rich.console import Console
 from textual.screen import Screen
 
 from daemon.api.views import ViewFrame
-from daemon.cli.settings import Settings
+from daemon.cli.connection.settings import Settings
 from tui.commands import Forwarded, Runner
 from tui.keyboard import Keyboard
 from tui.runs import Runs

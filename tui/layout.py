@@ -7,7 +7,7 @@ from typing import NamedTuple
 from rich.console import Console
 from rich.text import Text
 
-from daemon.cli.text import Block, Drawing, Pairs, Report, Section, Spans, Styled, Table, clean
+from daemon.cli.terminal.text import Block, Drawing, Pairs, Report, Section, Spans, Styled, Table, clean
 
 _GAP = 3
 #: pairs in a column, at least; fewer are easier to read one below the other.

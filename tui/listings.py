@@ -12,12 +12,12 @@ from daemon.api.node_pools import NODE_POOLS
 from daemon.api.quotas import QUOTA_USAGE_LIST, QUOTAS
 from daemon.api.variables import VARIABLE_GET, VARIABLE_LIST
 from daemon.api.volumes import VOLUME_SUMMARIES, VolumeSummary
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from daemon.cli.views.alerts import ALERTS
 from daemon.cli.views.listing import Listing
 from daemon.cli.views.listings import LISTINGS
 from daemon.model.errors import EncampError, NotFound
-from daemon.model.quota import QuotaResources
+from daemon.model.scheduling.quota import QuotaResources
 from tui.details import facts
 from tui.grid import Grid
 from tui.host import Host

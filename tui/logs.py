@@ -27,9 +27,9 @@ from daemon.api.allocs import ALLOC_GET
 from daemon.api.log_search import GapCause
 from daemon.api.views import ViewSpec
 from daemon.cli.durations import SINCE
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from daemon.model.errors import EncampError
-from daemon.model.log_lines import without_controls
+from daemon.model.monitoring.log_lines import without_controls
 from daemon.model.tasks import TaskState
 from tui.actions import bindings_of
 from tui.dialogs import Ask, Menu

@@ -11,7 +11,7 @@ from contextlib import suppress
 from textual.app import App, SuspendNotSupported
 
 from daemon.api.views import ViewFrame
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from daemon.model.errors import EncampError
 from tui.actions import by_id, call_of, possible
 from tui.commands import Runner
@@ -21,7 +21,7 @@ from tui.pages import node_page, text_page
 from tui.tables import Row
 from tui.targets import named, qualified
 lazy from daemon.api.allocs import ALLOC_GET
-lazy from daemon.cli.alloc_choice import task_names
+lazy from daemon.cli.lookup.alloc_choice import task_names
 lazy from tui.editor import EditorPage
 lazy from tui.files import FilesPage
 lazy from tui.listings import tasks_page

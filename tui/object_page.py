@@ -7,7 +7,7 @@ from textual.app import ComposeResult
 from textual.containers import Horizontal, Vertical
 
 from daemon.api.views import ViewFrame, ViewSpec
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from tui import charts
 from tui.details import usage
 from tui.formatting import fit, hertz, megabytes, status

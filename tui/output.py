@@ -7,7 +7,7 @@ from typing import Any, Literal, NamedTuple
 from rich.text import Text
 from textual.worker import Worker
 
-from daemon.cli.text import Report, Styled, render
+from daemon.cli.terminal.text import Report, Styled, render
 from daemon.model.errors import DeadlineExceeded, EncampError, NotFound, NotLeader, Unavailable
 from daemon.model.suggestions import in_namespace
 from tui.commands import Failed

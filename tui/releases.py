@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from daemon.api.deployments import JOB_PLAN_DATA_REVERT, JOB_ROLLBACK_PLAN
-from daemon.cli.text import Report, iso, render
+from daemon.cli.terminal.text import Report, iso, render
 from daemon.model.errors import Conflict
 from tui import run_page
 from tui.commands import Caution

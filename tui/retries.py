@@ -1,7 +1,7 @@
 """Runs again what has failed in a job. Inputs that have met a limit are offered a higher one."""
 
 from daemon.api.batch import BATCH_STATUS
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from tui.dialogs import Ask, Confirm
 from tui.host import Host
 from tui.services import job_of

@@ -7,7 +7,7 @@ from textual.binding import BindingType
 from textual.widget import Widget
 
 from daemon.cli.registry import ALIASES
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from daemon.model.errors import EncampError
 from tui.actions import bindings_of
 from tui.dialogs import Menu

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from daemon.api.autopilot import SERVER_MEMBERS, MembersResponse
-from daemon.cli.text import many, span
+from daemon.cli.terminal.text import many, span
 from daemon.model.errors import EncampError
 from daemon.model.server import ServerHealth
 from tui.output import Pane

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from daemon.api.allocs import ALLOC_LIST
 from daemon.api.ingress import ROUTE_LIST
 from daemon.api.jobs import JOB_GET
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job

@@ -2,9 +2,9 @@
 
 import os
 
-from daemon.cli import contexts
-from daemon.cli.settings import Settings, contexts_path
-from daemon.cli.text import clean, many
+from daemon.cli.connection import contexts
+from daemon.cli.connection.settings import Settings, contexts_path
+from daemon.cli.terminal.text import clean, many
 from daemon.model.errors import EncampError
 from tui.dialogs import Menu
 from tui.formatting import fit

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from daemon.cli.text import clean, size, span
+from daemon.cli.terminal.text import clean, size, span
 from daemon.cli.views.listing import Field, Listing
 from daemon.cli.views.listings import LISTINGS
 from tui import formatting

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from daemon.api.resources import PLAIN_RESOURCES
-from daemon.cli.text import clean, first_of, job_name
+from daemon.cli.terminal.text import clean, first_of, job_name
 from tui.actions import Action
 
 #: the objects that an action is for, by kind.

@@ -13,9 +13,9 @@ from daemon.api.jobs import JOB_GET
 from daemon.api.namespaces import NAMESPACE_LIST
 from daemon.api.operation import Operation
 from daemon.api.variables import VARIABLE_DELETE, VARIABLE_GET, VARIABLE_PUT
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
-from daemon.model.variable import Variable, check_path
+from daemon.model.security.variable import Variable, check_path
 from tui.dialogs import Ask, AskSecret, Confirm
 from tui.host import Host
 from tui.page_view import PageView

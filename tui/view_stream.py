@@ -15,8 +15,8 @@ from copy import copy
 from msgspec.structs import replace
 
 from daemon.api.views import VIEW_STREAM, KnownServer, ViewFrame, ViewRequest, ViewSpec
-from daemon.cli import connect
-from daemon.cli.settings import Settings
+from daemon.cli.connection import connect
+from daemon.cli.connection.settings import Settings
 from daemon.model.base import decode, encode
 from daemon.model.errors import EncampError, Unavailable
 from daemon.rpc.address import is_http

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from daemon.api.operation import Operation
 from daemon.api.volume_data import VOLUME_BACKUP, VOLUME_CANCEL, VOLUME_MOVE, VOLUME_RESTORE
 from daemon.api.volumes import VOLUME_GET, VolumeResponse
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from daemon.model.errors import Conflict, EncampError
 from tui.dialogs import Ask, Confirm
 from tui.host import Host

@@ -9,10 +9,10 @@ from textual.widgets import Static
 
 from daemon.api.backups import REPOSITORY_LIST, RepositoryListResponse
 from daemon.api.volumes import VOLUME_GET, VOLUME_SUMMARIES, VolumeResponse
-from daemon.cli.text import age, clean, iso
+from daemon.cli.terminal.text import age, clean, iso
 from daemon.cli.views.volumes import STEPS, amount, lost
-from daemon.model.snapshots import by_writer
-from daemon.model.volume import DynamicVolume
+from daemon.model.storage.snapshots import by_writer
+from daemon.model.storage.volume import DynamicVolume
 from tui.host import Host
 from tui.listings import ListingPage
 from tui.output import Pane

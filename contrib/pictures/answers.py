@@ -13,14 +13,14 @@ from daemon.api.allocs import TaskUsage
 from daemon.api.ingress import RouteStatus
 from daemon.api.operation import Operation
 from daemon.api.volumes import VolumeSummary
-from daemon.model.acl import TokenStub
-from daemon.model.alert import Alert
 from daemon.model.job import Job
-from daemon.model.quota import QuotaLimit, QuotaResources, QuotaSpec, QuotaUsage
-from daemon.model.route import Route
+from daemon.model.monitoring.alert import Alert
+from daemon.model.networking.route import Route
+from daemon.model.scheduling.quota import QuotaLimit, QuotaResources, QuotaSpec, QuotaUsage
 from daemon.model.scopes import Namespace, NodePool
-from daemon.model.variable import Variable, VariableStub
-from daemon.model.volume import DynamicVolume
+from daemon.model.security.acl import TokenStub
+from daemon.model.security.variable import Variable, VariableStub
+from daemon.model.storage.volume import DynamicVolume
 
 SECRET = "correct-horse-battery"
 _VOLUME = DynamicVolume(

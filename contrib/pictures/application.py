@@ -12,12 +12,12 @@ from daemon.jobspec.diff import diff_jobs
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobType, TaskStateName
 from daemon.model.job import Job, Schedule, Task, TaskGroup
-from daemon.model.rehearsal import JobRehearsals, Rehearsal, Result, Stage
-from daemon.model.route import Route
-from daemon.model.service import Service
-from daemon.model.snapshots import Snapshot
+from daemon.model.networking.route import Route
+from daemon.model.networking.service import Service
+from daemon.model.releases.rehearsal import JobRehearsals, Rehearsal, Result, Stage
+from daemon.model.storage.snapshots import Snapshot
+from daemon.model.storage.volume import BackupPolicy, DynamicVolume
 from daemon.model.tasks import TaskState
-from daemon.model.volume import BackupPolicy, DynamicVolume
 
 _HOUR_NS = 3600 * 10**9
 _ROUTE = Route(host="billing.example.com")

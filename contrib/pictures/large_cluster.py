@@ -13,10 +13,10 @@ from msgspec.structs import replace
 from contrib.pictures.small_cluster import Site
 from daemon.api import catalog as api
 from daemon.api.operation import Operation
-from daemon.model.acl import Token
 from daemon.model.job import Job
+from daemon.model.networking.service import Service
 from daemon.model.scopes import Namespace, NodePool
-from daemon.model.service import Service
+from daemon.model.security.acl import Token
 from daemon.rpc.address import parse_address
 from daemon.rpc.client import Client
 from daemon.rpc.transport.curve import operator_credentials

@@ -22,13 +22,13 @@ from daemon.api.views import Capacity, KnownServer, Overview, RecentEvent, ViewF
 from daemon.cli.access import port_pairs
 from daemon.cli.access.destination import Destination
 from daemon.cli.access.forward import ForwardedPort
-from daemon.cli.settings import Settings
-from daemon.cli.text import Report, render
-from daemon.model.alert import Alert
+from daemon.cli.connection.settings import Settings
+from daemon.cli.terminal.text import Report, render
 from daemon.model.alloc import Allocation
 from daemon.model.enums import TaskStateName
 from daemon.model.job import Job, JobSource, TaskGroup
-from daemon.model.launch import Launches
+from daemon.model.monitoring.alert import Alert
+from daemon.model.runs.launch import Launches
 from daemon.model.server import ServerHealth
 from daemon.model.tasks import TaskState
 from daemon.server.views.capacity import NODES_MAX

@@ -9,7 +9,7 @@ from PIL import Image, ImageDraw, ImageFont
 from rich.style import Style
 
 from contrib.pictures.small_cluster import Site
-from daemon.cli.settings import Settings
+from daemon.cli.connection.settings import Settings
 from tui.app import Tui
 
 SIZES = ((80, 24), (120, 40), (200, 60))

@@ -1,6 +1,6 @@
 """What commands print about the invented cluster."""
 
-from daemon.cli.text import Report, pairs, table
+from daemon.cli.terminal.text import Report, pairs, table
 
 SOURCE = """job "billing" {
   group "group" {

@@ -6,8 +6,8 @@ import socket
 
 from daemon.config.keys import split
 from daemon.config.settings import AgentConfig
-from daemon.model.addresses import host_port
 from daemon.model.errors import InvalidInput, Unavailable
+from daemon.model.networking.addresses import host_port
 
 #: documentation addresses (RFC 5737, RFC 3849). The probe only looks up the route to them and sends nothing.
 _FAR = {socket.AF_INET: "192.0.2.1", socket.AF_INET6: "2001:db8::1"}

@@ -36,10 +36,10 @@ from daemon.api.access import Caller, Role
 from daemon.api.operation import Operation
 from daemon.config.settings import AgentConfig
 from daemon.jobspec import driverconfig
-from daemon.model.addresses import host_port
 from daemon.model.base import decode, encode
 from daemon.model.errors import DeadlineExceeded, Unavailable
-from daemon.model.internal_errors import without_secrets
+from daemon.model.monitoring.internal_errors import without_secrets
+from daemon.model.networking.addresses import host_port
 from daemon.node.config import NodeConfig
 from daemon.node.identity import load_identity
 from daemon.node.ports import ServerPort

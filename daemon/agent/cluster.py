@@ -11,7 +11,7 @@ from daemon.agent.keys import AgentKeys
 from daemon.config.keys import split
 from daemon.config.settings import AgentConfig
 from daemon.consensus.sockets import RaftSockets
-from daemon.model.addresses import host_port
+from daemon.model.networking.addresses import host_port
 from daemon.rpc.address import parse_address
 from daemon.rpc.client import Client
 from daemon.rpc.discovery import resolve, resolve_all

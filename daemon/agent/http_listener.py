@@ -24,9 +24,9 @@ from daemon.api.access import Role
 from daemon.config.http import sent_headers, server_context
 from daemon.config.keys import reachable, split
 from daemon.config.settings import AgentConfig, TlsSettings
-from daemon.model.addresses import host_port
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, Unavailable
+from daemon.model.networking.addresses import host_port
 from daemon.node.ports import ServerPort
 from daemon.rpc.address import Address
 from daemon.rpc.dispatch import Dispatcher

@@ -5,7 +5,7 @@ import ipaddress
 import msgspec
 
 from daemon.config.settings import TlsSettings
-from daemon.model.addresses import parse_ip
+from daemon.model.networking.addresses import parse_ip
 
 #: the largest order on the channel.
 ORDER_BYTES_MAX = 64 * 1024

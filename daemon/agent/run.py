@@ -24,7 +24,7 @@ from daemon.agent.stacks import stacks
 from daemon.aio.scope import Scope
 from daemon.config.settings import AgentConfig
 from daemon.model.errors import EncampError
-from daemon.model.internal_errors import without_secrets
+from daemon.model.monitoring.internal_errors import without_secrets
 from plugins import openfiles, syscalls
 from plugins.folder import Folder
 from plugins.mounts import unmount_below

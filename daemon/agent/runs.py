@@ -4,7 +4,7 @@ import logging
 import time
 from pathlib import Path
 
-from daemon.model.crashes import Crashes, RunRecord
+from daemon.model.monitoring.crashes import Crashes, RunRecord
 from daemon.node.identity import boot_id
 from daemon.rpc.run_file import read_runs, write_runs
 

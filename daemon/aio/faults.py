@@ -16,8 +16,8 @@ from math import inf
 from typing import TypeGuard
 
 from daemon.model.errors import EncampError, InvariantBroken, NotLeader, Unavailable
-from daemon.model.fault import Fault, Subject
-from daemon.model.internal_errors import without_secrets
+from daemon.model.monitoring.fault import Fault, Subject
+from daemon.model.monitoring.internal_errors import without_secrets
 from plugins.loops import FAILURES
 
 log = logging.getLogger("encamp.faults")

@@ -13,8 +13,8 @@ import msgspec
 from msgspec.structs import replace
 
 from daemon.api.rights import Rights
-from daemon.model.capabilities import ALL, Capability, ReadCapability
 from daemon.model.errors import PermissionDenied
+from daemon.model.security.capabilities import ALL, Capability, ReadCapability
 
 
 class Role(StrEnum):

@@ -4,8 +4,8 @@ from daemon.api.access import InCluster
 from daemon.api.base import Answer, Empty, IdQuery, IdWrite, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.api.resource import Resource
-from daemon.model.acl import AclRole, Policy, PolicyStub, Token, TokenStub
 from daemon.model.base import Wire
+from daemon.model.security.acl import AclRole, Policy, PolicyStub, Token, TokenStub
 
 
 class NameQuery(Query, frozen=True, kw_only=True):

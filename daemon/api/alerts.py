@@ -5,7 +5,7 @@ from daemon.api.acl import NameQuery, NameWrite
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.api.resource import Resource
-from daemon.model.alert import Alert, Notifier, NotifierStatus, Silence
+from daemon.model.monitoring.alert import Alert, Notifier, NotifierStatus, Silence
 
 
 class AlertListResponse(Answer, frozen=True, kw_only=True):

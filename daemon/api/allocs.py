@@ -6,8 +6,8 @@ from daemon.api.devices import DeviceUsage
 from daemon.api.operation import Kind, Operation
 from daemon.model.alloc import Allocation
 from daemon.model.base import Wire
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
+from daemon.model.scheduling.evaluation import Evaluation
 
 
 class EvalListRequest(Query, frozen=True, kw_only=True):

@@ -5,8 +5,8 @@ from daemon.api.acl import NameQuery, NameWrite
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.api.resource import PlainResource
-from daemon.model.backup import BackupRepository, BackupTarget, RepositoryAccess, check_target
-from daemon.model.snapshots import BackupWriter
+from daemon.model.storage.backup import BackupRepository, BackupTarget, RepositoryAccess, check_target
+from daemon.model.storage.snapshots import BackupWriter
 
 
 class BackupTargetPutRequest(Write, frozen=True, kw_only=True):

@@ -4,8 +4,8 @@ from daemon.api.access import Filtered, InCluster, InNamespace, OwnNode, Target
 from daemon.api.base import Answer, Empty, IdQuery, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
-from daemon.model.connect import Traffic
-from daemon.model.intention import Intention
+from daemon.model.networking.connect import Traffic
+from daemon.model.networking.intention import Intention
 
 #: how long a node waits for its proxy when it is asked about one allocation.
 PROXY_ANSWER_S = 3.0

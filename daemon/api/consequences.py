@@ -5,12 +5,12 @@ The command and the UIs show these same sentences.
 
 from collections.abc import Container, Iterator, Sequence
 
-from daemon.model.kept_data import risk
+from daemon.model.storage.kept_data import risk
 from daemon.model.wording import some_names
 lazy from daemon.api.deployments import DataRevertPlan, RollbackPlan
 lazy from daemon.api.volumes import JobVolumesResponse
-lazy from daemon.model.deployment import Deployment
 lazy from daemon.model.job import Job
+lazy from daemon.model.releases.deployment import Deployment
 
 
 def kept_values_warning(names: Sequence[str]) -> str:

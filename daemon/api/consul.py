@@ -4,8 +4,8 @@ from daemon.api.access import OwnNode
 from daemon.api.base import Answer, Query
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
-from daemon.model.consul import CatalogMember
-from daemon.model.service import ServiceInstance
+from daemon.model.networking.consul import CatalogMember
+from daemon.model.networking.service import ServiceInstance
 
 
 class CatalogService(Wire, frozen=True, kw_only=True):

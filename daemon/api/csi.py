@@ -5,8 +5,8 @@ from daemon.api.base import Answer, Empty, IdQuery, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.alloc import Allocation
 from daemon.model.base import Wire
-from daemon.model.csi import CallResult, ControllerCall, CSIAttachment, CSISecrets, CSIVolume
 from daemon.model.node import CSIPluginInfo
+from daemon.model.storage.csi import CallResult, ControllerCall, CSIAttachment, CSISecrets, CSIVolume
 
 
 class CSIPutRequest(Write, frozen=True, kw_only=True):

@@ -6,9 +6,9 @@ from daemon.api.base import Answer, Empty, IdQuery, Query, Write
 from daemon.api.jobs import JobRegisterResponse
 from daemon.api.operation import Kind, Operation
 from daemon.jobspec.difftypes import JobDiff
-from daemon.model.deployment import Deployment, KeptData
 from daemon.model.job import Job, VersionTag
-from daemon.model.snapshots import Snapshot
+from daemon.model.releases.deployment import Deployment, KeptData
+from daemon.model.storage.snapshots import Snapshot
 
 
 class DeploymentListRequest(Query, frozen=True, kw_only=True):

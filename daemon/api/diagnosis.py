@@ -6,8 +6,8 @@ from daemon.api.access import InCluster, Servers, Target
 from daemon.api.base import Answer, IdQuery, Query
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
-from daemon.model.crashes import Crashes
-from daemon.model.fault import Fault
+from daemon.model.monitoring.crashes import Crashes
+from daemon.model.monitoring.fault import Fault
 
 
 class DiagnoseRequest(Query, frozen=True, kw_only=True):

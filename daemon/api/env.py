@@ -1,4 +1,4 @@
-"""Messages about the environment of a job; daemon/model/env_overrides.py explains it. Pure."""
+"""Messages about the environment of a job; daemon/model/releases/env_overrides.py explains it. Pure."""
 
 from daemon.api.access import InNamespace
 from daemon.api.base import Answer, Query, Write

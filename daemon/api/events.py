@@ -3,18 +3,18 @@
 from daemon.api.access import InCluster
 from daemon.api.base import Empty, Query
 from daemon.api.operation import Kind, Operation
-from daemon.model.acl import AclRole, Policy, TokenStub
 from daemon.model.alloc import Allocation
 from daemon.model.base import Wire
-from daemon.model.deployment import Deployment
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
-from daemon.model.login import AuthMethodStub, BindingRule
+from daemon.model.networking.service import ServiceInstance
 from daemon.model.node import Node
+from daemon.model.releases.deployment import Deployment
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.model.scopes import Namespace, NodePool
-from daemon.model.service import ServiceInstance
-from daemon.model.variable import VariableStub
-from daemon.model.volume import DynamicVolume
+from daemon.model.security.acl import AclRole, Policy, TokenStub
+from daemon.model.security.login import AuthMethodStub, BindingRule
+from daemon.model.security.variable import VariableStub
+from daemon.model.storage.volume import DynamicVolume
 
 #: topic -> the key of its object in the payload of an event, and the object's type.
 PAYLOADS: dict[str, tuple[str, type[Wire]]] = {

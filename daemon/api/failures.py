@@ -3,7 +3,7 @@
 from daemon.api.access import InNamespace
 from daemon.api.base import Answer, IdQuery
 from daemon.api.operation import Kind, Operation
-from daemon.model.failure import Failure
+from daemon.model.monitoring.failure import Failure
 
 
 class FailuresResponse(Answer, frozen=True, kw_only=True):

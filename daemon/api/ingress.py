@@ -5,7 +5,7 @@ from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.api.usage import MissingNode
 from daemon.model.base import Wire
-from daemon.model.ingress import (
+from daemon.model.networking.ingress import (
     AcmeSettings,
     FirstProbe,
     IngressConfig,
@@ -13,7 +13,7 @@ from daemon.model.ingress import (
     ProbeRequest,
     Upstream,
 )
-from daemon.model.route import Route
+from daemon.model.networking.route import Route
 
 
 class RouteListRequest(Query, frozen=True, kw_only=True):

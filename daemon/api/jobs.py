@@ -7,17 +7,17 @@ from daemon.api.base import Answer, Empty, EvalIdResponse, IdQuery, Query, Write
 from daemon.api.job_list import JobChildren
 from daemon.api.operation import Kind, Operation
 from daemon.jobspec.difftypes import JobDiff
-from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import Wire
-from daemon.model.failure import Failure
 from daemon.model.job import Job, JobSource
-from daemon.model.launch import Launches
-from daemon.model.metrics import AllocMetric
-from daemon.model.outlook import GroupOutlook
-from daemon.model.project_files import ProjectFiles
-from daemon.model.scaling import ScalingEvent
+from daemon.model.monitoring.failure import Failure
+from daemon.model.releases.project_files import ProjectFiles
+from daemon.model.runs.launch import Launches
+from daemon.model.scheduling.annotation import GroupAnnotation
+from daemon.model.scheduling.metrics import AllocMetric
+from daemon.model.scheduling.outlook import GroupOutlook
+from daemon.model.scheduling.scaling import ScalingEvent
 from daemon.model.summary import GroupSummary
-lazy from daemon.model.variable import JOBS
+lazy from daemon.model.security.variable import JOBS
 
 
 class JobRequest(Write, frozen=True, kw_only=True):

@@ -6,8 +6,8 @@ from daemon.api.access import InCluster, OwnKey
 from daemon.api.base import Answer, Empty, IdWrite, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import NS_PER_S, Wire
-from daemon.model.join_token import JoinToken, MachineRole
-from daemon.model.private_network import NetworkSettings
+from daemon.model.networking.private_network import NetworkSettings
+from daemon.model.security.join_token import JoinToken, MachineRole
 from daemon.model.server import ServerRecord
 
 

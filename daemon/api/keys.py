@@ -3,7 +3,7 @@
 from daemon.api.access import InCluster, OwnKey
 from daemon.api.base import Answer, Empty, IdWrite, Query, Write
 from daemon.api.operation import Kind, Operation
-from daemon.model.key import EnrolledKey
+from daemon.model.security.key import EnrolledKey
 
 
 class KeyEnrolRequest(Write, frozen=True, kw_only=True):

@@ -4,7 +4,7 @@ from daemon.api.access import InNamespace, OwnNode, Servers, Target
 from daemon.api.alloc_files import LogsRequest
 from daemon.api.base import Answer, Empty, Query
 from daemon.api.operation import Kind, Operation
-from daemon.model.log_archive import ArchivedLogs, JobLogs
+from daemon.model.monitoring.log_archive import ArchivedLogs, JobLogs
 
 
 class ArchiveListRequest(Query, frozen=True, kw_only=True):

@@ -7,7 +7,7 @@ from daemon.api.access import InNamespace, Servers, Target
 from daemon.api.base import Answer, Empty, Query
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
-from daemon.model.log_lines import LineFilter, TimedLine, only_colours
+from daemon.model.monitoring.log_lines import LineFilter, TimedLine, only_colours
 
 LAST_LINES_MAX = 10_000
 #: a search sends a frame more often than this.

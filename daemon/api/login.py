@@ -5,7 +5,7 @@ from daemon.api.acl import NameQuery, NameWrite, TokenResponse
 from daemon.api.base import Answer, Empty, IdQuery, IdWrite, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.api.resource import Resource
-from daemon.model.login import AuthMethod, AuthMethodStub, BindingRule
+from daemon.model.security.login import AuthMethod, AuthMethodStub, BindingRule
 
 
 class AuthMethodPutRequest(Write, frozen=True, kw_only=True):

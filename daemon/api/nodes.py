@@ -6,11 +6,11 @@ from daemon.api.devices import DeviceUsage
 from daemon.api.operation import Kind, Operation
 from daemon.model.alloc import Allocation
 from daemon.model.base import Wire
-from daemon.model.csi import ControllerCall, CSIAttachment
 from daemon.model.job import Job
+from daemon.model.networking.service import ServiceInstance
 from daemon.model.node import Node
-from daemon.model.service import ServiceInstance
-from daemon.model.volume import DynamicVolume
+from daemon.model.storage.csi import ControllerCall, CSIAttachment
+from daemon.model.storage.volume import DynamicVolume
 from daemon.model.write import WriteId
 
 

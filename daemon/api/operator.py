@@ -3,7 +3,7 @@
 from daemon.api.access import InCluster
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
-from daemon.model.scheduler_config import SchedulerConfig
+from daemon.model.scheduling.scheduler_config import SchedulerConfig
 
 
 class SchedulerConfigRequest(Write, frozen=True, kw_only=True):

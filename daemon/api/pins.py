@@ -7,7 +7,7 @@ from daemon.api.base import Answer, Empty, IdQuery, Query, Request, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
 from daemon.model.job import Job
-from daemon.model.pins import ImagePin
+from daemon.model.releases.pins import ImagePin
 from plugins.images import ImageOwner, KeptImage, RegistryAnswer
 
 

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from daemon.api.pins import ImageHost, TaskImage
 from daemon.model.errors import DeadlineExceeded, InvalidInput, NotFound, NotLeader, Unavailable
 from daemon.model.job import Job
-from daemon.model.pins import ImagePin
+from daemon.model.releases.pins import ImagePin
 
 #: the time for `Image.Hosts`.
 HOSTS_S = 30.0

@@ -4,7 +4,7 @@ from daemon.api.access import InCluster, OwnNode, Servers, Target
 from daemon.api.base import Answer, Empty, IdQuery, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
-from daemon.model.private_network import Attachment, Directory, NetworkSettings, PairStatus, Roster
+from daemon.model.networking.private_network import Attachment, Directory, NetworkSettings, PairStatus, Roster
 
 #: how long a caller waits for an operation for which the leader asks every node, also those that hang.
 ASKING_NODES_S = 45.0

@@ -5,7 +5,7 @@ from daemon.api.acl import NameQuery, NameWrite
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.api.resource import Resource
-from daemon.model.quota import QuotaSpec, QuotaUsage
+from daemon.model.scheduling.quota import QuotaSpec, QuotaUsage
 
 
 class QuotaPutRequest(Write, frozen=True, kw_only=True):

@@ -3,7 +3,7 @@
 from daemon.api.access import Filtered, InCluster
 from daemon.api.base import Answer, Empty, Query, Request, Write
 from daemon.api.operation import Kind, Operation
-from daemon.model.rebalance import MOVES_MAX, Move, Rebalance, RebalancePlan
+from daemon.model.scheduling.rebalance import MOVES_MAX, Move, Rebalance, RebalancePlan
 
 #: the time that a client allows for a plan.
 REBALANCE_PLAN_S = 120.0

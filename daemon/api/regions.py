@@ -4,7 +4,7 @@ from daemon.api.access import InCluster, Servers
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
-from daemon.model.key import EnrolledKey
+from daemon.model.security.key import EnrolledKey
 
 
 class Region(Wire, frozen=True, kw_only=True):

@@ -4,7 +4,7 @@ from daemon.api.access import Filtered, InNamespace, OwnNode
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.api.templates import TaskQuery
-from daemon.model.registry_login import RegistryCredentials, RegistryLogin
+from daemon.model.security.registry_login import RegistryCredentials, RegistryLogin
 
 
 class RegistryLoginRequest(Write, frozen=True, kw_only=True):

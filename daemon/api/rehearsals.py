@@ -9,7 +9,7 @@ from daemon.api.alloc_files import ExecRequest
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.job import Job
-from daemon.model.rehearsal import JobRehearsals
+from daemon.model.releases.rehearsal import JobRehearsals
 
 _Name = Annotated[str, Meta(max_length=256)]
 

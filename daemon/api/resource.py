@@ -17,8 +17,8 @@ import msgspec
 
 from daemon.api.base import Answer, Query, Write
 from daemon.api.operation import Operation
-from daemon.model.acl import check_name
 from daemon.model.levels import OLDEST_LEVEL
+from daemon.model.security.acl import check_name
 
 
 class Resource[R](msgspec.Struct, frozen=True, kw_only=True, eq=False):

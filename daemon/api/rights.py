@@ -7,12 +7,12 @@ only one label counts: the name itself, or else the matching pattern with the mo
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
-from daemon.model.capabilities import ALL, DENY, IMPLIED_MARK, KIND_OF, KINDS, words_for
+from daemon.model.security.capabilities import ALL, DENY, IMPLIED_MARK, KIND_OF, KINDS, words_for
 lazy from daemon.model.patterns import matches_parts
-lazy from daemon.model.variable import paths_of_job
+lazy from daemon.model.security.variable import paths_of_job
 
 if TYPE_CHECKING:
-    from daemon.model.acl import ParsedPolicy, Rule, Workload
+    from daemon.model.security.acl import ParsedPolicy, Rule, Workload
 
 #: names whose matching rule is remembered; callers choose the names.
 _REMEMBERED_MAX = 1024

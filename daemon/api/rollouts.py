@@ -5,7 +5,7 @@ from daemon.api.base import Answer, Empty, IdQuery, Query, Write
 from daemon.api.deployments import DeploymentFailRequest, DeploymentUpdateResponse
 from daemon.api.jobs import JobRegisterRequest, JobRegisterResponse
 from daemon.api.operation import Kind, Operation
-from daemon.model.rollout import Phase, Rollout
+from daemon.model.releases.rollout import Phase, Rollout
 
 
 class RolloutStageRequest(JobRegisterRequest, frozen=True, kw_only=True):

@@ -4,7 +4,7 @@ from daemon.api.access import Filtered, Servers, Target
 from daemon.api.base import Answer, IdQuery, Query
 from daemon.api.operation import Kind, Operation
 from daemon.api.usage import MissingNode
-from daemon.model.route_log import REQUESTS_MAX, LoggedRequest, LogPage, LogQuery
+from daemon.model.networking.route_log import REQUESTS_MAX, LoggedRequest, LogPage, LogQuery
 
 
 class RouteLogsQuery(Query, frozen=True, kw_only=True):

@@ -3,7 +3,7 @@
 from daemon.api.access import Filtered
 from daemon.api.base import Answer, IdQuery, Query
 from daemon.api.operation import Kind, Operation
-from daemon.model.scaling_policy import JobPolicy
+from daemon.model.scheduling.scaling_policy import JobPolicy
 
 
 class ScalingPolicyListRequest(Query, frozen=True, kw_only=True):

@@ -4,7 +4,7 @@ from daemon.api.access import Filtered, InNamespace, Target
 from daemon.api.base import Answer, Empty, IdQuery, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
-from daemon.model.service import ServiceInstance
+from daemon.model.networking.service import ServiceInstance
 
 
 class ServiceStub(Wire, frozen=True, kw_only=True):

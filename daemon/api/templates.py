@@ -6,9 +6,9 @@ from daemon.api.access import OwnNode
 from daemon.api.base import Answer, Query
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
-from daemon.model.consul import CatalogMember
-from daemon.model.service import ServiceInstance
-from daemon.model.variable import Variable
+from daemon.model.networking.consul import CatalogMember
+from daemon.model.networking.service import ServiceInstance
+from daemon.model.security.variable import Variable
 
 
 class SourceKind(StrEnum):

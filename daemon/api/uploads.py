@@ -9,7 +9,7 @@ from daemon.api.access import Filtered, InNamespace, OwnNode, Servers
 from daemon.api.base import Answer, Empty, IdQuery, IdWrite, Query, Request, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
-from daemon.model.upload import Blob, Upload
+from daemon.model.storage.upload import Blob, Upload
 
 
 class Piece(Wire, frozen=True, kw_only=True):

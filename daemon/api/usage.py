@@ -6,8 +6,8 @@ from daemon.api.access import InCluster, InNamespace, OwnNode, Servers, Target
 from daemon.api.base import Answer, IdQuery, Query
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
-from daemon.model.scaling import AllocLoad
-from daemon.model.usage import Bucket
+from daemon.model.monitoring.usage import Bucket
+from daemon.model.scheduling.scaling import AllocLoad
 
 
 class PeriodQuery(IdQuery, frozen=True, kw_only=True):

@@ -3,7 +3,7 @@
 from daemon.api.access import Filtered, InCluster, OnVariable
 from daemon.api.base import Answer, Empty, IdWrite, Query, Write
 from daemon.api.operation import Kind, Operation
-from daemon.model.variable import RootKey, Variable, VariableLock, VariableStub
+from daemon.model.security.variable import RootKey, Variable, VariableLock, VariableStub
 
 
 class VariableListResponse(Answer, frozen=True, kw_only=True):

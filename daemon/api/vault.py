@@ -3,7 +3,7 @@
 from daemon.api.access import Filtered, InCluster, InNamespace, OwnNode
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
-from daemon.model.vault import VaultGrant
+from daemon.model.security.vault import VaultGrant
 
 
 class VaultGrantRequest(Write, frozen=True, kw_only=True):

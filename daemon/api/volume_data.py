@@ -8,10 +8,10 @@ from daemon.api.access import InNamespace, OwnNode, Servers, Target
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.disks import Id, Size
 from daemon.api.operation import Kind, Operation
-from daemon.model.backup import SNAPSHOTS_LISTED, RepositoryAccess
 from daemon.model.base import Wire
-from daemon.model.snapshots import Snapshot
-from daemon.model.volume import DynamicVolume, Step
+from daemon.model.storage.backup import SNAPSHOTS_LISTED, RepositoryAccess
+from daemon.model.storage.snapshots import Snapshot
+from daemon.model.storage.volume import DynamicVolume, Step
 from plugins.images import PinnedImage
 
 #: the limits of one request for the contents of files.

@@ -4,9 +4,9 @@ from daemon.api.access import Filtered, InNamespace, OwnNode
 from daemon.api.base import Answer, Empty, IdQuery, IdWrite, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.alloc import Allocation
-from daemon.model.backup import BackupRepository
 from daemon.model.base import Wire
-from daemon.model.volume import DynamicVolume, VolumeClaim, VolumeOutcome
+from daemon.model.storage.backup import BackupRepository
+from daemon.model.storage.volume import DynamicVolume, VolumeClaim, VolumeOutcome
 
 
 class VolumePutRequest(Write, frozen=True, kw_only=True):

@@ -16,12 +16,13 @@ lazy import difflib
 
 import click
 
-from daemon.cli import shaping
-from daemon.cli.console import Console, PipeClosed
+from daemon.cli.connection.settings import TLS_OPTIONS, Settings
 from daemon.cli.registry import ALIASES, DEFAULTS, LINUX_ONLY, MISSING, SECTIONS, Entry, child
-from daemon.cli.settings import TLS_OPTIONS, Settings
+from daemon.cli.terminal import result_filters as shaping
+from daemon.cli.terminal.console import Console, PipeClosed
 from daemon.model.errors import EncampError, InvalidInput
-lazy from daemon.cli import complain, foreign
+lazy from daemon.cli import other_tools as foreign
+lazy from daemon.cli.terminal import complain
 
 GLOBAL_HELP = (
     "Global options: -context -address -key-file -token -region -namespace -stale -no-color -force-color; "

@@ -16,15 +16,15 @@ import click
 import msgspec
 lazy from click.shell_completion import CompletionItem
 
-from daemon.cli.console import Console
+from daemon.cli.connection.settings import Settings
 from daemon.cli.framework import option, option_group
-from daemon.cli.settings import Settings
+from daemon.cli.terminal.console import Console
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.job import Job, JobSource
 from daemon.model.text import text_of
-lazy from daemon.cli import connect
 lazy from daemon.cli.compose.facts import cluster_facts
-lazy from daemon.cli.text import clean, many
+lazy from daemon.cli.connection import connect
+lazy from daemon.cli.terminal.text import clean, many
 lazy from daemon.compose.facts import ClusterFacts, LookUp, offline
 lazy from daemon.compose.project import Options
 lazy from daemon.compose.read import ComposeResult, read_compose

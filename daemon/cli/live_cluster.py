@@ -3,7 +3,7 @@
 from daemon.api.jobs import JOB_VERSIONS
 from daemon.api.nodes import NODE_GET
 from daemon.api.operator import SCHEDULER_GET_CONFIG
-from daemon.cli.session import Session
+from daemon.cli.connection.session import Session
 lazy from daemon.model.alloc import Allocation
 lazy from daemon.model.job import Job
 lazy from daemon.model.node import Node

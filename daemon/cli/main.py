@@ -14,9 +14,9 @@ from importlib import import_module
 
 lazy import click
 
-lazy from daemon.cli.complain import usage
-lazy from daemon.cli.console import Console, PipeClosed
 lazy from daemon.cli.framework import LazyGroup
+lazy from daemon.cli.terminal.complain import usage
+lazy from daemon.cli.terminal.console import Console, PipeClosed
 lazy from daemon.rpc.address import candidates
 
 INTERRUPTED = 130

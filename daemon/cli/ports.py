@@ -4,11 +4,11 @@ from contextlib import suppress
 
 from daemon.api.allocs import ALLOC_LIST
 from daemon.api.autopilot import FEATURES
-from daemon.cli.session import Session
-from daemon.cli.text import first_of
-from daemon.model.addresses import host_port
+from daemon.cli.connection.session import Session
+from daemon.cli.terminal.text import first_of
 from daemon.model.errors import EncampError
 from daemon.model.job import Job
+from daemon.model.networking.addresses import host_port
 
 _LISTED_MAX = 3
 

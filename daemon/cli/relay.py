@@ -16,10 +16,10 @@ lazy import tty
 
 from daemon.api.alloc_files import ExecInput, ExecOutput
 from daemon.cli import signals
-from daemon.cli.console import write_raw
+from daemon.cli.connection.session import Session, StreamPort
 from daemon.cli.framework import option
-from daemon.cli.session import Session, StreamPort
-from daemon.cli.tail import Escape
+from daemon.cli.terminal.console import write_raw
+from daemon.cli.terminal.tail import Escape
 from daemon.model.base import decode, encode
 from daemon.model.errors import EncampError, InvalidInput, PeerFault, Unavailable
 

@@ -6,11 +6,11 @@ from typing import Any
 import click
 
 from daemon.api.resource import Resource, payload, with_payload
-from daemon.cli import complete
+from daemon.cli.connection.session import CALL_S, Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import Decorator, command, json_option
-from daemon.cli.session import CALL_S, Session
-from daemon.cli.text import Report, clean
-from daemon.cli.with_session import with_session
+from daemon.cli.lookup import complete
+from daemon.cli.terminal.text import Report, clean
 from daemon.model.errors import EncampError
 lazy from daemon.api.backups import TARGET_TEST
 

@@ -5,14 +5,14 @@ from pathlib import Path
 
 import click
 
-from daemon.cli.console import Console
 from daemon.cli.framework import current_console, option
+from daemon.cli.terminal.console import Console
 from daemon.model.errors import Conflict, InvalidInput
 lazy from daemon.api.resource import PlainResource
 lazy from daemon.cli.job_file import read_file
 lazy from daemon.jobspec.diagnostics import Diagnostic
 lazy from daemon.jobspec.resource_file import read_struct
-lazy from daemon.model.alert import Notifier, check_notifier
+lazy from daemon.model.monitoring.alert import Notifier, check_notifier
 
 json_input_option = option("-json", "is_json", is_flag=True, help="Parse the file as JSON.")
 out_option = option("-out", type=click.Choice(["hcl", "json"]), default="hcl", help="The format of the file.")

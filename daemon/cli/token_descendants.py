@@ -10,8 +10,8 @@ from daemon.api.joining import JOIN_TOKEN_LIST, JOIN_TOKEN_REVOKE
 from daemon.api.keys import KEY_LIST, KEY_REVOKE
 from daemon.api.login import AUTH_METHOD_GET, AUTH_METHOD_LIST, BINDING_RULE_LIST
 from daemon.api.operation import Operation
-from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.connection.session import Session
+from daemon.cli.terminal.text import clean
 from daemon.model.errors import Conflict, NotFound
 from daemon.model.older.texts import names_creator
 

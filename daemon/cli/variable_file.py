@@ -15,7 +15,7 @@ from daemon.jobspec.diagnostics import render
 from daemon.jobspec.read import decode_text, read_plain
 from daemon.jobspec.writer import literal
 from daemon.model.errors import InvalidInput
-from daemon.model.variable import Variable
+from daemon.model.security.variable import Variable
 
 _KEYS = ("path", "namespace", "items", "jobs")
 #: what `var get` prints and nobody can set.

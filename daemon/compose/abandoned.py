@@ -8,10 +8,10 @@ from msgspec.structs import replace
 from daemon.compose.facts import ClusterFacts
 from daemon.compose.plan import ProjectPlan
 from daemon.model.job import Job
-from daemon.model.job_mounts import mounts_of
-from daemon.model.local_data import OF_THE_SYSTEM
-from daemon.model.mounts import Mount, MountKind
-from daemon.model.volume import MOUNTED_AT_MAX, VolumeKind, anonymous_name
+from daemon.model.storage.job_mounts import mounts_of
+from daemon.model.storage.local_data import OF_THE_SYSTEM
+from daemon.model.storage.mounts import Mount, MountKind
+from daemon.model.storage.volume import MOUNTED_AT_MAX, VolumeKind, anonymous_name
 from plugins.docker_driver.mounts import anonymous_folder
 
 _WORDS = {

@@ -11,8 +11,8 @@ from daemon.compose.storage import Storage
 from daemon.compose.variables import Private
 from daemon.jobspec.writer import Writer
 from daemon.model.base import NS_PER_S
-from daemon.model.enclosure import TaskValues
 from daemon.model.job import IMAGE_REVISION, KILL_TIMEOUT_MAX_S, Task
+from daemon.model.releases.enclosure import TaskValues
 from daemon.model.wording import some_names
 from plugins.durations import format_duration
 

@@ -24,12 +24,12 @@ from daemon.jobspec.diagnostics import Diagnostic, error, nearest
 from daemon.jobspec.rules.volumes import check_volume
 from daemon.jobspec.validate import errors
 from daemon.jobspec.writer import Writer
-from daemon.model.enclosure import Enclosure
-from daemon.model.encrypted_env import value_problems
 from daemon.model.job import COMPOSE_META, Job
 from daemon.model.levels import ATTRIBUTE
-from daemon.model.projects import CONVERTED, ENCRYPTED
-from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, BackupPolicy, DynamicVolume
+from daemon.model.releases.enclosure import Enclosure
+from daemon.model.releases.encrypted_env import value_problems
+from daemon.model.releases.projects import CONVERTED, ENCRYPTED
+from daemon.model.storage.volume import MKDIR, USUAL_CAPABILITIES, BackupPolicy, DynamicVolume
 from plugins.image_names import named_registry
 from plugins.images import UPLOAD_SCHEME
 

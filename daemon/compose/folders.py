@@ -19,8 +19,8 @@ from daemon.compose.project import Project
 from daemon.compose.service import Service
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import DiagnosticError
-from daemon.model.seeds import DATA, writable_copies
-from daemon.model.volume import FOLDER_SUFFIX, SEEDED_SUFFIX
+from daemon.model.storage.seeds import DATA, writable_copies
+from daemon.model.storage.volume import FOLDER_SUFFIX, SEEDED_SUFFIX
 
 #: of all files that are sent with one job.
 SENT_BYTES_MAX = 512 * 1024

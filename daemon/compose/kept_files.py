@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from pathlib import PurePath
 
 from daemon.compose.project import Options, Project
-from daemon.model.project_files import ProjectFile, ProjectFiles
+from daemon.model.releases.project_files import ProjectFile, ProjectFiles
 
 STDIN = "<stdin>"
 

@@ -7,9 +7,9 @@ from daemon.compose.build import Build
 from daemon.compose.facts import ClusterFacts, OwnNode
 from daemon.compose.folders import Home
 from daemon.compose.in_place import InPlace
-from daemon.model.enclosure import TaskValues
-from daemon.model.mounts import Mount
-from daemon.model.volume import BackupPolicy
+from daemon.model.releases.enclosure import TaskValues
+from daemon.model.storage.mounts import Mount
+from daemon.model.storage.volume import BackupPolicy
 
 
 @dataclass(frozen=True, kw_only=True, repr=False)

@@ -22,9 +22,9 @@ from daemon.jobspec.hcl.layout import laid_out
 from daemon.jobspec.parse import ParseResult, parse_job
 from daemon.jobspec.read import decode_text
 from daemon.jobspec.source import Source
-from daemon.model.enclosure import Enclosure
 from daemon.model.job import Job, JobSource
-from daemon.model.project_files import TOO_LARGE, ProjectFiles
+from daemon.model.releases.enclosure import Enclosure
+from daemon.model.releases.project_files import TOO_LARGE, ProjectFiles
 from daemon.model.wording import many
 
 _ABOUT_DATA = re.compile(r'the volume "|are lost|not backed up|relative paths')

@@ -22,9 +22,9 @@ from daemon.compose.unsaved import backup_advice
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import DiagnosticError, nearest
 from daemon.jobspec.writer import Writer, literal
-from daemon.model.local_data import OF_THE_SYSTEM
-from daemon.model.mounts import Mount, MountKind
-from daemon.model.seeds import mount_blocks, sent_digests, verbatim
+from daemon.model.storage.local_data import OF_THE_SYSTEM
+from daemon.model.storage.mounts import Mount, MountKind
+from daemon.model.storage.seeds import mount_blocks, sent_digests, verbatim
 
 
 def allowing(paths: list[str]) -> str:

@@ -7,7 +7,7 @@ import shlex
 from pathlib import PurePath
 
 from daemon.compose.facts import ClusterFacts
-from daemon.model.volume import BackupPolicy
+from daemon.model.storage.volume import BackupPolicy
 
 
 def backup_advice(path: str, project: str, policy: BackupPolicy, cluster: ClusterFacts) -> str:

@@ -11,8 +11,8 @@ from daemon.jobspec.body import Block, Body
 from daemon.jobspec.diagnostics import nearest, warning
 from daemon.jobspec.schema.blocks import Key, block
 from daemon.jobspec.schema.reader import Reader
-from daemon.model.addresses import is_loopback
-from daemon.model.consul import ConsulSettings
+from daemon.model.networking.addresses import is_loopback
+from daemon.model.networking.consul import ConsulSettings
 
 # fmt: off
 CONSUL = block("consul",

@@ -7,7 +7,7 @@ lazy import ssl
 
 from daemon.config.settings import CERTIFICATE_TTL_MAX_S, AgentConfig, HttpSettings, TlsSettings
 from daemon.jobspec.schema.blocks import Key, block
-from daemon.model.addresses import is_loopback, parse_ip
+from daemon.model.networking.addresses import is_loopback, parse_ip
 
 HEADERS = "http_api_response_headers"
 

@@ -5,7 +5,7 @@ import re
 from daemon.config.merge import Layers
 from daemon.config.settings import AgentConfig
 from daemon.jobspec.diagnostics import Diagnostic, error
-from daemon.model.addresses import is_loopback, parse_ip
+from daemon.model.networking.addresses import is_loopback, parse_ip
 
 _HOST = re.compile(r"[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?")
 

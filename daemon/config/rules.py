@@ -24,10 +24,10 @@ from daemon.config.tables import LOG
 from daemon.fetch.addresses import networks_of
 from daemon.jobspec.diagnostics import Diagnostic, error, nearest
 from daemon.jobspec.driverconfig import goes_by_record
-from daemon.model.addresses import host_port, parse_ip
-from daemon.model.login import is_web_url
-from daemon.model.private_network import is_endpoint
+from daemon.model.networking.addresses import host_port, parse_ip
+from daemon.model.networking.private_network import is_endpoint
 from daemon.model.scopes import POOL_NAME
+from daemon.model.security.login import is_web_url
 
 #: problems of a plugin's settings as (path, message).
 PluginCheck = Callable[[str, dict[str, Any]], list[tuple[str, str]]]

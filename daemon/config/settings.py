@@ -8,8 +8,8 @@ from typing import Any
 
 import msgspec
 
-from daemon.model.consul import ConsulSettings
-from daemon.model.vault import VaultSettings
+from daemon.model.networking.consul import ConsulSettings
+from daemon.model.security.vault import VaultSettings
 
 #: smaller values of min_heartbeat_ttl and heartbeat_grace would take healthy nodes for dead.
 HEARTBEAT_MIN_S = 1.0

@@ -8,7 +8,7 @@ from daemon.jobspec.diagnostics import Diagnostic, error
 from daemon.jobspec.rules.vault import CLUSTER_NAME, NAMESPACE
 from daemon.jobspec.schema.blocks import Child, Key, block
 from daemon.jobspec.schema.reader import Fields, Reader
-from daemon.model.vault import DefaultIdentity, VaultSettings
+from daemon.model.security.vault import DefaultIdentity, VaultSettings
 
 # fmt: off
 DEFAULT_IDENTITY = block("default_identity",

@@ -20,7 +20,7 @@ from daemon.consensus.options import LogOptions
 from daemon.consensus.port import Entry, EntryKind, SnapshotMark
 from daemon.consensus.proposals import Proposal, settle
 from daemon.model.errors import EncampError, InvariantBroken, Unavailable
-from daemon.model.internal_errors import without_secrets
+from daemon.model.monitoring.internal_errors import without_secrets
 from daemon.state.changes import Changes
 from daemon.state.commands.base import Command
 from daemon.state.commands.cluster import EntryDiscard

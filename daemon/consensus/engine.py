@@ -31,7 +31,7 @@ from daemon.consensus.snapshotting import Snapshotter
 from daemon.consensus.transport import Transport
 from daemon.consensus.writing import Disk
 from daemon.model.errors import EncampError, InvariantBroken, NotLeader, PeerFault, Unavailable
-from daemon.model.internal_errors import without_secrets
+from daemon.model.monitoring.internal_errors import without_secrets
 from daemon.state.changes import Changes
 from daemon.state.commands.cluster import EntryDiscard
 from daemon.state.state import State

@@ -16,7 +16,7 @@ from daemon.api.consul import CatalogResponse
 from daemon.consul.catalog import ALL, Catalog
 from daemon.consul.routes import Route, View, find_route
 from daemon.http.errors import HttpError
-from daemon.model.consul import LocalAgent
+from daemon.model.networking.consul import LocalAgent
 from daemon.node.consul.clients import Clients
 from daemon.node.services.loopback import substitutes
 from plugins.durations import parse_duration

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 
 from daemon.api.consul import CatalogResponse, PublicKey
-from daemon.model.consul import CatalogMember, LocalAgent, by_name, own_services
-from daemon.model.service import ServiceInstance
+from daemon.model.networking.consul import CatalogMember, LocalAgent, by_name, own_services
+from daemon.model.networking.service import ServiceInstance
 
 #: what a client can wait for: one of these three, or `service_topic`.
 ALL, MEMBERS, KEYS = "all", "members", "keys"

@@ -8,9 +8,9 @@ from msgspec.structs import replace
 from daemon.consul import shapes
 from daemon.consul.catalog import ALL, KEYS, MEMBERS, Catalog, service_topic
 from daemon.http.errors import HttpError
-from daemon.model.connect import PROXY_SUFFIX
-from daemon.model.consul import CONSUL_VERSION, CatalogMember, status_of
-from daemon.model.service import ServiceInstance
+from daemon.model.networking.connect import PROXY_SUFFIX
+from daemon.model.networking.consul import CONSUL_VERSION, CatalogMember, status_of
+from daemon.model.networking.service import ServiceInstance
 
 _STATES = ("any", "passing", "warning", "critical")
 

@@ -8,8 +8,8 @@ import base64
 from typing import Any
 
 from daemon.api.consul import PublicKey
-from daemon.model.consul import CatalogMember, status_of
-from daemon.model.service import Health, ServiceInstance
+from daemon.model.networking.consul import CatalogMember, status_of
+from daemon.model.networking.service import Health, ServiceInstance
 
 Json = dict[str, Any]
 _WEIGHTS = {"Passing": 1, "Warning": 1}

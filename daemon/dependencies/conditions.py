@@ -14,11 +14,11 @@ from daemon.dependencies.reverts import was_done_before
 from daemon.health.availability import Assessor, Purpose, handing_over
 from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
-from daemon.model.completion import did_its_work, stays_complete
-from daemon.model.disruption import Availability
 from daemon.model.enums import ClientStatus, JobStatus, JobType
 from daemon.model.job import Job, TaskGroup
-from daemon.model.migrations import is_unfinished
+from daemon.model.releases.migrations import is_unfinished
+from daemon.model.runs.completion import did_its_work, stays_complete
+from daemon.model.scheduling.disruption import Availability
 from daemon.scheduler.reconcile.once import without_outdated
 from daemon.scheduler.reconcile.run_limits import is_rescheduled
 from daemon.state.state import State

@@ -11,10 +11,10 @@ from daemon.dependencies.reverts import was_done_before
 from daemon.health.migrations import Migration, running_migrations
 from daemon.jobspec.rules.dependencies import Vertex, targets
 from daemon.model.alloc import Allocation
-from daemon.model.dependency import Dependency
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
-from daemon.model.plan import Hold
+from daemon.model.releases.dependency import Dependency
+from daemon.model.scheduling.plan import Hold
 from daemon.state.state import State
 from plugins.durations import format_duration
 

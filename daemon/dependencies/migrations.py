@@ -14,7 +14,7 @@ from daemon.health.migrations import Migration, running_migrations
 from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job, TaskGroup
-from daemon.model.plan import EvalInput
+from daemon.model.scheduling.plan import EvalInput
 from daemon.state.state import State
 
 

@@ -9,8 +9,8 @@ from daemon.health.regressions import regressions
 from daemon.model.alloc import Allocation
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
-from daemon.model.plan import EvalInput
-from daemon.model.route_changes import successor_groups
+from daemon.model.networking.route_changes import successor_groups
+from daemon.model.scheduling.plan import EvalInput
 from daemon.state.state import State
 
 

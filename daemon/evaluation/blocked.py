@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import Trigger
-from daemon.model.evaluation import Evaluation
+from daemon.model.scheduling.evaluation import Evaluation
 
 #: interval at which evaluations are retried that are blocked because their plans kept failing.
 RETRY_NS = 60 * NS_PER_S

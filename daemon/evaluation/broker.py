@@ -26,7 +26,7 @@ import msgspec
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import EvalStatus
 from daemon.model.errors import Conflict, NotFound, check
-from daemon.model.evaluation import Evaluation
+from daemon.model.scheduling.evaluation import Evaluation
 
 JobKey = tuple[str, str]
 

@@ -32,10 +32,10 @@ from daemon.fleet.tracker import FleetTracker
 from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.enums import DesiredStatus
 from daemon.model.errors import Conflict, EncampError, InvariantBroken, NotFound
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
-from daemon.model.plan import Attempt, Plan
-from daemon.model.volume import ReservedRoom
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.plan import Attempt, Plan
+from daemon.model.storage.volume import ReservedRoom
 from daemon.state.changes import Changes, PlanApplied, PlansApplied, Result
 from daemon.state.commands import Command, EvalsUpsert, PlansApply, plan_apply
 

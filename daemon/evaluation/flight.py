@@ -6,9 +6,9 @@ import msgspec
 
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import EvalStatus, Trigger
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
-from daemon.model.plan import EvalInput, Plan
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.plan import EvalInput, Plan
 from daemon.scheduler.reconcile.classify import node_lost
 
 #: attempts in a row without progress, by scheduler type.

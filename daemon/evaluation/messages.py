@@ -2,7 +2,7 @@
 
 from daemon.fleet.deltas import FleetDelta
 from daemon.model.base import Wire
-from daemon.model.plan import Attempt, EvalInput
+from daemon.model.scheduling.plan import Attempt, EvalInput
 
 
 class Work(Wire, frozen=True, kw_only=True):

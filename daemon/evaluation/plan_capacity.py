@@ -17,8 +17,8 @@ from daemon.fleet.holders import count_holders, ports_of
 from daemon.fleet.units import UnitBook, units_of
 from daemon.model.alloc import Allocation
 from daemon.model.enums import DesiredStatus
-from daemon.model.plan import Plan
 from daemon.model.resources import AllocatedPort, usage_of
+from daemon.model.scheduling.plan import Plan
 
 _MANY = 1 << 40
 _NONE: dict[int, int] = {}

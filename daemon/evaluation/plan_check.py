@@ -20,8 +20,8 @@ from daemon.fleet.deltas import READY, STATE_WORDS, amounts
 from daemon.fleet.reservations import block_positions, block_rows
 from daemon.fleet.tracker import FleetTracker
 from daemon.model.alloc import Allocation, AllocBlock, PortColumn
-from daemon.model.plan import Plan, PlanResult
 from daemon.model.resources import usage_of
+from daemon.model.scheduling.plan import Plan, PlanResult
 
 #: states of nodes that receive no messages now.
 _AWAY = ("down", "disconnected")

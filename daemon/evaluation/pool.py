@@ -18,7 +18,7 @@ from daemon.evaluation.workers import Workers
 from daemon.fleet.deltas import FleetDelta
 from daemon.model.base import decode, encode
 from daemon.model.errors import EncampError
-from daemon.model.plan import EvalInput
+from daemon.model.scheduling.plan import EvalInput
 from daemon.rpc.stream import Stream
 
 log = logging.getLogger("encamp.pool")

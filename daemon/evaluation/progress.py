@@ -15,10 +15,10 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from daemon.model.alloc import Allocation
-from daemon.model.completion import counted_version, did_its_work
 from daemon.model.enums import ClientStatus, JobStatus, JobType
 from daemon.model.job import Job, TaskGroup
-from daemon.model.plan import GroupProgress
+from daemon.model.runs.completion import counted_version, did_its_work
+from daemon.model.scheduling.plan import GroupProgress
 from daemon.scheduler.reconcile.run_limits import is_rescheduled
 from daemon.state.changes import Changes
 from daemon.state.state import State

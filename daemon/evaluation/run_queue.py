@@ -16,7 +16,7 @@ import heapq
 from dataclasses import dataclass, field
 
 from daemon.model.errors import check
-from daemon.model.evaluation import Evaluation
+from daemon.model.scheduling.evaluation import Evaluation
 
 JobKey = tuple[str, str]
 #: the most launched jobs whose first evaluation is in the broker at the same time.

@@ -43,11 +43,11 @@ from daemon.fleet.tracker import FleetTracker
 from daemon.fleet.view import FailedOn, eval_input
 from daemon.model.enums import EvalStatus, JobStatus, JobType
 from daemon.model.errors import Unavailable
-from daemon.model.evaluation import Evaluation
-from daemon.model.fault import CLUSTER, Subject
 from daemon.model.job import Job
+from daemon.model.monitoring.fault import CLUSTER, Subject
 from daemon.model.node import Node
-from daemon.model.plan import Attempt, EvalInput
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.plan import Attempt, EvalInput
 from daemon.scheduler.reconcile.run_limits import limited
 from daemon.scheduler.reconcile.unfit_nodes import avoiding_unfit_nodes
 from daemon.state.changes import Changes

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 
 from daemon.model.base import encode
 from daemon.model.enums import JobType
-from daemon.model.evaluation import Evaluation
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.state.state import State
 
 

@@ -24,7 +24,7 @@ from daemon.evaluation.messages import Answer, Result, Work
 from daemon.fleet.deltas import GapError
 from daemon.fleet.fleet import Fleet
 from daemon.model.base import decode, encode
-from daemon.model.plan import EvalInput
+from daemon.model.scheduling.plan import EvalInput
 from daemon.scheduler.schedule import schedule
 from plugins import syscalls
 

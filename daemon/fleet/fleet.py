@@ -22,8 +22,8 @@ from daemon.fleet.deltas import READY, FleetDelta, GapError, NodeFacts
 from daemon.fleet.holders import count_holders, counted
 from daemon.fleet.reservations import Reservation, reservation_of
 from daemon.fleet.units import Units
-from daemon.model.plan import Plan
-from daemon.model.volume import ReservedRoom
+from daemon.model.scheduling.plan import Plan
+from daemon.model.storage.volume import ReservedRoom
 
 RESOURCES = ("cpu", "memory", "disk", "allocations")
 _NO_PORTS: frozenset[int] = frozenset()

@@ -8,8 +8,8 @@ from daemon.fleet.holders import ports_of
 from daemon.fleet.units import units_of
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job
-from daemon.model.plan import EvalInput, Neighbour
 from daemon.model.resources import usage_of
+from daemon.model.scheduling.plan import EvalInput, Neighbour
 from daemon.state.state import State
 
 #: minimum difference in priority between a job and the jobs that it may preempt.

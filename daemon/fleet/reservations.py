@@ -11,8 +11,8 @@ from daemon.fleet.deltas import amounts
 from daemon.fleet.holders import ports_of
 from daemon.fleet.units import units_of
 from daemon.model.alloc import AllocBlock, picked
-from daemon.model.plan import Plan
 from daemon.model.resources import usage_of
+from daemon.model.scheduling.plan import Plan
 
 
 class Reservation(msgspec.Struct, frozen=True):

@@ -19,8 +19,8 @@ from daemon.fleet.reservations import Reservation, block_ports, block_positions,
 from daemon.fleet.units import units_of
 from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.node import Node
-from daemon.model.plan import Plan
 from daemon.model.resources import usage_of
+from daemon.model.scheduling.plan import Plan
 
 
 class ChangesLike(Protocol):

@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterable
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
-from daemon.model.budget import QuotaView
 from daemon.model.enums import ClientStatus, DeploymentStatus, JobType, NodeStatus, Trigger
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
-from daemon.model.plan import EvalInput, NodeView
-from daemon.model.quota import charge_of
+from daemon.model.scheduling.budget import QuotaView
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.plan import EvalInput, NodeView
+from daemon.model.scheduling.quota import charge_of
 from daemon.state.job_versions import newest_stable
 from daemon.state.state import State
 

@@ -10,16 +10,16 @@ from enum import Enum, auto
 from daemon.health.conditions import condition_of
 from daemon.health.vacancies import vacant_nodes
 from daemon.model.alloc import Allocation, AllocOutline
-from daemon.model.condition import CHECK_CAUSES, CRASH_SETTLE_NS, Cause, Condition, Phase
-from daemon.model.disruption import Availability, Grant, GroupAvailability
 from daemon.model.enums import ClientStatus, JobType
-from daemon.model.health import slowest_rules
 from daemon.model.job import Job, TaskGroup
-from daemon.model.migrations import has_healthy_deadline
+from daemon.model.monitoring.condition import CHECK_CAUSES, CRASH_SETTLE_NS, Cause, Condition, Phase
+from daemon.model.monitoring.health import slowest_rules
+from daemon.model.networking.route_changes import successor_groups
+from daemon.model.networking.service import Health
 from daemon.model.policies import MigrateStrategy, UpdateStrategy
-from daemon.model.route_changes import successor_groups
-from daemon.model.service import Health
-from daemon.model.stops import StopReason
+from daemon.model.releases.migrations import has_healthy_deadline
+from daemon.model.scheduling.disruption import Availability, Grant, GroupAvailability
+from daemon.model.scheduling.stops import StopReason
 from daemon.state.state import State
 
 

@@ -7,10 +7,10 @@ from daemon.health.doubts import why_in_doubt
 from daemon.jobspec.cron import next_launch_ns
 from daemon.model.alloc import AllocOutline
 from daemon.model.base import NS_PER_S
-from daemon.model.completion import did_its_work
 from daemon.model.enums import ClientStatus, EvalStatus, JobStatus
 from daemon.model.job import Job, TaskGroup
-from daemon.model.job_kinds import is_parent, is_system
+from daemon.model.runs.completion import did_its_work
+from daemon.model.runs.job_kinds import is_parent, is_system
 from daemon.state.state import State
 
 #: how long batch work may take to start.

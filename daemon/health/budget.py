@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Iterable
 
 from daemon.model.alloc import AllocOutline
-from daemon.model.disruption import Availability, GroupAvailability
+from daemon.model.scheduling.disruption import Availability, GroupAvailability
 
 #: candidates stop in this order.
 _RANK = {

@@ -11,16 +11,16 @@ from daemon.health.deadlines import Deadlines
 from daemon.health.doubts import why_in_doubt
 from daemon.health.migrations import running_migrations
 from daemon.health.vacancies import SETTLE_NS, waits_for_volume
-from daemon.model import absence
 from daemon.model.alloc import Allocation, AllocOutline
 from daemon.model.base import NS_PER_S
-from daemon.model.completion import stays_complete
-from daemon.model.condition import Condition, Phase
-from daemon.model.deployment import Deployment
-from daemon.model.disruption import Availability
 from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, JobType
 from daemon.model.job import Job, TaskGroup
+from daemon.model.monitoring import absence
+from daemon.model.monitoring.condition import Condition, Phase
 from daemon.model.policies import UpdateStrategy
+from daemon.model.releases.deployment import Deployment
+from daemon.model.runs.completion import stays_complete
+from daemon.model.scheduling.disruption import Availability
 from daemon.model.summary import GroupSummary
 from daemon.state.state import State
 

@@ -1,10 +1,10 @@
 """Reads the condition of an instance, also before its node has stated one. Pure."""
 
 from daemon.model.alloc import Allocation, AllocOutline
-from daemon.model.condition import Condition, Phase
 from daemon.model.job import Job, TaskGroup
+from daemon.model.monitoring.condition import Condition, Phase
 from daemon.model.older import conditions as older
-from daemon.model.stops import StopReason
+from daemon.model.scheduling.stops import StopReason
 from daemon.state.state import State
 
 

@@ -16,7 +16,7 @@ from daemon.model.node import (
     VOLUME_PROBLEM,
     Node,
 )
-from daemon.model.volume import source_of
+from daemon.model.storage.volume import source_of
 from daemon.state.state import State
 
 #: an agent that restarts in this time does not put its tasks in doubt.

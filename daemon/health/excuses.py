@@ -7,10 +7,10 @@ it. That is decided once, before the change, so a group that breaks during the r
 from daemon.health.availability import Assessor, Purpose
 from daemon.jobspec.updates import leaves_alone
 from daemon.model.alloc import AllocOutline
-from daemon.model.disruption import Availability
 from daemon.model.enums import ClientStatus
 from daemon.model.job import Job, TaskGroup
-from daemon.model.stops import StopReason
+from daemon.model.scheduling.disruption import Availability
+from daemon.model.scheduling.stops import StopReason
 from daemon.state.job_versions import newest_stable
 from daemon.state.state import State
 

@@ -9,13 +9,13 @@ from daemon.api.ingress import RouteStatus
 from daemon.api.node_list import NodeStub
 from daemon.api.private_network import NetworkStatusResponse
 from daemon.api.rebalance import UnmetSpreadsResponse
-from daemon.model.alert import Alert
-from daemon.model.backup import BackupRepository, BackupTarget
 from daemon.model.base import NS_PER_S
-from daemon.model.crashes import Crashes
+from daemon.model.monitoring.alert import Alert
+from daemon.model.monitoring.crashes import Crashes
 from daemon.model.server import ServerHealth
-from daemon.model.snapshots import BackupWriter
-from daemon.model.volume import DynamicVolume
+from daemon.model.storage.backup import BackupRepository, BackupTarget
+from daemon.model.storage.snapshots import BackupWriter
+from daemon.model.storage.volume import DynamicVolume
 from daemon.model.wording import span
 
 #: a note is a choice that the operator may have made on purpose.

@@ -19,10 +19,10 @@ from daemon.health.facts import (
 )
 from daemon.health.private_network import pairs_of, troubled
 from daemon.model.base import NS_PER_S, Wire
-from daemon.model.crashes import Crashes
 from daemon.model.levels import OLDEST_VERSION, TOO_OLD_ADVICE
-from daemon.model.private_network import PairState
-from daemon.model.rebalance import REPAIR_ADVICE
+from daemon.model.monitoring.crashes import Crashes
+from daemon.model.networking.private_network import PairState
+from daemon.model.scheduling.rebalance import REPAIR_ADVICE
 from daemon.model.server import ServerHealth, is_too_old
 from daemon.model.wording import iso, many, some_names, span
 

@@ -8,8 +8,8 @@ from daemon.health.deadlines import Deadlines
 from daemon.health.doubts import is_doubtful
 from daemon.health.job_health import Assessment, assess
 from daemon.model.enums import JobHealth
-from daemon.model.fault import Isolate, Subject, unisolated
 from daemon.model.job import Job
+from daemon.model.monitoring.fault import Isolate, Subject, unisolated
 from daemon.model.node import Node
 from daemon.state.changes import Changes
 from daemon.state.job_index import JobKey

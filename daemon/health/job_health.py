@@ -17,10 +17,8 @@ from daemon.health.connectivity import blocked_ports, broken_pair, upstream_prob
 from daemon.health.crash_loops import FAILURES, PERIOD_MINUTES, looping_instances
 from daemon.health.deadlines import Deadlines
 from daemon.health.migrations import running_migrations
-from daemon.model.absence import start_limit_ns
 from daemon.model.alloc import AllocOutline
 from daemon.model.base import NS_PER_S
-from daemon.model.deployment import Deployment
 from daemon.model.enums import (
     ClientStatus,
     DeploymentStatus,
@@ -30,12 +28,14 @@ from daemon.model.enums import (
     JobStatus,
     JobType,
 )
-from daemon.model.failure import Failure
 from daemon.model.job import Job
-from daemon.model.job_kinds import is_parent, is_system
-from daemon.model.launch import Launches
-from daemon.model.migrations import LONG_MIGRATION_NS
-from daemon.model.severity import SEVERITY_OF, Severity
+from daemon.model.monitoring.absence import start_limit_ns
+from daemon.model.monitoring.failure import Failure
+from daemon.model.monitoring.severity import SEVERITY_OF, Severity
+from daemon.model.releases.deployment import Deployment
+from daemon.model.releases.migrations import LONG_MIGRATION_NS
+from daemon.model.runs.job_kinds import is_parent, is_system
+from daemon.model.runs.launch import Launches
 from daemon.model.summary import GroupSummary
 from daemon.model.wording import many
 from daemon.state.job_index import JobKey

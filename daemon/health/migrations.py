@@ -5,7 +5,7 @@ from typing import NamedTuple
 from daemon.health.conditions import condition_of
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job, TaskGroup
-from daemon.model.migrations import is_at_work
+from daemon.model.releases.migrations import is_at_work
 from daemon.state.state import State
 
 

@@ -5,7 +5,7 @@ from itertools import combinations
 from typing import NamedTuple
 
 from daemon.api.private_network import NetworkNodeStatus
-from daemon.model.private_network import PairState, PairStatus
+from daemon.model.networking.private_network import PairState, PairStatus
 
 
 class Pair(NamedTuple):

@@ -11,10 +11,10 @@ from typing import NamedTuple
 from daemon.health.availability import Assessor, Purpose
 from daemon.health.conditions import is_paused
 from daemon.model.alloc import Allocation, AllocOutline
-from daemon.model.deployment import Deployment
-from daemon.model.disruption import Availability
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import UpdateStrategy
+from daemon.model.releases.deployment import Deployment
+from daemon.model.scheduling.disruption import Availability
 from daemon.state.state import State
 
 #: a large group often has a failing instance, which says nothing about its version.

@@ -12,10 +12,10 @@ from daemon.health.facts import (
     Level,
 )
 from daemon.jobspec.cron import next_launch_ns
-from daemon.model.backup import BackupRepository, BackupTarget
 from daemon.model.policies import PeriodicConfig
-from daemon.model.snapshots import BackupWriter
-from daemon.model.volume import DELETING, UNAVAILABLE
+from daemon.model.storage.backup import BackupRepository, BackupTarget
+from daemon.model.storage.snapshots import BackupWriter
+from daemon.model.storage.volume import DELETING, UNAVAILABLE
 from daemon.model.wording import many, some_names
 from plugins.sizes import size
 

@@ -6,7 +6,7 @@ from daemon.model.alloc import AllocOutline
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, EvalStatus
 from daemon.model.job import Job, TaskGroup
-from daemon.model.volume import DynamicVolume
+from daemon.model.storage.volume import DynamicVolume
 from daemon.state.state import State
 
 #: the time that the scheduler gets to react to a failure, or to a volume that is back.

@@ -7,7 +7,7 @@ from daemon.api.access import PUBLIC, Entry, Principal, Role, is_loopback
 from daemon.http.errors import HttpError
 from daemon.http.parameters import token_of
 from daemon.http.route import PARAMETER, Route
-from daemon.model.capabilities import OF_EVERY_TOKEN
+from daemon.model.security.capabilities import OF_EVERY_TOKEN
 
 METRICS = "/v1/metrics"
 #: these documents are public, and a reverse proxy is the usual way to offer them over TLS.

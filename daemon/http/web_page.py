@@ -17,8 +17,8 @@ from daemon.api.resource import label_of
 from daemon.api.resources import PLAIN_RESOURCES
 from daemon.http.errors import HttpError
 from daemon.model.base import to_json, wire_name
-from daemon.model.capabilities import ISOLATING_DRIVERS
-from daemon.model.severity import SEVERITY_OF
+from daemon.model.monitoring.severity import SEVERITY_OF
+from daemon.model.security.capabilities import ISOLATING_DRIVERS
 
 _ASSETS = "/ui/assets/"
 _TYPES = {".html": "text/html", ".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}

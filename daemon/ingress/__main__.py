@@ -32,8 +32,8 @@ from daemon.ingress.site import Site
 from daemon.ingress.table import Report, Table
 from daemon.ingress.upstreams import Upstreams
 from daemon.model.base import decode
-from daemon.model.ingress import ErrorRate
-from daemon.model.route_log import LogPage, LogQuery
+from daemon.model.networking.ingress import ErrorRate
+from daemon.model.networking.route_log import LogPage, LogQuery
 from daemon.proxy import control
 from plugins.helpers.kinds import CADDY
 from plugins.helpers.watchdog import Watchdog

@@ -8,8 +8,8 @@ import msgspec
 from daemon.ingress.error_rates import Sample
 from daemon.ingress.forwarding import DOWN, WAITING, without_kind
 from daemon.ingress.recent import RecentRequests
-from daemon.model.ingress import Requests
-from daemon.model.route import Route
+from daemon.model.networking.ingress import Requests
+from daemon.model.networking.route import Route
 
 _LINE_MAX = 1 << 16
 #: what newer versions of Caddy log for a request that its client has given up.

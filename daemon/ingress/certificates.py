@@ -7,7 +7,7 @@ import secrets
 from contextlib import suppress
 
 from daemon.ingress.site import DYNAMIC, Json, Site
-from daemon.model.ingress import DEFAULT_HOST, IngressConfig, KeyPair
+from daemon.model.networking.ingress import DEFAULT_HOST, IngressConfig, KeyPair
 
 _REQUEST = re.compile(rb"GET /(?P<secret>\w+)\?(?:\S*&)?server_name=(?P<host>[^&\s]*)")
 #: longer than Caddy keeps an idle connection.

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from daemon.config.settings import IngressNodeSettings
 from daemon.ingress import certificates, forwarding, paths, proxies, recent, reloads
 from daemon.ingress.site import STREAMS, Json, Site
-from daemon.model.ingress import CHALLENGE_PATH, Frontend, IngressConfig
-from daemon.model.route import ACME, NO_TLS
+from daemon.model.networking.ingress import CHALLENGE_PATH, Frontend, IngressConfig
+from daemon.model.networking.route import ACME, NO_TLS
 
 #: for load balancers. With a usual name, the monitor of a service whose route is gone would see a success.
 _HEALTH_PATH = "/.encamp/health"

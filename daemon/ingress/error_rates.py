@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from daemon.model.ingress import ERRORS_MIN, ErrorRate, keep_failing
+from daemon.model.networking.ingress import ERRORS_MIN, ErrorRate, keep_failing
 
 _WINDOW_S, _WINDOW_MAX_S = 30.0, 300.0
 

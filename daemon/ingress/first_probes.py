@@ -7,7 +7,7 @@ from daemon.aio.scope import Scope
 from daemon.ingress.forwarding import instance_name
 from daemon.ingress.outliers import SendProbe
 from daemon.ingress.table import Table
-from daemon.model.ingress import FirstProbe, ProbeResult
+from daemon.model.networking.ingress import FirstProbe, ProbeResult
 
 _RETRY_S, _RETRY_MAX_S = 0.25, 2.0
 _CONCURRENT_MAX = 100

@@ -13,8 +13,8 @@ from ipaddress import ip_address
 
 from daemon.ingress import proxies
 from daemon.ingress.site import PROXIES, STREAMS, Json, Site
-from daemon.model.ingress import Frontend, IngressConfig, Transport, Upstream
-from daemon.model.route import BY_ADDRESS, BY_COOKIE, UPSTREAMS_REFRESH_MS, Route
+from daemon.model.networking.ingress import Frontend, IngressConfig, Transport, Upstream
+from daemon.model.networking.route import BY_ADDRESS, BY_COOKIE, UPSTREAMS_REFRESH_MS, Route
 
 #: in Caddy's working directory.
 CLIENT_FILE = "client.pem"

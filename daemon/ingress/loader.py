@@ -8,8 +8,8 @@ from daemon.ingress.certificates import static_app
 from daemon.ingress.config import caddy_config
 from daemon.ingress.site import DYNAMIC, STREAMS, Site
 from daemon.ingress.upstreams import Upstreams
-from daemon.model.ingress import IngressConfig, KeyPair
-from daemon.model.route import TLS_MODES
+from daemon.model.networking.ingress import IngressConfig, KeyPair
+from daemon.model.networking.route import TLS_MODES
 
 
 class Loader:

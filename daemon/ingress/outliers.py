@@ -15,8 +15,8 @@ from daemon.aio.scope import Scope
 from daemon.ingress.forwarding import instance_name
 from daemon.ingress.table import Table
 from daemon.ingress.timeouts import Timeouts
-from daemon.model.addresses import host_port
-from daemon.model.ingress import (
+from daemon.model.networking.addresses import host_port
+from daemon.model.networking.ingress import (
     Frontend,
     IngressConfig,
     ProbeRequest,

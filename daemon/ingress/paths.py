@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable
 from typing import Any
 
-from daemon.model.route import Route
+from daemon.model.networking.route import Route
 
 Matcher = dict[str, Any]
 

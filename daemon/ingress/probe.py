@@ -8,7 +8,7 @@ import h11
 
 import encamp
 from daemon.aio.http_client import read_response
-from daemon.model.ingress import IngressConfig, ProbeRequest, ProbeResult, Transport, Upstream
+from daemon.model.networking.ingress import IngressConfig, ProbeRequest, ProbeResult, Transport, Upstream
 from plugins.tls import client_context, load_key_pair
 
 _CONNECT_S, _RESPONSE_S, _BODY_S = 5.0, 10.0, 0.25

@@ -13,8 +13,8 @@ from itertools import count, islice
 from typing import NamedTuple
 from urllib.parse import quote
 
-from daemon.model.ingress import Frontend
-from daemon.model.route_log import REQUESTS_MAX, LoggedRequest, LogPage, LogQuery
+from daemon.model.networking.ingress import Frontend
+from daemon.model.networking.route_log import REQUESTS_MAX, LoggedRequest, LogPage, LogQuery
 
 #: the routes of a node share this many requests, but each keeps at least `_KEPT_MIN`.
 _KEPT_IN_ALL, _KEPT_MIN = 20_000, 10

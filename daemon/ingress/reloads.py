@@ -11,7 +11,7 @@ from ipaddress import ip_address
 
 from daemon.config.settings import IngressNodeSettings
 from daemon.ingress.site import Json, Site
-from daemon.model.addresses import host_port
+from daemon.model.networking.addresses import host_port
 from plugins.syscalls import SO_ATTACH_FILTER, SO_ATTACH_REUSEPORT_CBPF, attach_constant_program
 
 #: less than the time for which an instance outlives its place in a route.

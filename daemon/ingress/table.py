@@ -2,7 +2,7 @@
 
 from daemon.config.settings import IngressNodeSettings
 from daemon.model.base import Wire
-from daemon.model.ingress import (
+from daemon.model.networking.ingress import (
     ErrorRate,
     FirstProbe,
     IngressConfig,

@@ -7,7 +7,7 @@ whenever its next request fails too.
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from daemon.model.ingress import Upstream
+from daemon.model.networking.ingress import Upstream
 
 #: the second number holds for a minute after a timeout at a working instance, which shows that some URL is slow.
 _IN_A_ROW, _IN_A_ROW_IF_USUAL, _USUAL_S = 3, 12, 60.0

@@ -22,7 +22,7 @@ import dns.rrset
 
 from daemon.aio.scope import Scope
 from daemon.ingress.forwarding import ALL, DOWN, STREAM, WAITING, host_name
-from daemon.model.ingress import Upstream
+from daemon.model.networking.ingress import Upstream
 
 _PROBE_S, _PROBES_A_SECOND = 0.3, 500
 #: a machine is avoided when so many probes in a row have had no response, including the one that has just begun.

@@ -12,7 +12,7 @@ import msgspec
 from daemon.jobspec.diagnostics import nearest
 from daemon.model.base import to_plain
 from daemon.model.errors import InvalidInput
-from daemon.model.login import AuthConfig, AuthMethod
+from daemon.model.security.login import AuthConfig, AuthMethod
 from plugins.durations import format_duration, parse_duration
 
 _FIELDS = {field.encode_name.lower(): field for field in msgspec.structs.fields(AuthConfig)}

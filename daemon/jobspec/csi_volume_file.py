@@ -7,7 +7,7 @@ from daemon.jobspec.rules.csi import BLOCK_DEVICE_LEFT_OUT, NO_BLOCK_DEVICES
 from daemon.jobspec.schema.blocks import BlockDef, Child, keys
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.support import Support
-from daemon.model.csi import CSISecrets, CSIVolume, Topology
+from daemon.model.storage.csi import CSISecrets, CSIVolume, Topology
 
 _TEXTS = ("id", "name", "namespace", "plugin_id", "external_id")
 _TOPOLOGIES = (Child("topology", BlockDef("topology", (), (Child("segments", None),)), many=True),)

@@ -15,11 +15,11 @@ import msgspec
 from daemon.jobspec.difftypes import FieldDiff, JobDiff, ObjectDiff, TaskDiff, TaskGroupDiff
 from daemon.jobspec.schema.tables import JOB
 from daemon.jobspec.updates import changes_pin, replaces_task
-from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import encode, wire_name
 from daemon.model.job import Job, Task, TaskGroup
-from daemon.model.projects import as_if_encrypted, is_encrypted_in
+from daemon.model.releases.projects import as_if_encrypted, is_encrypted_in
 from daemon.model.resources import Network
+from daemon.model.scheduling.annotation import GroupAnnotation
 
 #: the fields that only servers set are not compared, but for these, which change what runs.
 _COMPARED = {"stop", "payload", "dispatch_idempotency_token", "denied_host_volumes"}

@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from daemon.jobspec.difftypes import FieldDiff, JobDiff, TaskDiff
 from daemon.model.job import Job
-from daemon.model.projects import encrypts_values
+from daemon.model.releases.projects import encrypts_values
 
 _HIDDEN = "(hidden)"
 

@@ -8,9 +8,9 @@ from daemon.jobspec.read import read_file
 from daemon.jobspec.schema.blocks import BlockDef, Child, Key
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.support import Support
-from daemon.model.acl import Rule
-from daemon.model.capabilities import DENY, IMPLIED, IMPLIED_MARK, KINDS
 from daemon.model.errors import InvalidInput
+from daemon.model.security.acl import Rule
+from daemon.model.security.capabilities import DENY, IMPLIED, IMPLIED_MARK, KINDS
 
 RULES_MAX = 2000
 _LABEL = re.compile(r"[\w*-]{1,128}", re.ASCII)

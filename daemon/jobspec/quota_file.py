@@ -1,4 +1,4 @@
-"""Reads the file of a quota. daemon/model/quota.py limits the number of its regions and devices. Pure."""
+"""Reads the file of a quota. daemon/model/scheduling/quota.py limits the number of its regions and devices. Pure."""
 
 from typing import Any
 
@@ -7,9 +7,9 @@ from daemon.jobspec.schema.blocks import BlockDef, Child, block, keys
 from daemon.jobspec.schema.build import Builder
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.support import Support
-from daemon.model.acl import check_name, check_text
 from daemon.model.errors import InvalidInput
-from daemon.model.quota import QuotaDevice, QuotaLimit, QuotaResources, QuotaSpec, limit_faults
+from daemon.model.scheduling.quota import QuotaDevice, QuotaLimit, QuotaResources, QuotaSpec, limit_faults
+from daemon.model.security.acl import check_name, check_text
 
 _DEVICE = block("device", "", *keys("count"), struct=QuotaDevice, label="name")
 _AMOUNTS = keys("cpu", "cores", "memory", "memory_max")

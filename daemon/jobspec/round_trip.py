@@ -7,8 +7,8 @@ from msgspec.structs import replace
 from daemon.jobspec.schema.blocks import BlockDef
 from daemon.jobspec.schema.tables import JOB
 from daemon.model.job import Job, TaskGroup
+from daemon.model.networking.service import Service
 from daemon.model.policies import START_FIRST, MigrateStrategy
-from daemon.model.service import Service
 
 
 def with_own_fields(job: Job, stored: Job) -> Job:

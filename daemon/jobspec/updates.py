@@ -15,8 +15,8 @@ from daemon.jobspec.schema import tables
 from daemon.jobspec.schema.blocks import BlockDef, Child, Key, Update
 from daemon.model.enums import JobType
 from daemon.model.job import COMPOSE_META, Job, Task, TaskGroup
-from daemon.model.projects import as_if_encrypted, is_encrypted_in
-from daemon.model.start_order import starts_first
+from daemon.model.releases.projects import as_if_encrypted, is_encrypted_in
+from daemon.model.releases.start_order import starts_first
 
 
 def is_destructive(old_job: Job | None, new_job: Job, group_name: str) -> bool:

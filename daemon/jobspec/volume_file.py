@@ -14,7 +14,7 @@ from daemon.jobspec.schema.job_builder import comparison
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.schema.tables import CONSTRAINT
 from daemon.jobspec.support import Support
-from daemon.model.volume import (
+from daemon.model.storage.volume import (
     ACCESS_MODES,
     ATTACHMENT_MODES,
     MKDIR,

@@ -11,11 +11,11 @@ from typing import Any, Protocol
 lazy from array import array
 
 from daemon.model.base import Wire
-from daemon.model.condition import Cause, Condition, Crash
 from daemon.model.enums import CLIENT_TERMINAL, SERVER_TERMINAL, ClientStatus, DesiredStatus
-from daemon.model.metrics import AllocMetric
+from daemon.model.monitoring.condition import Cause, Condition, Crash
 from daemon.model.resources import AllocatedPort, AllocatedResources, AllocatedShared
-from daemon.model.stops import StopReason, StopRecord
+from daemon.model.scheduling.metrics import AllocMetric
+from daemon.model.scheduling.stops import StopReason, StopRecord
 from daemon.model.tasks import TaskState
 lazy from daemon.model.older.texts import stop_reason_of
 

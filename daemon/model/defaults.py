@@ -9,10 +9,10 @@ import msgspec
 
 from daemon.model.enums import JobType
 from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.networking.route import PORT_PREFIX, ROUTE_DELAY_NS
+from daemon.model.networking.service import Check, Service
 from daemon.model.policies import HOUR, SECOND, ReschedulePolicy, RestartPolicy, UpdateStrategy
 from daemon.model.resources import Port
-from daemon.model.route import PORT_PREFIX, ROUTE_DELAY_NS
-from daemon.model.service import Check, Service
 
 #: the ingress nodes must not use an instance before it listens.
 _ROUTE_CHECK = Check(

@@ -8,16 +8,10 @@ from msgspec.structs import replace
 
 from daemon.model.artifact import Artifact
 from daemon.model.base import NS_PER_S, Wire
-from daemon.model.batch import Workspace
-from daemon.model.connect import Connect
-from daemon.model.credentials import Identity, Secret
-from daemon.model.dependency import Dependency
-from daemon.model.enclosure import Enclosure
 from daemon.model.enums import JobStatus, JobType
-from daemon.model.mounts import Mount
-from daemon.model.multiregion import Multiregion
-from daemon.model.one_off import RunSpec, Schedule
-from daemon.model.pins import ImagePin
+from daemon.model.networking.connect import Connect
+from daemon.model.networking.route import PORT_PREFIX, REQUEST_DRAIN_NS, Claim
+from daemon.model.networking.service import Service
 from daemon.model.policies import (
     Affinity,
     Constraint,
@@ -33,21 +27,27 @@ from daemon.model.policies import (
     Spread,
     UpdateStrategy,
 )
-from daemon.model.rehearsal import CopyOf
+from daemon.model.releases.dependency import Dependency
+from daemon.model.releases.enclosure import Enclosure
+from daemon.model.releases.multiregion import Multiregion
+from daemon.model.releases.pins import ImagePin
+from daemon.model.releases.rehearsal import CopyOf
 from daemon.model.resources import PRIVATE_MODE, Network, Resources
-from daemon.model.route import PORT_PREFIX, REQUEST_DRAIN_NS, Claim
-from daemon.model.scaling import ScalingPolicy, ScalingTarget, TaskScaling
-from daemon.model.service import Service
+from daemon.model.runs.batch import Workspace
+from daemon.model.runs.one_off import RunSpec, Schedule
+from daemon.model.scheduling.scaling import ScalingPolicy, ScalingTarget, TaskScaling
+from daemon.model.security.credentials import Identity, Secret
+from daemon.model.security.vault import Vault
+from daemon.model.storage.mounts import Mount
 from daemon.model.template import Template
-from daemon.model.vault import Vault
-lazy from daemon.model.registry_login import CONTAINER_DRIVERS
+lazy from daemon.model.security.registry_login import CONTAINER_DRIVERS
 lazy from plugins.images import ImageOwner
 
 #: a task gets at least this long to end.
 _KILL_MIN_NS = 5_000_000_000
 #: and at most this long, on a node that sets no `max_kill_timeout`.
 KILL_TIMEOUT_MAX_S = 30
-#: the key in a job's `meta` that marks a Compose project; see daemon/model/projects.py.
+#: the key in a job's `meta` that marks a Compose project; see daemon/model/releases/projects.py.
 COMPOSE_META = "compose_edition"
 #: the key in a task's `meta` that changes when its image does, but not the image's name, if the task has no pin.
 IMAGE_REVISION = "compose_image_revision"
@@ -65,7 +65,7 @@ class VolumeMount(Wire, frozen=True, kw_only=True):
     selinux_label: str = ""
     #: not in Nomad: the file or folder of the volume that is mounted.
     subpath: str = ""
-    #: not in Nomad: a path below the task's directory; see daemon/model/seeds.py.
+    #: not in Nomad: a path below the task's directory; see daemon/model/storage/seeds.py.
     seed: str = ""
 
 
@@ -81,8 +81,8 @@ class VolumeRequest(Wire, frozen=True, kw_only=True):
     """A volume that a group needs. A request of the type `csi` gets a host volume if no CSI volume has its name.
 
     `per_alloc`: each allocation has its own volume, named by the allocation's number. `sticky`: a replacement gets the
-    same volume again. The modes are requirements on a dynamic volume (daemon/model/volume.py); "" means the default
-    mode.
+    same volume again. The modes are requirements on a dynamic volume (daemon/model/storage/volume.py); "" means the
+    default mode.
     """
 
     name: str
@@ -196,7 +196,7 @@ class Task(Wire, frozen=True, kw_only=True):
     image_pin: ImagePin | None = None
     #: likewise, in the groups with `once` of a Compose project.
     migration_basis: MigrationBasis | None = None
-    #: not in Nomad: the names of further environment variables; see daemon/model/encrypted_env.py.
+    #: not in Nomad: the names of further environment variables; see daemon/model/releases/encrypted_env.py.
     encrypted_env: tuple[str, ...] = ()
     #: set by the servers: name -> the id of its value.
     encrypted_ids: dict[str, str] = {}
@@ -449,7 +449,7 @@ def _by_name(key: _Groups) -> dict[str, TaskGroup]:
 
 
 class EnvOverride(Wire, frozen=True, kw_only=True):
-    """A value of `encamp env set`; see daemon/model/env_overrides.py."""
+    """A value of `encamp env set`; see daemon/model/releases/env_overrides.py."""
 
     name: str
     #: "": it is for the job's services that have an `env_file`.
@@ -479,7 +479,7 @@ class Job(Wire, frozen=True, kw_only=True):
     meta: dict[str, str] = {}
     ui: JobUI | None = None
     multiregion: Multiregion | None = None
-    #: compressed, see daemon.model.payload.
+    #: compressed, see daemon.model.runs.payload.
     payload: bytes = b""
     dispatched: bool = False
     parent_id: str = ""
@@ -525,11 +525,11 @@ class Job(Wire, frozen=True, kw_only=True):
     excused_groups: tuple[str, ...] = ()
     #: not in Nomad, of a Compose project; None: not recorded. It restates the tasks, so it is no part of the spec.
     mounts: tuple[Mount, ...] | None = None
-    #: set by the servers: see daemon/model/project_files.py. "": its files were too large; None: it came without any.
-    #: Like `mounts`, it is no part of the spec.
+    #: set by the servers: see daemon/model/releases/project_files.py. "": its files were too large; None: it came
+    #: without any. Like `mounts`, it is no part of the spec.
     files_id: str | None = None
     #: set by the servers: by the id of an encrypted value, the versions that have it in `env`; None: no version has
-    #: plain values. See daemon/model/projects.py. It is no part of the spec, and nodes need not understand it.
+    #: plain values. See daemon/model/releases/projects.py. It is no part of the spec, and nodes need not understand it.
     plain_versions: dict[str, tuple[int, ...]] | None = None
     #: not in Nomad, and only in a request.
     enclosure: Enclosure | None = None

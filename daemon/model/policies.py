@@ -69,7 +69,7 @@ class UpdateStrategy(Wire, frozen=True, kw_only=True):
     order: str = STOP_FIRST
     #: not in Nomad, for a group with `once`: its file sets a deadline to the default value.
     has_written_deadline: bool = False
-    #: not in Nomad; see daemon/model/start_order.py.
+    #: not in Nomad; see daemon/model/releases/start_order.py.
     prefer_start_first: bool = False
     #: not in Nomad: start-first is allowed although both allocations write the same data.
     share_data: bool = False

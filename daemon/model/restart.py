@@ -5,9 +5,9 @@ import shlex
 from collections.abc import Iterable
 
 from daemon.model.alloc import Allocation
-from daemon.model.disruption import Grant
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import InvalidInput
+from daemon.model.scheduling.disruption import Grant
 
 ALL_AT_ONCE = "100%"
 _DIGITS_MAX = 18

@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from daemon.model.base import Wire
 from daemon.model.patterns import matches
-from daemon.model.quota import DEVICE, device_dimensions
-from daemon.model.scheduler_config import SchedulerConfig
+from daemon.model.scheduling.quota import DEVICE, device_dimensions
+from daemon.model.scheduling.scheduler_config import SchedulerConfig
 
 DEFAULT = "default"
 #: the pool that includes every node, in addition to the node's own pool.

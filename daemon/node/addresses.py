@@ -11,8 +11,8 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from daemon.model.addresses import is_loopback, parse_ip
 from daemon.model.errors import Unavailable
+from daemon.model.networking.addresses import is_loopback, parse_ip
 from daemon.model.node import LOST_ADDRESSES, MOVED_ADDRESSES, Node, NodeResources
 from daemon.node.config import NodeConfig
 from daemon.node.fingerprint import Fingerprints

@@ -27,8 +27,8 @@ from daemon.api.connect import MeshTrafficResponse
 from daemon.api.nodes import NodeHeartbeatResponse
 from daemon.model.alloc import Allocation
 from daemon.model.errors import Unavailable
+from daemon.model.networking.service import ServiceInstance
 from daemon.model.node import Node
-from daemon.model.service import ServiceInstance
 from daemon.node.access.endpoints import AccessEndpoints
 from daemon.node.addresses import LostAddresses
 from daemon.node.allocations import Allocations

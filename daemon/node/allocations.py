@@ -11,11 +11,11 @@ from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import EncampError, NotFound
-from daemon.model.fault import Subject
 from daemon.model.job import KILL_TIMEOUT_MAX_S, Job
-from daemon.model.route_changes import shared_resource
-from daemon.model.service import ServiceInstance
-from daemon.model.volume import DynamicVolume
+from daemon.model.monitoring.fault import Subject
+from daemon.model.networking.route_changes import shared_resource
+from daemon.model.networking.service import ServiceInstance
+from daemon.model.storage.volume import DynamicVolume
 from daemon.node import ordering
 from daemon.node.collector import Collector
 from daemon.node.report import Reporter

@@ -6,8 +6,8 @@ from typing import Any
 import msgspec
 
 from daemon.config.settings import ClientSettings
-from daemon.model.consul import ConsulSettings
-from daemon.model.vault import VaultSettings
+from daemon.model.networking.consul import ConsulSettings
+from daemon.model.security.vault import VaultSettings
 
 
 class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):

@@ -20,11 +20,11 @@ from daemon.api.ingress import NODE_WATCH_INGRESS, IngressWatchRequest, IngressW
 from daemon.api.route_logs import NODE_ROUTE_LOGS, NodeRouteLogsRequest, NodeRouteLogsResponse
 from daemon.config.settings import IngressNodeSettings
 from daemon.ingress.table import Report, Table
-from daemon.model.addresses import host_port, is_loopback
 from daemon.model.errors import EncampError, Unavailable
-from daemon.model.ingress import IngressReport, Upstream
-from daemon.model.route_log import LogPage
-from daemon.model.usage import Bucket, route_series
+from daemon.model.monitoring.usage import Bucket, route_series
+from daemon.model.networking.addresses import host_port, is_loopback
+from daemon.model.networking.ingress import IngressReport, Upstream
+from daemon.model.networking.route_log import LogPage
 from daemon.node.detached import DetachedProcess
 from daemon.node.identity import Identity
 from daemon.node.network.detours import Detours

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from daemon.model.older import texts
-from daemon.model.stops import StopReason
+from daemon.model.scheduling.stops import StopReason
 from daemon.node.runner.records import After, AllocRecord, TaskRecord
 
 

@@ -11,7 +11,7 @@ from contextlib import suppress
 from daemon.api.registry_logins import NODE_REGISTRY_CREDENTIALS
 from daemon.api.templates import TaskQuery
 from daemon.model.errors import Unavailable
-from daemon.model.registry_login import RegistryCredentials
+from daemon.model.security.registry_login import RegistryCredentials
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
 from daemon.node.store import NodeStore

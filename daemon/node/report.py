@@ -19,8 +19,8 @@ from daemon.api.nodes import NODE_UPDATE_ALLOC, NodeUpdateAllocRequest
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import EncampError
+from daemon.model.networking.service import ServiceInstance
 from daemon.model.resources import AllocatedResources
-from daemon.model.service import ServiceInstance
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
 from daemon.rpc.timeouts import NODE_REPORT_CALL_S, REPORT_S

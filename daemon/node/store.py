@@ -22,10 +22,10 @@ import msgspec
 
 from daemon.model.alloc import Allocation
 from daemon.model.base import Wire, decode, encode
-from daemon.model.csi import NodeMounts
 from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.job import Job
-from daemon.model.volume import DynamicVolume
+from daemon.model.storage.csi import NodeMounts
+from daemon.model.storage.volume import DynamicVolume
 from daemon.node.migrate import migrated
 from daemon.node.runner.records import AllocRecord
 from plugins.disk_full import Reserve, is_disk_full

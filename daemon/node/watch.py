@@ -14,10 +14,10 @@ from collections.abc import Awaitable, Callable, Collection
 from daemon.aio.retry import backoff_s
 from daemon.api.nodes import NODE_ALLOCS, NODE_FETCH, FetchAllocsRequest, NodeAllocsRequest
 from daemon.model.alloc import Allocation
-from daemon.model.csi import ControllerCall, CSIAttachment
 from daemon.model.errors import EncampError, Unavailable
 from daemon.model.job import Job
-from daemon.model.volume import DynamicVolume
+from daemon.model.storage.csi import ControllerCall, CSIAttachment
+from daemon.model.storage.volume import DynamicVolume
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
 from daemon.rpc.timeouts import NODE_FETCH_CALL_S, NODE_WATCH_CALL_S, NODE_WATCH_S

@@ -7,10 +7,10 @@ from typing import Any
 
 import msgspec
 
-from daemon.model.acl import AclRole, Link, Policy, PolicyStub, Rule, Token, TokenStub
 from daemon.model.base import NS_PER_S
-from daemon.model.capabilities import IMPLIED_MARK, KINDS
-from daemon.model.login import AuthConfig, AuthMethod, AuthMethodStub, BindingRule
+from daemon.model.security.acl import AclRole, Link, Policy, PolicyStub, Rule, Token, TokenStub
+from daemon.model.security.capabilities import IMPLIED_MARK, KINDS
+from daemon.model.security.login import AuthConfig, AuthMethod, AuthMethodStub, BindingRule
 from daemon.nomad_json.shapes import shape
 from plugins.durations import format_duration
 

@@ -3,11 +3,11 @@
 from typing import Any
 
 from daemon.model.alloc import Allocation, AllocHealth, DesiredTransition, NetworkStatus
-from daemon.model.deployment import Deployment, GroupDeployment
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
-from daemon.model.metrics import NO_CLASS, AllocMetric
+from daemon.model.releases.deployment import Deployment, GroupDeployment
 from daemon.model.resources import AllocatedResources, AllocatedShared, AllocatedTask, Network, Resources
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.metrics import NO_CLASS, AllocMetric
 from daemon.model.tasks import TaskState
 from daemon.nomad_json.shapes import shape
 from daemon.nomad_json.write import to_nomad

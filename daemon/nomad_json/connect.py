@@ -1,6 +1,6 @@
 """The shapes of the `connect` block of a service. Pure."""
 
-from daemon.model.connect import (
+from daemon.model.networking.connect import (
     Connect,
     Expose,
     Gateway,

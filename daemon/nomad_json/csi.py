@@ -6,10 +6,10 @@ from typing import Any
 from daemon.api.csi import CSIPlugin, CSIVolumeStatus
 from daemon.jobspec.rules.csi import BLOCK_DEVICE_LEFT_OUT, NO_BLOCK_DEVICES
 from daemon.model.alloc import Allocation
-from daemon.model.csi import ClaimState, CSISecrets, CSIVolume, Topology
 from daemon.model.errors import InvalidInput
 from daemon.model.node import CSIPluginInfo
-from daemon.model.volume import READY
+from daemon.model.storage.csi import ClaimState, CSISecrets, CSIVolume, Topology
+from daemon.model.storage.volume import READY
 from daemon.nomad_json.allocs import alloc_stub
 from daemon.nomad_json.read import from_nomad, member
 from daemon.nomad_json.write import ZERO_TIME

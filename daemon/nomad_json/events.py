@@ -3,10 +3,10 @@
 from typing import Any
 
 from daemon.api.events import PAYLOADS, Event, EventBatch
-from daemon.model.acl import Policy, TokenStub
 from daemon.model.alloc import Allocation
 from daemon.model.base import Wire, decode
-from daemon.model.login import AuthMethodStub
+from daemon.model.security.acl import Policy, TokenStub
+from daemon.model.security.login import AuthMethodStub
 from daemon.nomad_json.acl import ttl_text
 from daemon.nomad_json.allocs import alloc_json
 from daemon.nomad_json.write import ZERO_TIME, to_nomad

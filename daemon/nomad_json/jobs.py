@@ -6,17 +6,17 @@ from typing import Any
 
 from daemon.api.job_list import JobChildren, JobStub, WholeJobStub
 from daemon.jobspec.schema.tables import JOB
-from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import decode
-from daemon.model.credentials import Identity
 from daemon.model.enums import JobType
 from daemon.model.job import Job, JobLink, JobSource, Task, TaskGroup
-from daemon.model.payload import unpack_payload
+from daemon.model.networking.service import Check, Service
 from daemon.model.policies import MigrateStrategy, PeriodicConfig
 from daemon.model.resources import Network, Resources
-from daemon.model.scaling import ScalingEvent, ScalingPolicy
-from daemon.model.scaling_policy import policy_id
-from daemon.model.service import Check, Service
+from daemon.model.runs.payload import unpack_payload
+from daemon.model.scheduling.annotation import GroupAnnotation
+from daemon.model.scheduling.scaling import ScalingEvent, ScalingPolicy
+from daemon.model.scheduling.scaling_policy import policy_id
+from daemon.model.security.credentials import Identity
 from daemon.model.summary import GroupSummary
 from daemon.model.template import ChangeScript, Template
 from daemon.nomad_json.shapes import PLAIN, SHAPES, nulls, shape

@@ -4,10 +4,10 @@ from typing import Any
 
 from daemon.config.keys import split
 from daemon.model.autopilot import AutopilotConfig
-from daemon.model.key import EnrolledKey
-from daemon.model.scheduler_config import PreemptionConfig, SchedulerConfig
+from daemon.model.scheduling.scheduler_config import PreemptionConfig, SchedulerConfig
+from daemon.model.security.key import EnrolledKey
+from daemon.model.security.variable import RootKey
 from daemon.model.server import UNOPENED_ADDRESS, ServerHealth
-from daemon.model.variable import RootKey
 from daemon.nomad_json.shapes import shape
 from daemon.nomad_json.write import ZERO_TIME, time_text
 from plugins.durations import format_duration

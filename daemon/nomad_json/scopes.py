@@ -8,7 +8,7 @@ import msgspec
 from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S
-from daemon.model.quota import QuotaLimit, QuotaResources, QuotaSpec, QuotaUsage
+from daemon.model.scheduling.quota import QuotaLimit, QuotaResources, QuotaSpec, QuotaUsage
 from daemon.model.scopes import BUILT_IN_POOLS, DEFAULT, Namespace, NodePool, PoolLimits
 from daemon.nomad_json.shapes import shape
 

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from daemon.model.service import ServiceInstance
+from daemon.model.networking.service import ServiceInstance
 from daemon.nomad_json.shapes import shape
 
 

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from daemon.model.variable import Variable, VariableLock, VariableStub
+from daemon.model.security.variable import Variable, VariableLock, VariableStub
 from daemon.nomad_json.shapes import shape
 
 

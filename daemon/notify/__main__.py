@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import asdict, replace
 from typing import Any
 
-from daemon.model.alert import is_webhook
+from daemon.model.monitoring.alert import is_webhook
 from daemon.notify.attempt import Attempt, Redactor
 from daemon.notify.native import native_url
 from daemon.notify.outcome import Fate, Outcome

@@ -14,7 +14,7 @@ from apprise import NotifyType
 from apprise.plugins.jira import JIRA_API_LOOKUP
 from apprise.plugins.opsgenie import OPSGENIE_API_LOOKUP
 
-from daemon.model.alert import TEST_ID
+from daemon.model.monitoring.alert import TEST_ID
 from daemon.notify.incidents import incidents
 from daemon.notify.outcome import Fate, Outcome
 from daemon.notify.services import Notification, Responses, Service, load

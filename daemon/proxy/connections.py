@@ -13,9 +13,9 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 
-from daemon.model.connect import LOOPBACK, Traffic
-from daemon.model.intention import parts
-from daemon.model.route import INGRESS_IDENTITY
+from daemon.model.networking.connect import LOOPBACK, Traffic
+from daemon.model.networking.intention import parts
+from daemon.model.networking.route import INGRESS_IDENTITY
 from daemon.proxy import sockets, tls
 from daemon.proxy.relay import ByteCount, relay
 from daemon.proxy.routes import Routes

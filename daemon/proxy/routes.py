@@ -5,7 +5,7 @@ import random
 import time
 from typing import Any
 
-from daemon.model.intention import Intention, IntentionKey, decide, parts
+from daemon.model.networking.intention import Intention, IntentionKey, decide, parts
 from daemon.proxy.table import Endpoint, Table
 from daemon.proxy.tls import Contexts
 

@@ -5,8 +5,8 @@ its agent: add fields only with defaults that mean "as before". Services are nam
 """
 
 from daemon.model.base import Wire
-from daemon.model.connect import Traffic
-from daemon.model.intention import Intention
+from daemon.model.networking.connect import Traffic
+from daemon.model.networking.intention import Intention
 
 #: files in the proxy's directory.
 TABLE, SOCKET, LOCK, LOG = "table", "proxy.sock", "proxy.lock", "proxy.log"

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any
 
-from daemon.model.intention import identity_in, parts
+from daemon.model.networking.intention import identity_in, parts
 from daemon.proxy.table import Table
 from plugins.tls import client_context, load_key_pair
 from plugins.waits import until_ready

@@ -26,11 +26,11 @@ import psutil
 from msgspec.structs import replace
 
 from daemon.aio.scope import Scope
-from daemon.model.backup import SNAPSHOTS_LISTED, RepositoryAccess
 from daemon.model.base import NS_PER_S
-from daemon.model.directories import INNER_COPY_GLOB
 from daemon.model.errors import Conflict
-from daemon.model.snapshots import UNNAMED, BackedUpFile, Snapshot, without_repeated_images
+from daemon.model.storage.backup import SNAPSHOTS_LISTED, RepositoryAccess
+from daemon.model.storage.directories import INNER_COPY_GLOB
+from daemon.model.storage.snapshots import UNNAMED, BackedUpFile, Snapshot, without_repeated_images
 from plugins import syscalls
 from plugins.python_command import find_program, python_command
 

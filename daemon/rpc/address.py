@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 import msgspec
 
 from daemon.model.errors import InvalidInput
-lazy from daemon.model.addresses import is_loopback
+lazy from daemon.model.networking.addresses import is_loopback
 
 DEFAULT_PORT = 4647
 SOCKET_NAME = "agent.sock"

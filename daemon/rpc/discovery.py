@@ -10,8 +10,8 @@ import random
 import socket
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 
-from daemon.model.addresses import host_port, parse_ip
 from daemon.model.errors import InvalidInput
+from daemon.model.networking.addresses import host_port, parse_ip
 from daemon.rpc.address import Address, parse_address
 
 _RESOLVE_S = 5.0

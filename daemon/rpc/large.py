@@ -12,8 +12,8 @@ from daemon.api.acl import CheckRequest
 from daemon.api.base import Request
 from daemon.api.operation import Operation
 from daemon.model.base import decode
-from daemon.model.capabilities import OF_EVERY_TOKEN
 from daemon.model.errors import InvalidInput
+from daemon.model.security.capabilities import OF_EVERY_TOKEN
 
 #: a smaller request is decoded within milliseconds.
 LARGE_BYTES = 256 * 1024

@@ -28,8 +28,8 @@ from websockets.protocol import State
 from websockets.uri import WebSocketURI
 
 from daemon.api.operation import Operation
-from daemon.model.addresses import host_port
 from daemon.model.errors import DeadlineExceeded, EncampError, InvalidInput, PermissionDenied, Unavailable
+from daemon.model.networking.addresses import host_port
 from daemon.rpc.address import SOCKET_BYTES_MAX, Address
 from daemon.rpc.frames import MESSAGE_BYTES_MAX, RPC_ROUTE, Header, Kind, join_frame, split_frame
 from daemon.rpc.sync_client import Calls, Stream

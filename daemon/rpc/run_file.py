@@ -8,7 +8,7 @@ from pathlib import Path
 
 import msgspec
 
-from daemon.model.crashes import RunRecord
+from daemon.model.monitoring.crashes import RunRecord
 from plugins.private import stored_json
 
 _NAME = "runs.json"

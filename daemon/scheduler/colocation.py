@@ -12,8 +12,8 @@ import numpy as np
 from daemon.fleet.columns import Ints, Mask
 from daemon.fleet.deltas import STATE_WORDS, amounts
 from daemon.model.job import Job, TaskGroup
-from daemon.model.one_off import Home
-from daemon.model.volume import data_nodes, source_of
+from daemon.model.runs.one_off import Home
+from daemon.model.storage.volume import data_nodes, source_of
 from daemon.scheduler.context import PlanContext
 from daemon.scheduler.fit.feasible import Check, present
 from daemon.scheduler.rank.ranker import Ranker

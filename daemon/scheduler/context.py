@@ -4,8 +4,8 @@ from dataclasses import dataclass
 
 from daemon.fleet.fleet import Fleet
 from daemon.model.job import Job, TaskGroup
-from daemon.model.metrics import AllocMetric
-from daemon.model.plan import EvalInput
+from daemon.model.scheduling.metrics import AllocMetric
+from daemon.model.scheduling.plan import EvalInput
 from daemon.scheduler.ids import Ids
 from daemon.scheduler.rank.ranker import Ranker
 from daemon.scheduler.working import Working

@@ -6,10 +6,10 @@ from msgspec.structs import replace
 
 from daemon.fleet.fleet import Fleet
 from daemon.model.alloc import Allocation
-from daemon.model.annotation import GroupAnnotation
 from daemon.model.job import Job
-from daemon.model.plan import AllocStop, Attempt, EvalInput, InPlaceUpdate
-from daemon.model.stops import STOP_DESCRIPTIONS, StopReason
+from daemon.model.scheduling.annotation import GroupAnnotation
+from daemon.model.scheduling.plan import AllocStop, Attempt, EvalInput, InPlaceUpdate
+from daemon.model.scheduling.stops import STOP_DESCRIPTIONS, StopReason
 from daemon.scheduler.ids import Ids
 from daemon.scheduler.outcome import Outcome
 from daemon.scheduler.place import Placer

@@ -21,8 +21,8 @@ from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job, TaskGroup
-from daemon.model.plan import NodeView
-from daemon.model.stops import StopReason
+from daemon.model.scheduling.plan import NodeView
+from daemon.model.scheduling.stops import StopReason
 from daemon.scheduler.reconcile.classify import Fate, fate, lost_after_ns
 from daemon.scheduler.reconcile.decision import GroupDecision, Stop
 

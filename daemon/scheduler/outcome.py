@@ -6,14 +6,14 @@ import msgspec
 
 from daemon.fleet.fleet import Fleet
 from daemon.model.alloc import Allocation, AllocBlock
-from daemon.model.annotation import GroupAnnotation
-from daemon.model.deployment import Deployment, DeploymentChange
-from daemon.model.disruption import Disruption
 from daemon.model.enums import EvalStatus, Trigger
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
-from daemon.model.metrics import AllocMetric
-from daemon.model.plan import (
+from daemon.model.releases.deployment import Deployment, DeploymentChange
+from daemon.model.scheduling.annotation import GroupAnnotation
+from daemon.model.scheduling.disruption import Disruption
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.metrics import AllocMetric
+from daemon.model.scheduling.plan import (
     AllocMark,
     AllocStop,
     Attempt,

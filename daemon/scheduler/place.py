@@ -12,11 +12,11 @@ from daemon.fleet.columns import Mask
 from daemon.fleet.deltas import amounts
 from daemon.fleet.fleet import Fleet
 from daemon.model.alloc import Allocation
-from daemon.model.budget import Budget
 from daemon.model.job import Job, TaskGroup
-from daemon.model.metrics import AllocMetric
-from daemon.model.plan import EvalInput
 from daemon.model.resources import AllocatedResources
+from daemon.model.scheduling.budget import Budget
+from daemon.model.scheduling.metrics import AllocMetric
+from daemon.model.scheduling.plan import EvalInput
 from daemon.scheduler.colocation import beside_parent, colocation
 from daemon.scheduler.context import PlanContext
 from daemon.scheduler.explain.nearest import explained, for_group

@@ -12,10 +12,10 @@ import msgspec
 
 from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.enums import DesiredStatus
-from daemon.model.metrics import AllocMetric, NodeScore
-from daemon.model.plan import AllocMark, AllocStop
-from daemon.model.quota import charge_of
-from daemon.model.stops import STOP_DESCRIPTIONS
+from daemon.model.scheduling.metrics import AllocMetric, NodeScore
+from daemon.model.scheduling.plan import AllocMark, AllocStop
+from daemon.model.scheduling.quota import charge_of
+from daemon.model.scheduling.stops import STOP_DESCRIPTIONS
 from daemon.scheduler.blocks import block_of, row_of
 from daemon.scheduler.context import GroupContext
 from daemon.scheduler.fit.feasible import Check

@@ -8,9 +8,9 @@ over.
 
 from collections.abc import Callable
 
-from daemon.model.budget import Budget
-from daemon.model.quota import add_devices, charge_of
 from daemon.model.resources import AllocatedResources
+from daemon.model.scheduling.budget import Budget
+from daemon.model.scheduling.quota import add_devices, charge_of
 from daemon.scheduler.rank.ranker import Ranker
 from daemon.scheduler.usage import with_units
 

@@ -10,7 +10,7 @@ import msgspec
 
 from daemon.fleet.fleet import Fleet
 from daemon.model.enums import EvalStatus, JobType
-from daemon.model.plan import Attempt, EvalInput, Neighbour, Plan
+from daemon.model.scheduling.plan import Attempt, EvalInput, Neighbour, Plan
 from daemon.scheduler.generic import generic_attempt
 from daemon.scheduler.system import system_attempt
 

@@ -14,12 +14,12 @@ from daemon.fleet.deltas import DISK_FULL
 from daemon.fleet.fleet import Fleet
 from daemon.jobspec.updates import changes_checks
 from daemon.model.alloc import Allocation
-from daemon.model.annotation import GroupAnnotation
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job, TaskGroup
-from daemon.model.plan import Attempt, EvalInput
 from daemon.model.policies import UpdateStrategy
-from daemon.model.stops import StopReason
+from daemon.model.scheduling.annotation import GroupAnnotation
+from daemon.model.scheduling.plan import Attempt, EvalInput
+from daemon.model.scheduling.stops import StopReason
 from daemon.scheduler.blocks import block_of
 from daemon.scheduler.explain.nearest import explained
 from daemon.scheduler.explain.report import GroupView, build_metric

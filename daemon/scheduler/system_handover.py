@@ -6,9 +6,9 @@ Theory: a system group has no count, so what its successors lack is known only w
 from collections import Counter
 
 from daemon.model.alloc import Allocation
-from daemon.model.disruption import Availability, Disruption
 from daemon.model.job import Job, TaskGroup
-from daemon.model.route_changes import handover_obstacle, successor_groups
+from daemon.model.networking.route_changes import handover_obstacle, successor_groups
+from daemon.model.scheduling.disruption import Availability, Disruption
 from daemon.scheduler.outcome import Outcome
 from daemon.scheduler.reconcile.decision import Stop
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from daemon.model.job import Task, TaskGroup
 from daemon.model.resources import AllocatedResources, AllocatedShared, AllocatedTask, Usage
-from daemon.model.scheduler_config import SchedulerConfig
+from daemon.model.scheduling.scheduler_config import SchedulerConfig
 from daemon.scheduler.fit.unit_ask import AssignedUnits
 
 #: (tasks' asks, disk, oversubscription) -> the result of group_resources; most groups are alike.

@@ -16,8 +16,8 @@ from daemon.fleet.fleet import Fleet
 from daemon.fleet.holders import count_holders, ports_of
 from daemon.fleet.units import UnitBook, units_of
 from daemon.model.alloc import Allocation
-from daemon.model.budget import Budget
 from daemon.model.resources import usage_of
+from daemon.model.scheduling.budget import Budget
 
 _NONE: dict[int, int] = {}
 

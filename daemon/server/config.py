@@ -6,8 +6,8 @@ from typing import Any
 import msgspec
 
 from daemon.config.settings import AclSettings, AuditSettings, ServerSettings
-from daemon.model.vault import VaultSettings
-from daemon.server.admission import Limits
+from daemon.model.security.vault import VaultSettings
+from daemon.server.load_shedding import Limits
 from daemon.state.commands.base import SCHEMA
 
 

@@ -8,7 +8,7 @@ import logging
 from collections.abc import Callable
 
 from daemon.consensus.applying import Consumer
-from daemon.model.internal_errors import without_secrets
+from daemon.model.monitoring.internal_errors import without_secrets
 from daemon.state.changes import Changes
 from daemon.state.state import State
 from plugins.loops import FAILURES

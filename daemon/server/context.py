@@ -15,11 +15,11 @@ from daemon.aio.time_slice import TimeSlice
 from daemon.api.access import Role
 from daemon.health.index import HealthIndex
 from daemon.health.job_health import Assessment
-from daemon.model.deployment import Deployment
 from daemon.model.enums import Trigger
 from daemon.model.errors import InvalidInput, PermissionDenied, Unavailable
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
+from daemon.model.releases.deployment import Deployment
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.model.write import WriteId
 from daemon.rpc.dispatch import Call
 from daemon.rpc.timeouts import CATCH_UP_S

@@ -12,7 +12,6 @@ from daemon.consensus.log import Log
 from daemon.evaluation.service import EvaluationService
 from daemon.evaluation.workers import Workers
 from daemon.model.server import ServerRecord
-from daemon.server.admission import Admission, Load
 from daemon.server.auth.tokens import TokenStore
 from daemon.server.cluster.member import MemberInfo
 from daemon.server.config import ServerConfig
@@ -61,6 +60,7 @@ from daemon.server.controllers.volumes.repositories import Repositories
 from daemon.server.controllers.volumes.state_backups import StateBackups
 from daemon.server.controllers.volumes.upload_backups import UploadRecovery
 from daemon.server.controllers.wall_time import WallTimeController
+from daemon.server.load_shedding import Admission, Load
 from daemon.server.routing.to_region import RegionRouter
 from daemon.server.uploads.on_demand import Blobs
 from daemon.server.variables.encrypter import Encrypter

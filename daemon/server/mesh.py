@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 
 from daemon.api.connect import MeshUpstream
-from daemon.model.connect import PROXY_SUFFIX, Upstream
-from daemon.model.intention import Intention, decide, identity
 from daemon.model.job import TaskGroup
+from daemon.model.networking.connect import PROXY_SUFFIX, Upstream
+from daemon.model.networking.intention import Intention, decide, identity
 from daemon.state.state import State
 
 

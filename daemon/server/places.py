@@ -13,7 +13,7 @@ from daemon.jobspec.rules.limits import check_limits, pool_refusal, priority_ref
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job
 from daemon.model.scopes import ALL, Namespace
-from daemon.model.volume import MKDIR, DynamicVolume
+from daemon.model.storage.volume import MKDIR, DynamicVolume
 from daemon.server.context import ServerContext
 from daemon.state.state import State
 

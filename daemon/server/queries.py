@@ -9,12 +9,12 @@ from msgspec.structs import replace
 from daemon.api.base import Answer, Query
 from daemon.api.resource import with_payload
 from daemon.model.alloc import Allocation
-from daemon.model.deployment import Deployment
 from daemon.model.errors import InvalidInput, NotFound
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
+from daemon.model.releases.deployment import Deployment
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.model.scopes import NodePool
-from daemon.model.variable import VariableStub
+from daemon.model.security.variable import VariableStub
 from daemon.rpc.dispatch import Call, require
 from daemon.server.context import ServerContext
 from daemon.server.waiters import Topic

@@ -20,8 +20,8 @@ from daemon.consensus.log import Log
 from daemon.consensus.membership import Sources
 from daemon.consensus.options import LogOptions
 from daemon.model.errors import EncampError, NotLeader
-from daemon.model.internal_errors import without_secrets
 from daemon.model.levels import OLDEST_LEVEL
+from daemon.model.monitoring.internal_errors import without_secrets
 from daemon.rpc.dispatch import Dispatcher
 from daemon.server.auth.acl import Acl
 from daemon.server.auth.authorize import find_and_authorize
@@ -47,15 +47,15 @@ from daemon.server.controllers.heartbeats.grace import GracePeriod
 from daemon.server.controllers.ingress.routes import RouteController
 from daemon.server.controllers.replication import is_shared_write
 from daemon.server.endpoints.base import Parts
-from daemon.server.endpoints.cluster import ClusterEndpoints
-from daemon.server.endpoints.departures import Departures
-from daemon.server.endpoints.diagnosis import DiagnosisEndpoints
-from daemon.server.endpoints.gossip import GossipEndpoints
+from daemon.server.endpoints.jobs.rehearsals import ask_action
+from daemon.server.endpoints.machines.cluster import ClusterEndpoints
+from daemon.server.endpoints.machines.departures import Departures
+from daemon.server.endpoints.machines.diagnosis import DiagnosisEndpoints
+from daemon.server.endpoints.machines.gossip import GossipEndpoints
+from daemon.server.endpoints.machines.removal import RemovalEndpoints
+from daemon.server.endpoints.machines.servers import ServerEndpoints
+from daemon.server.endpoints.machines.snapshots import SnapshotEndpoints
 from daemon.server.endpoints.registry import endpoints
-from daemon.server.endpoints.rehearsals import ask_action
-from daemon.server.endpoints.removal import RemovalEndpoints
-from daemon.server.endpoints.servers import ServerEndpoints
-from daemon.server.endpoints.snapshots import SnapshotEndpoints
 from daemon.server.events.buffer import ChangeBuffer
 from daemon.server.leader import Leader
 from daemon.server.nodes.connections import NodeConnections

@@ -1,4 +1,4 @@
-"""Submission: a job on its way through the steps of admission, which `endpoints/job_admission.py` lists."""
+"""Submission: a job on its way through the steps of admission, which `endpoints/jobs/admission.py` lists."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 from daemon.api.jobs import JobRequest
 from daemon.api.rights import Rights
 from daemon.jobspec.validate import SoundJobs
-from daemon.model.acl import Workload
-from daemon.model.enclosure import Enclosure
 from daemon.model.job import Job
-from daemon.model.vault import VaultSettings
+from daemon.model.releases.enclosure import Enclosure
+from daemon.model.security.acl import Workload
+from daemon.model.security.vault import VaultSettings
 from daemon.rpc.dispatch import Call
 from daemon.server.context import ServerContext
 from daemon.state.state import State

@@ -12,21 +12,21 @@ import msgspec
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocBlock, AllocHealth, RescheduleEvent
-from daemon.model.condition import Condition, Crash
-from daemon.model.deployment import Deployment, GroupDeployment
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, VersionTag
-from daemon.model.key import EnrolledKey
+from daemon.model.monitoring.condition import Condition, Crash
+from daemon.model.networking.service import ServiceInstance
 from daemon.model.node import DrainMetadata, DrainStrategy, Node, NodeEvent, NodeQuarantine
-from daemon.model.rebalance import Rebalance
-from daemon.model.scaling import ScalingEvent
+from daemon.model.releases.deployment import Deployment, GroupDeployment
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.rebalance import Rebalance
+from daemon.model.scheduling.scaling import ScalingEvent
+from daemon.model.scheduling.stops import StopRecord
+from daemon.model.security.key import EnrolledKey
+from daemon.model.security.variable import RootKey
 from daemon.model.server import ServerHealth
-from daemon.model.service import ServiceInstance
-from daemon.model.stops import StopRecord
+from daemon.model.storage.upload import Upload
+from daemon.model.storage.volume import VolumeOperation
 from daemon.model.tasks import TaskEvent, TaskState
-from daemon.model.upload import Upload
-from daemon.model.variable import RootKey
-from daemon.model.volume import VolumeOperation
 from daemon.state.calendar import Calendar
 
 #: which fields of the state's structs contain the cluster's time.

@@ -1,9 +1,9 @@
 """What a simulation found, as data: for the tables of the command line, and as its JSON. Pure."""
 
-from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import Wire
-from daemon.model.metrics import NodeScore
-from daemon.model.rebalance import RebalancePlan
+from daemon.model.scheduling.annotation import GroupAnnotation
+from daemon.model.scheduling.metrics import NodeScore
+from daemon.model.scheduling.rebalance import RebalancePlan
 
 
 class Placement(Wire, frozen=True, kw_only=True):

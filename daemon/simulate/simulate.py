@@ -9,13 +9,13 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
-from daemon.model.annotation import GroupAnnotation
-from daemon.model.completion import did_its_work
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
-from daemon.model.metrics import AllocMetric
 from daemon.model.node import Node
-from daemon.model.rebalance import check_goals
+from daemon.model.runs.completion import did_its_work
+from daemon.model.scheduling.annotation import GroupAnnotation
+from daemon.model.scheduling.metrics import AllocMetric
+from daemon.model.scheduling.rebalance import check_goals
 from daemon.scheduler.explain.explain import explain_metric
 from daemon.scheduler.rebalance.planner import plan_rebalance
 from daemon.simulate.kinds import Kind, value_of

@@ -17,15 +17,15 @@ from daemon.fleet.neighbours import neighbours
 from daemon.fleet.tracker import FleetTracker
 from daemon.fleet.view import eval_input
 from daemon.model.alloc import Allocation, AllocHealth
-from daemon.model.annotation import GroupAnnotation
 from daemon.model.defaults import canonicalize
 from daemon.model.enums import ClientStatus, JobType, NodeStatus, Trigger
 from daemon.model.errors import EncampError
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
-from daemon.model.metrics import AllocMetric
 from daemon.model.node import Node
-from daemon.model.plan import Attempt
+from daemon.model.scheduling.annotation import GroupAnnotation
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.metrics import AllocMetric
+from daemon.model.scheduling.plan import Attempt
 from daemon.scheduler.reconcile.run_limits import limited
 from daemon.scheduler.schedule import schedule_seeing
 from daemon.state.changes import Changes

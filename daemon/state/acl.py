@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Any
 
-from daemon.model.acl import AclRole, ParsedPolicy, Sealed, TokenStub
+from daemon.model.security.acl import AclRole, ParsedPolicy, Sealed, TokenStub
 from daemon.state.tables import Tables
 
 

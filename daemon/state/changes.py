@@ -13,11 +13,11 @@ from typing import Any, cast
 
 from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.base import Wire
-from daemon.model.deployment import Deployment
 from daemon.model.errors import EncampError, check
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
+from daemon.model.releases.deployment import Deployment
+from daemon.model.scheduling.evaluation import Evaluation
 
 
 class JobRegistered(Wire, frozen=True, kw_only=True):

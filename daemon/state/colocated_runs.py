@@ -7,8 +7,8 @@ from collections.abc import Iterable
 
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job
-from daemon.model.one_off import Home
-from daemon.model.stops import StopReason, StopRecord
+from daemon.model.runs.one_off import Home
+from daemon.model.scheduling.stops import StopReason, StopRecord
 from daemon.state.tables import Tables
 from daemon.state.volumes import Volumes
 

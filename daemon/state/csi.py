@@ -4,7 +4,10 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from daemon.model.csi import (
+from daemon.model.enums import NodeStatus
+from daemon.model.job import Job
+from daemon.model.node import CSIPluginInfo, Node
+from daemon.model.storage.csi import (
     ControllerCall,
     CSIAttachment,
     CSIClaim,
@@ -18,9 +21,6 @@ from daemon.model.csi import (
     plugin_on,
     sources_of,
 )
-from daemon.model.enums import NodeStatus
-from daemon.model.job import Job
-from daemon.model.node import CSIPluginInfo, Node
 from daemon.state.tables import Tables
 
 

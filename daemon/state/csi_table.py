@@ -1,6 +1,6 @@
 """The table of CSI attachments, and that of controller calls, with indexes by volume and by node. Pure."""
 
-from daemon.model.csi import ControllerCall, CSIAttachment, VolumeKey
+from daemon.model.storage.csi import ControllerCall, CSIAttachment, VolumeKey
 from daemon.state.table import Table, name_shard
 
 Key = tuple[str, str, str]

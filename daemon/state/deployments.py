@@ -3,7 +3,7 @@
 Theory: a job has at most one active deployment; the others are history until they are collected.
 """
 
-from daemon.model.deployment import Deployment
+from daemon.model.releases.deployment import Deployment
 from daemon.state.job_index import JobKey
 from daemon.state.table import ID_SHARDS, Table, id_shard
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, JobType
-from daemon.model.failure import FAILURES_KEPT, FAILURES_KEPT_NS, Cause, Failure, JobFailures
+from daemon.model.monitoring.failure import FAILURES_KEPT, FAILURES_KEPT_NS, Cause, Failure, JobFailures
 from daemon.model.older import texts as older_texts
 from daemon.model.tasks import (
     CHECK_EVENTS,

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
-from daemon.model.usage import HISTORY_S, FormerNodes
+from daemon.model.monitoring.usage import HISTORY_S, FormerNodes
 from daemon.state import since
 from daemon.state.tables import Tables
 

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from daemon.model.enums import JobStatus, JobType
 from daemon.model.job import Job
-from daemon.model.route import Claim
+from daemon.model.networking.route import Claim
 
 JobKey = tuple[str, str]
 

@@ -5,7 +5,7 @@ from collections import defaultdict
 
 from msgspec.structs import replace
 
-from daemon.model.log_archive import AFTER_SNAPSHOT, JobLogs
+from daemon.model.monitoring.log_archive import AFTER_SNAPSHOT, JobLogs
 from daemon.model.scopes import DEFAULT
 from daemon.state.tables import Tables
 

@@ -6,8 +6,8 @@ from msgspec.structs import replace
 
 from daemon.jobspec.updates import changes_pin
 from daemon.model.enums import JobStatus
-from daemon.model.env_overrides import without_overrides
 from daemon.model.job import Job, TaskGroup
+from daemon.model.releases.env_overrides import without_overrides
 from daemon.model.summary import JobSummary
 
 #: versions kept, including the latest.

@@ -10,9 +10,9 @@ from msgspec.structs import replace
 
 from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
-from daemon.model.completion import did_its_work
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
+from daemon.model.runs.completion import did_its_work
 from daemon.state import since
 
 

@@ -1,6 +1,6 @@
 """The table of enrolled keys, with an index of the key that each node uses. Pure."""
 
-from daemon.model.key import EnrolledKey
+from daemon.model.security.key import EnrolledKey
 from daemon.state.table import ID_SHARDS, Table, id_shard
 
 

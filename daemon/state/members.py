@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
-from daemon.model.consul import CatalogMember
 from daemon.model.enums import NodeStatus
+from daemon.model.networking.consul import CatalogMember
 from daemon.state.state import State
 
 

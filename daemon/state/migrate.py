@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from daemon.jobspec.cron import stored_spec
 from daemon.model.job import Job
 from daemon.model.older import texts
-from daemon.model.stops import StopRecord
-from daemon.model.volume import with_kind_and_owner
+from daemon.model.scheduling.stops import StopRecord
+from daemon.model.storage.volume import with_kind_and_owner
 from daemon.state import since
 from daemon.state.apply.draft import Draft
 from daemon.state.volumes import Volumes

@@ -2,7 +2,7 @@
 
 from daemon.model.enums import JobStatus
 from daemon.model.job import Job
-from daemon.model.private_network import Member, NetworkSettings, Sighting, supersedes
+from daemon.model.networking.private_network import Member, NetworkSettings, Sighting, supersedes
 from daemon.state.job_index import JobKey
 from daemon.state.tables import Tables
 

@@ -4,9 +4,9 @@ Theory: the usage is a table of the state, so a snapshot contains it and nothing
 of allocations is counted once, with its size. An entry's changes are summed up, and written at its end.
 """
 
-from daemon.model.budget import Budget, QuotaView
-from daemon.model.quota import Amounts, QuotaUsed, StoredQuota, charge_of
 from daemon.model.resources import AllocatedResources
+from daemon.model.scheduling.budget import Budget, QuotaView
+from daemon.model.scheduling.quota import Amounts, QuotaUsed, StoredQuota, charge_of
 from daemon.state import since
 from daemon.state.apply.plain_draft import PlainDraft
 from daemon.state.tables import Tables

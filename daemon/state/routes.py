@@ -8,13 +8,13 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 
 from msgspec.structs import replace
 
-from daemon.model.ingress import IngressSettings
 from daemon.model.job import Job
-from daemon.model.join_token import hash_secret
+from daemon.model.networking.ingress import IngressSettings
+from daemon.model.networking.route import Claim, Route
+from daemon.model.networking.route_changes import RouteChanges
+from daemon.model.networking.service import Service
 from daemon.model.node import Node
-from daemon.model.route import Claim, Route
-from daemon.model.route_changes import RouteChanges
-from daemon.model.service import Service
+from daemon.model.security.join_token import hash_secret
 from daemon.state.tables import Tables
 
 

@@ -10,10 +10,10 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
-from daemon.model.completion import did_its_work
 from daemon.model.enums import ClientStatus, JobStatus, JobType
 from daemon.model.job import Job
-from daemon.model.launch import Launches, Run
+from daemon.model.runs.completion import did_its_work
+from daemon.model.runs.launch import Launches, Run
 from daemon.model.summary import GroupSummary
 from daemon.state import since
 from daemon.state.tables import Tables

@@ -2,12 +2,12 @@
 
 from msgspec.structs import replace
 
-from daemon.model.budget import QuotaView
 from daemon.model.job import Job
-from daemon.model.key import EnrolledKey
 from daemon.model.node import Node, removal_message
-from daemon.model.scheduler_config import SchedulerConfig
+from daemon.model.scheduling.budget import QuotaView
+from daemon.model.scheduling.scheduler_config import SchedulerConfig
 from daemon.model.scopes import BUILT_IN_POOLS, DEFAULT, Namespace, NodePool
+from daemon.model.security.key import EnrolledKey
 from daemon.state.quotas import quota_view
 from daemon.state.tables import Tables
 

@@ -15,8 +15,8 @@ from itertools import takewhile
 from msgspec.structs import replace
 
 from daemon.model.enums import NodeStatus
+from daemon.model.networking.service import Health, ServiceInstance
 from daemon.model.node import Node
-from daemon.model.service import Health, ServiceInstance
 from daemon.state.table import ID_SHARDS, Table, id_shard
 
 Row = tuple[ServiceInstance, ...]

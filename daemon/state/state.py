@@ -14,22 +14,22 @@ from typing import Any
 from daemon.model.alloc import Allocation, AllocBlock, AllocHealth, AllocOutline
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.base import decode
-from daemon.model.deployment import Deployment
-from daemon.model.disruption import Grant
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import InvalidInput, check
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import EnvOverride, Job, JobSource
-from daemon.model.launch import Launches
-from daemon.model.log_archive import JobLogs
+from daemon.model.monitoring.log_archive import JobLogs
 from daemon.model.node import Node
-from daemon.model.one_off import Home
-from daemon.model.scaling import JobScaling
-from daemon.model.scheduler_config import SchedulerConfig
+from daemon.model.releases.deployment import Deployment
+from daemon.model.runs.launch import Launches
+from daemon.model.runs.one_off import Home
+from daemon.model.scheduling.disruption import Grant
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.scaling import JobScaling
+from daemon.model.scheduling.scheduler_config import SchedulerConfig
+from daemon.model.security.variable import RootKey, SealedVariable, index_of
 from daemon.model.server import ServerRecord
+from daemon.model.storage.upload import TaskResult
 from daemon.model.summary import JobSummary
-from daemon.model.upload import TaskResult
-from daemon.model.variable import RootKey, SealedVariable, index_of
 from daemon.state import colocated_runs, job_logs, run_history, since
 from daemon.state import commands as c
 from daemon.state.acl import AclTables

@@ -17,45 +17,45 @@ from daemon.api.node_pools import NODE_POOLS
 from daemon.api.quotas import QUOTAS
 from daemon.api.resource import Resource
 from daemon.api.resources import PLAIN_RESOURCES
-from daemon.model.acl import AclRole, Bootstrapped, ParsedPolicy, SealedToken
-from daemon.model.alert import LostNode, Reported, Silence, StoredNotifier, Uptime
-from daemon.model.authority import Authority
 from daemon.model.autopilot import AutopilotConfig
-from daemon.model.backup import BackupRepository
-from daemon.model.csi import ControllerCall, CSIAttachment, CSIVolume
-from daemon.model.deployment import Deployment
-from daemon.model.disruption import JobDisruptions
-from daemon.model.encrypted_env import EncryptedValue
-from daemon.model.env_overrides import WaitingEnv
-from daemon.model.evaluation import Evaluation
-from daemon.model.failure import JobFailures
-from daemon.model.ingress import FailingRoutes, HostCertificate, IngressSettings
-from daemon.model.intention import Intention
 from daemon.model.job import EnvOverride, Job, JobSource
-from daemon.model.join_token import JoinToken
-from daemon.model.key import EnrolledKey
-from daemon.model.launch import Launches
-from daemon.model.log_archive import JobLogs
-from daemon.model.login import BindingRule, SealedAuthMethod
+from daemon.model.monitoring.alert import LostNode, Reported, Silence, StoredNotifier, Uptime
+from daemon.model.monitoring.failure import JobFailures
+from daemon.model.monitoring.log_archive import JobLogs
+from daemon.model.monitoring.usage import FormerNodes
+from daemon.model.networking.ingress import FailingRoutes, HostCertificate, IngressSettings
+from daemon.model.networking.intention import Intention
+from daemon.model.networking.private_network import EnabledNetwork, Member
+from daemon.model.networking.service import ServiceInstance
 from daemon.model.node import Node, RemovedNode
-from daemon.model.private_network import EnabledNetwork, Member
-from daemon.model.quota import QuotaUsed, StoredQuota
-from daemon.model.rebalance import AutoRebalance, Rebalance
-from daemon.model.registry_login import SealedRegistryLogin
-from daemon.model.rehearsal import JobRehearsals
-from daemon.model.rollout import Rollout
-from daemon.model.scaling import JobScaling
-from daemon.model.scheduler_config import SchedulerConfig
+from daemon.model.releases.deployment import Deployment
+from daemon.model.releases.encrypted_env import EncryptedValue
+from daemon.model.releases.env_overrides import WaitingEnv
+from daemon.model.releases.rehearsal import JobRehearsals
+from daemon.model.releases.rollout import Rollout
+from daemon.model.runs.launch import Launches
+from daemon.model.scheduling.disruption import JobDisruptions
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.quota import QuotaUsed, StoredQuota
+from daemon.model.scheduling.rebalance import AutoRebalance, Rebalance
+from daemon.model.scheduling.scaling import JobScaling
+from daemon.model.scheduling.scheduler_config import SchedulerConfig
 from daemon.model.scopes import DeletedNamespace, Namespace, NodePool
+from daemon.model.security.acl import AclRole, Bootstrapped, ParsedPolicy, SealedToken
+from daemon.model.security.authority import Authority
+from daemon.model.security.join_token import JoinToken
+from daemon.model.security.key import EnrolledKey
+from daemon.model.security.login import BindingRule, SealedAuthMethod
+from daemon.model.security.registry_login import SealedRegistryLogin
+from daemon.model.security.variable import RootKey, SealedVariable
+from daemon.model.security.vault import VaultGrant
 from daemon.model.server import AuthorityRecord, ServerRecord
-from daemon.model.service import ServiceInstance
-from daemon.model.snapshots import BackupWriter
+from daemon.model.storage.backup import BackupRepository
+from daemon.model.storage.csi import ControllerCall, CSIAttachment, CSIVolume
+from daemon.model.storage.snapshots import BackupWriter
+from daemon.model.storage.upload import TaskResult, Upload
+from daemon.model.storage.volume import DynamicVolume, JobBindings, ReservedRoom, VolumeClaim
 from daemon.model.summary import JobSummary
-from daemon.model.upload import TaskResult, Upload
-from daemon.model.usage import FormerNodes
-from daemon.model.variable import RootKey, SealedVariable
-from daemon.model.vault import VaultGrant
-from daemon.model.volume import DynamicVolume, JobBindings, ReservedRoom, VolumeClaim
 from daemon.model.write import Written
 from daemon.state.allocs.node_codes import GONE, NodeCodes
 from daemon.state.allocs.rows import ConditionPatch, Patch, Row, StoredBlock

@@ -2,7 +2,7 @@
 
 import hashlib
 
-from daemon.model.acl import SealedToken
+from daemon.model.security.acl import SealedToken
 from daemon.state.table import ID_SHARDS, Table, id_shard
 
 

@@ -4,11 +4,11 @@ from collections.abc import Container, Iterable
 
 from msgspec.structs import replace
 
-from daemon.model.backup import SNAPSHOTS_LISTED
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job
 from daemon.model.scopes import DEFAULT
-from daemon.model.upload import GRACE_NS, Upload, short_id, uploads_of
+from daemon.model.storage.backup import SNAPSHOTS_LISTED
+from daemon.model.storage.upload import GRACE_NS, Upload, short_id, uploads_of
 from daemon.state.tables import Tables
 
 _PREFIX_MIN = 4

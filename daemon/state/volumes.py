@@ -4,13 +4,13 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
 from daemon.model.alloc import Allocation
-from daemon.model.backup import BackupRepository
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup, VolumeRequest
-from daemon.model.local_data import leaves_anonymous_volume_unused
-from daemon.model.path_mounts import is_reached_by_path, written_by_path, written_subpaths
-from daemon.model.snapshots import BackupWriter
-from daemon.model.volume import (
+from daemon.model.storage.backup import BackupRepository
+from daemon.model.storage.local_data import leaves_anonymous_volume_unused
+from daemon.model.storage.path_mounts import is_reached_by_path, written_by_path, written_subpaths
+from daemon.model.storage.snapshots import BackupWriter
+from daemon.model.storage.volume import (
     DELETING,
     SINGLE_WRITER,
     Binding,
@@ -260,7 +260,7 @@ class Volumes:
         """
         bindings = self._tables.bindings
         if not job.dispatched or self._tables.feature_level < since.PAUSES or job.key in bindings:
-            return bound_id(job)  # the basic rule, in daemon/model/volume.py
+            return bound_id(job)  # the basic rule, in daemon/model/storage/volume.py
         if any(group.sticky_node or group.keep_anonymous_volumes for group in job.task_groups):
             return job.id
         if (job.namespace, job.parent_id) in bindings:

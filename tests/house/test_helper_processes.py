@@ -10,7 +10,7 @@ from tests.house.test_house_rules import SOURCES, relative
 ALLOWED = {
     "plugins/python_command.py",
     # looks for the command beside it
-    "daemon/cli/commands/install_service.py",
+    "daemon/cli/commands/operator/install_service.py",
     # runs its own command line again
     "plugins/supervisor/__main__.py",
 }

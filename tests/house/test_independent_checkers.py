@@ -66,7 +66,7 @@ def test_no_checker_imports_a_decision():
     "text",
     [
         "from daemon.health.job_health import health_of",
-        "from daemon.model.health import health_rules",
+        "from daemon.model.monitoring.health import health_rules",
         "from daemon.health.budget import Budget",
         "from daemon.model import health",
         "def check():\n    import daemon.health.findings",

@@ -3,7 +3,7 @@
 import asyncio
 
 from daemon.api import catalog as api
-from daemon.model.alert import Notifier
+from daemon.model.monitoring.alert import Notifier
 from daemon.model.resources import Resources
 from tests.sim.receiver import URL, Receiver
 from tests.support.serverkit import make_job

@@ -3,7 +3,7 @@
 from daemon.api import catalog as api
 from daemon.model.job import PreStop
 from daemon.model.policies import SECOND, UpdateStrategy
-from daemon.model.scaling import ScalingPolicy, ScalingTarget
+from daemon.model.scheduling.scaling import ScalingPolicy, ScalingTarget
 from tests.sim.jobs import FOR_EVER, _reschedule
 from tests.support.serverkit import make_job
 

@@ -23,8 +23,8 @@ from daemon.fleet import deltas, view
 from daemon.health.availability import Assessor
 from daemon.health.budget import Budget
 from daemon.health.census import Census
-from daemon.model.plan import PlanResult
-from daemon.model.volume import Step
+from daemon.model.scheduling.plan import PlanResult
+from daemon.model.storage.volume import Step
 from daemon.node import allocations
 from daemon.node.migration import Migration
 from daemon.node.runner.alloc_runner import AllocRunner
@@ -49,8 +49,8 @@ from daemon.server.controllers.mass_loss.controller import MassLossController
 from daemon.server.controllers.multiregion import controller as rollout_controller
 from daemon.server.controllers.volumes import rules as volume_rules
 from daemon.server.controllers.volumes.moves import Planner
-from daemon.server.endpoints import heartbeat as heartbeat_endpoints
-from daemon.server.endpoints.nodes import NodeEndpoints
+from daemon.server.endpoints.machines import heartbeat as heartbeat_endpoints
+from daemon.server.endpoints.machines.nodes import NodeEndpoints
 from daemon.server.routing.to_region import RegionRouter
 from daemon.state.apply import nodes as apply_nodes
 from daemon.state.apply import plan as apply_plan

@@ -11,8 +11,8 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.consensus.raft.options import RaftOptions
+from daemon.model.networking.service import Health
 from daemon.model.policies import SECOND, DisconnectStrategy
-from daemon.model.service import Health
 from tests.sim.jobs import make_checked
 
 #: the interval of a check, the lag at which a server gives up, a failover, and the second for which a node keeps an

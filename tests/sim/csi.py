@@ -11,10 +11,10 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.model.csi import CSIVolume
 from daemon.model.enums import JobType
 from daemon.model.job import CSIPluginConfig, VolumeMount, VolumeRequest
 from daemon.model.resources import Resources
+from daemon.model.storage.csi import CSIVolume
 from daemon.node.csi import messages as m
 from daemon.node.grpc.errors import GrpcError
 from tests.sim.jobs import make_job

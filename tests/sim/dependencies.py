@@ -3,11 +3,11 @@
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.model.condition import Phase
-from daemon.model.dependency import Dependency
 from daemon.model.enums import EvalStatus
+from daemon.model.monitoring.condition import Phase
 from daemon.model.policies import SECOND, ReschedulePolicy, UpdateStrategy
-from daemon.model.stops import StopReason
+from daemon.model.releases.dependency import Dependency
+from daemon.model.scheduling.stops import StopReason
 from tests.sim.jobs import make_job
 
 _RELEASED = "a group with a dependency was placed"

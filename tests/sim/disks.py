@@ -17,9 +17,9 @@ from daemon.api.disks import DiskPage, DiskPiece, Position
 from daemon.consensus.logstore import StoreFull
 from daemon.consensus.memory_store import MemoryStore
 from daemon.consensus.port import HardState
-from daemon.model.backup import RESTIC_ATTRIBUTE
 from daemon.model.errors import Unavailable
-from daemon.model.volume import plugin_attribute
+from daemon.model.storage.backup import RESTIC_ATTRIBUTE
+from daemon.model.storage.volume import plugin_attribute
 from daemon.node.disk.allocdisk import AllocDisk
 from daemon.node.gc import DiskUse
 from daemon.node.store import NodeStore, _Write

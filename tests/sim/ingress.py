@@ -8,10 +8,10 @@ The route has no certificate, because random signatures would make a seed irrepr
 """
 
 from daemon.api import catalog as api
+from daemon.model.networking.route import NO_TLS, Route
+from daemon.model.networking.service import Service
 from daemon.model.policies import SECOND, UpdateStrategy
 from daemon.model.resources import Network, Port
-from daemon.model.route import NO_TLS, Route
-from daemon.model.service import Service
 from tests.sim.jobs import FOR_EVER, _reschedule
 from tests.sim.proxy import SimProxy
 from tests.support.serverkit import make_job

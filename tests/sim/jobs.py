@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from daemon.model.enums import JobType
 from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.networking.service import Check, CheckRestart, Service
 from daemon.model.policies import (
     SECOND,
     DisconnectStrategy,
@@ -15,7 +16,6 @@ from daemon.model.policies import (
     UpdateStrategy,
 )
 from daemon.model.resources import Network, Port, Resources
-from daemon.model.service import Check, CheckRestart, Service
 
 FOR_EVER = "9000h"
 SHAPES = ("plain", "plain", "wide", "port", "canary", "batch", "system", "patient", "flaky")

@@ -1,9 +1,9 @@
 """A database whose volume is moved and backed up again and again, while machines fail. It must never lose a write."""
 
 from daemon.api import catalog as api
-from daemon.model.backup import BackupTarget
 from daemon.model.job import Job, Task, TaskGroup, VolumeMount, VolumeRequest
-from daemon.model.volume import USUAL_CAPABILITIES, BackupPolicy, DynamicVolume
+from daemon.model.storage.backup import BackupTarget
+from daemon.model.storage.volume import USUAL_CAPABILITIES, BackupPolicy, DynamicVolume
 from tests.sim.guarantees.observer import Observer
 from tests.sim.guarantees.writes import WriteChecker
 from tests.sim.tasks import VOLUMES_DIRECTORY

@@ -3,8 +3,8 @@
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.model.multiregion import ON_FAILURE, Multiregion, MultiregionRegion, MultiregionStrategy
-from daemon.model.rollout import Phase
+from daemon.model.releases.multiregion import ON_FAILURE, Multiregion, MultiregionRegion, MultiregionStrategy
+from daemon.model.releases.rollout import Phase
 from tests.sim.abroad import WEST, add_west
 from tests.sim.jobs import FOR_EVER, make_job
 from tests.sim.nodes import SimNode

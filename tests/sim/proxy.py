@@ -4,7 +4,7 @@ import asyncio
 
 from daemon.api import catalog as api
 from daemon.model.errors import EncampError
-from daemon.model.ingress import IngressReport, ProbeResult
+from daemon.model.networking.ingress import IngressReport, ProbeResult
 from daemon.model.policies import SECOND
 
 _WAIT_S = 10

@@ -13,7 +13,7 @@ from daemon.api import catalog as api
 from daemon.consensus.port import EntryKind
 from daemon.model.policies import EphemeralDisk, PeriodicConfig
 from daemon.model.resources import Resources
-from daemon.model.volume import DynamicVolume
+from daemon.model.storage.volume import DynamicVolume
 from tests.sim.abroad import two_regions
 from tests.sim.alerts import alerts
 from tests.sim.autoscaling import autoscaling

@@ -6,7 +6,7 @@ import dataclasses
 import pytest
 
 from daemon.api import catalog as api
-from daemon.model.alert import Notifier
+from daemon.model.monitoring.alert import Notifier
 from daemon.notify.incidents import incidents
 from tests.sim.mixed.applications import Application, service_job
 from tests.sim.mixed.story import story

@@ -8,12 +8,12 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.cli.commands.node_leave import drain_meta
-from daemon.model.credentials import Identity
-from daemon.model.dependency import Dependency
+from daemon.cli.commands.node.leave import drain_meta
 from daemon.model.enums import JobType
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.policies import SECOND, Lifecycle, ReschedulePolicy, RestartPolicy
+from daemon.model.releases.dependency import Dependency
+from daemon.model.security.credentials import Identity
 from plugins.driver import ExitResult
 from tests.sim.mixed.applications import Application, service_job
 from tests.sim.mixed.story import story

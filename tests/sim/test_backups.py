@@ -7,9 +7,9 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.model.dependency import Dependency
 from daemon.model.enums import Eligibility
-from daemon.model.volume import Step
+from daemon.model.releases.dependency import Dependency
+from daemon.model.storage.volume import Step
 from tests.sim.mixed.applications import LARGE, Application, competing_job, service_job
 from tests.sim.mixed.operator import Refused
 from tests.sim.mixed.story import story

@@ -7,9 +7,9 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.model.networking.route import NO_TLS, Route
+from daemon.model.networking.service import Check
 from daemon.model.policies import SECOND
-from daemon.model.route import NO_TLS, Route
-from daemon.model.service import Check
 from plugins.driver import ExitResult
 from tests.sim.mixed import operations
 from tests.sim.mixed.applications import Application, service_job

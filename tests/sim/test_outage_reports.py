@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.cli.commands.node_leave import drain_meta
+from daemon.cli.commands.node.leave import drain_meta
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import (

@@ -8,10 +8,10 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.model.dependency import Dependency
 from daemon.model.job import TaskGroup
-from daemon.model.pins import ImagePin
 from daemon.model.policies import SECOND
+from daemon.model.releases.dependency import Dependency
+from daemon.model.releases.pins import ImagePin
 from plugins.driver import ExitResult
 from tests.sim.mixed.applications import LARGE, Application, service_job
 from tests.sim.mixed.on_call import OnCall

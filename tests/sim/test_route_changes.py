@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from daemon.api import catalog as api
-from daemon.model.route import NO_TLS, Route
+from daemon.model.networking.route import NO_TLS, Route
 from tests.sim.mixed.applications import Application, service_job
 from tests.sim.mixed.operator import Refused
 from tests.sim.mixed.story import story

@@ -7,8 +7,8 @@ import pytest
 from msgspec import structs
 
 from daemon.api import catalog as api
-from daemon.model.dependency import Dependency
-from daemon.model.route import NO_TLS, Route
+from daemon.model.networking.route import NO_TLS, Route
+from daemon.model.releases.dependency import Dependency
 from tests.sim.mixed.applications import Application, service_job
 from tests.sim.mixed.operator import Refused
 from tests.sim.mixed.story import story

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.job import TaskGroup
-from daemon.model.one_off import Schedule
+from daemon.model.runs.one_off import Schedule
 from tests.sim.mixed.applications import Application, service_job
 from tests.sim.mixed.story import story
 

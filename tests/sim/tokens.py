@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 from daemon.api import catalog as api
 from daemon.config.settings import AclSettings
-from daemon.model.acl import Policy, Token
 from daemon.model.errors import EncampError, NotFound, PermissionDenied
+from daemon.model.security.acl import Policy, Token
 from daemon.rpc.write_ids import WriteIds
 from tests.sim.rpc import sim_client
 

@@ -10,9 +10,9 @@ from types import SimpleNamespace
 from typing import NamedTuple
 from unittest.mock import patch
 
-from daemon.model.directories import Directory
 from daemon.model.errors import Conflict
-from daemon.model.snapshots import Snapshot
+from daemon.model.storage.directories import Directory
+from daemon.model.storage.snapshots import Snapshot
 from daemon.node.volumes import backups
 from daemon.node.volumes.steps import Steps
 from daemon.restic.client import ResticError

@@ -6,12 +6,12 @@ from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.config.settings import AclSettings
 from daemon.jobspec.policy_file import read_policy
-from daemon.model.acl import ParsedPolicy, Policy, Token
 from daemon.model.base import decode, encode
 from daemon.model.levels import ATTRIBUTE, LEVEL
+from daemon.model.networking.service import Service
 from daemon.model.scopes import Namespace
-from daemon.model.service import Service
-from daemon.model.volume import DynamicVolume
+from daemon.model.security.acl import ParsedPolicy, Policy, Token
+from daemon.model.storage.volume import DynamicVolume
 from daemon.server.config import ServerConfig
 from daemon.state.commands import NamespaceUpsert, VolumesPut
 from tests.support.clusterkit import until

@@ -1,10 +1,10 @@
 """CSI against a server alone: nodes that say that they have a plugin, and that do what the test tells them."""
 
 from daemon.api import catalog as api
-from daemon.model.csi import CSI_MODES, CallResult, CSISecrets, CSIVolume
 from daemon.model.job import VolumeRequest
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.node import CSIPluginInfo
+from daemon.model.storage.csi import CSI_MODES, CallResult, CSISecrets, CSIVolume
 from tests.support.serverkit import make_job, make_node
 
 

@@ -8,7 +8,7 @@ import dns.rcode
 import dns.rrset
 
 from daemon.api.templates import Found, SourcesResponse
-from daemon.model.service import Health, ServiceInstance
+from daemon.model.networking.service import Health, ServiceInstance
 from tests.support.nodekit import Server
 
 

@@ -13,10 +13,10 @@ from daemon.evaluation.service import EvaluationService
 from daemon.evaluation.workers import WorkerProcesses
 from daemon.fleet.fleet import Fleet
 from daemon.model.enums import EvalStatus, NodeStatus
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
-from daemon.model.plan import Attempt, EvalInput, Plan
 from daemon.model.resources import Network, Port
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.plan import Attempt, EvalInput, Plan
 from daemon.scheduler.schedule import schedule
 from daemon.state import commands as c
 from daemon.state.changes import Changes

@@ -10,7 +10,6 @@ from daemon.fleet.fleet import Fleet
 from daemon.fleet.tracker import FleetTracker
 from daemon.fleet.view import losses
 from daemon.model.alloc import Allocation, AllocBlock, AllocHealth
-from daemon.model.deployment import Deployment
 from daemon.model.enums import (
     ClientStatus,
     DeploymentStatus,
@@ -20,13 +19,14 @@ from daemon.model.enums import (
     TaskStateName,
     Trigger,
 )
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.node import DriverInfo, Node, NodeNetwork, NodeResources
-from daemon.model.plan import Attempt, EvalInput, NodeView, Plan
 from daemon.model.policies import EphemeralDisk
+from daemon.model.releases.deployment import Deployment
 from daemon.model.resources import Resources
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.plan import Attempt, EvalInput, NodeView, Plan
 from daemon.model.tasks import TaskState
 from daemon.scheduler.schedule import schedule
 

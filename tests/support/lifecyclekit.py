@@ -18,7 +18,6 @@ from daemon.fleet.neighbours import seeing
 from daemon.fleet.tracker import FleetTracker
 from daemon.fleet.view import eval_input
 from daemon.model.alloc import Allocation, AllocHealth, DesiredTransition
-from daemon.model.deployment import Deployment, DeploymentChange
 from daemon.model.enums import (
     ClientStatus,
     DeploymentStatus,
@@ -29,10 +28,11 @@ from daemon.model.enums import (
     TaskStateName,
     Trigger,
 )
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import DrainStrategy
 from daemon.model.policies import ReschedulePolicy, UpdateStrategy
+from daemon.model.releases.deployment import Deployment, DeploymentChange
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.model.tasks import EventType, TaskEvent, TaskState
 from daemon.scheduler.reconcile.run_limits import limited
 from daemon.scheduler.schedule import schedule

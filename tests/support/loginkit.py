@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from daemon.api import catalog as api
-from daemon.model.login import AuthConfig, AuthMethod, BindingRule
+from daemon.model.security.login import AuthConfig, AuthMethod, BindingRule
 from tests.support.virtual_time import time_ns
 
 ISSUER = "https://idp.test"

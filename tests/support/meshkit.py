@@ -4,7 +4,7 @@ import os
 import time
 
 from daemon.model.base import NS_PER_S
-from daemon.model.intention import parts, spiffe_id
+from daemon.model.networking.intention import parts, spiffe_id
 from daemon.node.connect.mesh import _new_key
 from daemon.proxy.table import Certificate
 from daemon.server.authorities import signing

@@ -19,9 +19,9 @@ from daemon.model.base import decode, encode
 from daemon.model.enums import DesiredStatus, JobType
 from daemon.model.errors import NotFound, Unavailable
 from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.networking.service import ServiceInstance
 from daemon.model.policies import MINUTE, SECOND, RestartPolicy, UpdateStrategy
 from daemon.model.resources import AllocatedResources, AllocatedShared, AllocatedTask
-from daemon.model.service import ServiceInstance
 from daemon.node.agent import NodeAgent
 from daemon.node.config import NodeConfig
 from daemon.rpc.dispatch import Dispatcher

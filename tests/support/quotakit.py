@@ -3,7 +3,7 @@
 from collections import Counter
 
 from daemon.api import catalog as api
-from daemon.model.quota import QuotaDevice, QuotaLimit, QuotaResources, QuotaSpec
+from daemon.model.scheduling.quota import QuotaDevice, QuotaLimit, QuotaResources, QuotaSpec
 from daemon.model.scopes import Namespace
 from daemon.state.commands import NamespaceUpsert
 

@@ -1,6 +1,6 @@
 """Turns the state of a lone server into that of a rehearsal, without a second cluster to restore from."""
 
-from daemon.model.snapshots import BackupWriter
+from daemon.model.storage.snapshots import BackupWriter
 
 
 def rehearse(server):

@@ -5,7 +5,7 @@ import uuid
 
 import psutil
 
-from daemon.model.service import Health
+from daemon.model.networking.service import Health
 from daemon.node.services.probes import Probe
 from daemon.node.services.script import run_script
 from tests.support.nodekit import until

@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.enums import ClientStatus
-from daemon.model.service import ServiceInstance
+from daemon.model.networking.service import ServiceInstance
 from tests.support.virtual_time import time_ns
 
 

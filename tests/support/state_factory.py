@@ -6,12 +6,12 @@ from typing import Any
 
 from daemon.model.alloc import Allocation, AllocBlock, u32_column
 from daemon.model.enums import EvalStatus, JobType, NodeStatus, Trigger
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.node import Node
-from daemon.model.plan import AllocStop
 from daemon.model.resources import AllocatedResources, AllocatedTask
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.plan import AllocStop
 from daemon.state.changes import Changes
 from daemon.state.commands import AnyCommand, JobRegister, NodeRegister, PlanApply
 from daemon.state.state import State

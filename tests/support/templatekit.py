@@ -5,8 +5,8 @@ from contextlib import asynccontextmanager
 from daemon.aio.signal import Signal
 from daemon.api.templates import Found, RestartSlotResponse, SourceKind, SourcesResponse, TokensResponse
 from daemon.model.policies import SECOND, RestartPolicy
+from daemon.model.security.variable import Variable
 from daemon.model.template import Template, TemplateWait
-from daemon.model.variable import Variable
 from tests.support.nodekit import Server, make_job, make_task, running
 
 SOON = TemplateWait(min_ns=SECOND // 50, max_ns=SECOND)

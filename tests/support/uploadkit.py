@@ -15,11 +15,11 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
-from daemon.cli import connect
 from daemon.cli.commands import images
-from daemon.cli.console import Console
-from daemon.cli.session import Session
-from daemon.cli.settings import Settings
+from daemon.cli.connection import connect
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.settings import Settings
+from daemon.cli.terminal.console import Console
 from daemon.cli.uploads import transfer
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
@@ -27,9 +27,9 @@ from daemon.model.errors import Unavailable
 from daemon.model.job import Job
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.node import DriverInfo, Node
-from daemon.model.pins import ImagePin
+from daemon.model.releases.pins import ImagePin
 from daemon.model.scopes import Namespace
-from daemon.model.upload import Blob, ImageVariant, Upload, UploadKind, digest_of
+from daemon.model.storage.upload import Blob, ImageVariant, Upload, UploadKind, digest_of
 from daemon.node.identity import Identity
 from daemon.node.uploads.reader import UploadReader
 from daemon.server.controllers import unused_uploads

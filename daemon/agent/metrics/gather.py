@@ -13,10 +13,10 @@ from typing import Any
 from daemon.agent.loop_lag import LoopLag
 from daemon.agent.metrics.names import METRICS, figure
 from daemon.api.agent import Figure
-from daemon.model.connect import Traffic
 from daemon.model.errors import EncampError, Unavailable
+from daemon.model.networking.connect import Traffic
 lazy from daemon.agent.metrics.jobs import by_importance, of_job
-lazy from daemon.model.alert import KINDS
+lazy from daemon.model.monitoring.alert import KINDS
 lazy from daemon.node.agent import NodeAgent
 lazy from daemon.node.runner.alloc_runner import AllocRunner
 lazy from daemon.node.runner.status import client_status

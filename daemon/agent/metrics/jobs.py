@@ -7,7 +7,7 @@ from daemon.api.agent import Figure
 from daemon.health.job_health import Assessment, failures_of
 from daemon.model.base import NS_PER_S
 from daemon.model.job import Job
-from daemon.model.launch import Launches
+from daemon.model.runs.launch import Launches
 from daemon.state.job_index import JobKey
 from daemon.state.state import State
 

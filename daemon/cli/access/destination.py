@@ -3,8 +3,8 @@
 from typing import NamedTuple
 
 from daemon.api.task_access import ALLOC_INSTANCES, RunningInstance
-from daemon.cli import resolve, targets
-from daemon.cli.session import Session
+from daemon.cli.connection.session import Session
+from daemon.cli.lookup import resolve, targets
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 
 #: a server that is silent for so long is probably lost, and another one is asked.

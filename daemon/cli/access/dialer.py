@@ -13,7 +13,7 @@ from contextlib import ExitStack, contextmanager
 from daemon.api.task_access import ALLOC_FORWARD, ForwardAccepted
 from daemon.cli.access.destination import Destination
 from daemon.cli.access.sessions import Sessions
-from daemon.cli.session import Session, StreamPort
+from daemon.cli.connection.session import Session, StreamPort
 from daemon.model.base import decode
 from daemon.model.errors import (
     DeadlineExceeded,

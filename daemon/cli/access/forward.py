@@ -19,8 +19,8 @@ from daemon.cli.access.dialer import Dialer
 from daemon.cli.access.pipe import Pipe
 from daemon.cli.access.port_pairs import PortPair
 from daemon.cli.access.sessions import Sessions
-from daemon.cli.console import Console
-from daemon.cli.settings import Settings
+from daemon.cli.connection.settings import Settings
+from daemon.cli.terminal.console import Console
 from daemon.model.errors import EncampError, NotFound, PermissionDenied
 from daemon.rpc.heap import keep_buffers
 

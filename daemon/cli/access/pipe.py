@@ -9,7 +9,7 @@ import socket
 import threading
 import time
 
-from daemon.cli.session import StreamPort
+from daemon.cli.connection.session import StreamPort
 from daemon.model.errors import EncampError
 from daemon.rpc.frame_size import FrameSize
 

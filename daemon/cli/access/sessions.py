@@ -4,11 +4,11 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from daemon.cli import connect
-from daemon.cli.console import Console
-from daemon.cli.failover import FailoverConnection
-from daemon.cli.session import ConnectionPort, Session
-from daemon.cli.settings import Settings
+from daemon.cli.connection import connect
+from daemon.cli.connection.failover import FailoverConnection
+from daemon.cli.connection.session import ConnectionPort, Session
+from daemon.cli.connection.settings import Settings
+from daemon.cli.terminal.console import Console
 
 _IDLE_MAX = 8
 

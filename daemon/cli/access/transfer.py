@@ -5,8 +5,8 @@ import time
 from collections.abc import Callable, Iterator
 
 from daemon.api.task_access import END_OF_DATA
-from daemon.cli.meter import Meter
-from daemon.cli.session import StreamPort
+from daemon.cli.connection.session import StreamPort
+from daemon.cli.terminal.meter import Meter
 from daemon.copying.receiver import receive
 from daemon.copying.records import Omitted
 from daemon.copying.sender import send

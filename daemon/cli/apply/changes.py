@@ -23,16 +23,16 @@ from daemon.cli.apply.others import Others
 from daemon.cli.apply.prune import LeftOver
 from daemon.cli.apply.record import ADOPTED, SUBMITTED, Entry, Record
 from daemon.cli.apply.resources import CREATE, REMOVE, UPDATE, Difference, Key, Named, Resource
+from daemon.cli.connection.session import Session
 from daemon.cli.job_file import Loaded
 from daemon.cli.release.options import ReleaseOptions
-from daemon.cli.session import Session
-from daemon.cli.text import clean, many
+from daemon.cli.terminal.text import clean, many
 from daemon.jobspec.rules.limits import check_limits
 from daemon.model.enums import JobHealth
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import Job
-from daemon.model.rollout import for_region
-from daemon.model.route_changes import shared_resource
+from daemon.model.networking.route_changes import shared_resource
+from daemon.model.releases.rollout import for_region
 from daemon.model.scopes import Namespace
 lazy from daemon.cli.release.project import ProjectRelease
 

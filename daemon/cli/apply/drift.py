@@ -9,9 +9,9 @@ from daemon.api.rollouts import ROLLOUT_GET
 from daemon.cli.apply.changes import Change, Run
 from daemon.cli.apply.jobs import DeclaredJob
 from daemon.cli.apply.resources import Key, stored
-from daemon.cli.session import Session
+from daemon.cli.connection.session import Session
 from daemon.model.job import Job
-from daemon.model.rollout import Phase
+from daemon.model.releases.rollout import Phase
 
 
 def correct_drift(run: Run) -> list[str]:

@@ -19,18 +19,18 @@ from daemon.cli.apply.jobs import DeclaredJob
 from daemon.cli.apply.resources import KINDS, NAMED, Key, Named, Resource
 from daemon.cli.apply.unread import FILES_MAX, Unread, is_inside, search, top_level
 from daemon.cli.apply.volumes import HostVolume, StorageVolume
-from daemon.cli.console import Console
-from daemon.cli.session import Session
-from daemon.cli.settings import Settings
-from daemon.cli.text import clean, many
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.settings import Settings
+from daemon.cli.terminal.console import Console
+from daemon.cli.terminal.text import clean, many
 from daemon.cli.uploads.folders import read_folders
 from daemon.folders.text import legible_part
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticKind, Severity, render, warning
 from daemon.jobspec.parse import ParseResult, parse_job
 from daemon.jobspec.read import decode_text
-from daemon.model.acl import Policy
 from daemon.model.errors import InvalidInput, PermissionDenied
-from daemon.model.volume import DynamicVolume, VolumeKind
+from daemon.model.security.acl import Policy
+from daemon.model.storage.volume import DynamicVolume, VolumeKind
 lazy from daemon.cli.compose.facts import cluster_facts
 lazy from daemon.cli.compose.provisions import needed
 lazy from daemon.compose.facts import ClusterFacts, offline

@@ -10,15 +10,15 @@ from daemon.api.jobs import JOB_GET
 from daemon.cli.apply.jobs import DeclaredJob
 from daemon.cli.apply.record import SUBMITTED, Entry
 from daemon.cli.apply.resources import Key
+from daemon.cli.connection.session import Session
 from daemon.cli.following import rollout
 from daemon.cli.following.follow import POLL_S
 from daemon.cli.following.judge import why_bad
 from daemon.cli.release.submission import follow_failure
-from daemon.cli.session import Session
-from daemon.cli.text import clean, many, span
+from daemon.cli.terminal.text import clean, many, span
 from daemon.model.enums import DeploymentStatus, JobHealth
 from daemon.model.errors import NotFound, PermissionDenied
-from daemon.model.severity import SEVERITY_OF
+from daemon.model.monitoring.severity import SEVERITY_OF
 
 #: the health of a batch job that was garbage-collected before any run saw it end, and of any other missing job.
 _FORGOTTEN, _GONE = "over, with an unknown result", "gone"

@@ -18,14 +18,14 @@ from daemon.cli.apply.resources import (
     stored,
     used_by,
 )
-from daemon.cli.session import Session
+from daemon.cli.connection.session import Session
 from daemon.jobspec.difftypes import JobDiff
 from daemon.jobspec.hidden import hidden_in_diff
 from daemon.jobspec.render import render_diff
 from daemon.model.base import encode
 from daemon.model.enums import JobType
 from daemon.model.job import Job, JobSource
-from daemon.model.rollout import for_region
+from daemon.model.releases.rollout import for_region
 
 if TYPE_CHECKING:
     from daemon.cli.uploads.folders import Folders

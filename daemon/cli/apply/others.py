@@ -13,9 +13,9 @@ from daemon.api import variables as api
 from daemon.cli.apply.folder import Folder
 from daemon.cli.apply.record import Entry, Record, parse
 from daemon.cli.apply.resources import Key
-from daemon.cli.session import Session
+from daemon.cli.connection.session import Session
 from daemon.model.errors import DeadlineExceeded, NotFound, PermissionDenied, Unavailable
-from daemon.model.variable import APPLY_RECORDS
+from daemon.model.security.variable import APPLY_RECORDS
 
 
 class Other(NamedTuple):

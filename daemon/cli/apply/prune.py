@@ -14,14 +14,14 @@ from daemon.cli.apply.folder import Folder
 from daemon.cli.apply.others import Others
 from daemon.cli.apply.record import ADOPTED, Entry, Record
 from daemon.cli.apply.resources import KINDS, Key, Resource
+from daemon.cli.connection.session import Session
 from daemon.cli.following import rollout
-from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from daemon.model.defaults import canonicalize
 from daemon.model.errors import Conflict
 from daemon.model.job import Job
-from daemon.model.rollout import Phase
-from daemon.model.variable import JOBS
+from daemon.model.releases.rollout import Phase
+from daemon.model.security.variable import JOBS
 
 _NEVER = {"backup-target": "backups cannot be restored without it; `encamp backup-target delete` removes it"}
 

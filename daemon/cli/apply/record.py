@@ -9,11 +9,11 @@ from typing import NamedTuple
 from daemon.api import variables as api
 from daemon.api.regions import REGION_LIST
 from daemon.cli.apply.resources import KINDS, Key
-from daemon.cli.session import Session
+from daemon.cli.connection.session import Session
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobHealth
 from daemon.model.errors import Conflict, EncampError, InvalidInput
-from daemon.model.variable import APPLY_RECORDS, VariableLock, check_items
+from daemon.model.security.variable import APPLY_RECORDS, VariableLock, check_items
 
 #: a killed command blocks the others for this long.
 _TTL_S = 30

@@ -9,7 +9,7 @@ from msgspec.structs import asdict, replace
 from daemon.api import alerts, jobs, variables
 from daemon.api.resources import RESOURCES
 from daemon.cli import resources
-from daemon.cli.session import Session
+from daemon.cli.connection.session import Session
 from daemon.model.errors import NotFound
 from daemon.model.job import Job
 

@@ -10,13 +10,13 @@ from msgspec.structs import replace
 
 from daemon.api import csi
 from daemon.cli.apply.resources import CREATE, Difference, Resource, changed_fields
-from daemon.cli.commands import csi as csi_command
-from daemon.cli.commands import volumes as volume_command
-from daemon.cli.session import Session
+from daemon.cli.commands.volume import csi as csi_command
+from daemon.cli.commands.volume import lifecycle as volume_command
+from daemon.cli.connection.session import Session
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
-from daemon.model.volume import MKDIR, DynamicVolume, node_changes
+from daemon.model.storage.volume import MKDIR, DynamicVolume, node_changes
 lazy from daemon.cli.compose.mount_data import archive_of
-lazy from daemon.cli.volume_archives import upload
+lazy from daemon.cli.volumes.archives import upload
 
 if TYPE_CHECKING:
     from daemon.jobspec.csi_volume_file import CSIVolumeFile

@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NoReturn
 
-from daemon.cli import connect
 from daemon.cli.apply import git, health
 from daemon.cli.apply.changes import Prune, Run
 from daemon.cli.apply.drift import correct_drift
@@ -20,10 +19,11 @@ from daemon.cli.apply.folder import Folder
 from daemon.cli.apply.record import SUBMITTED, Entry, Record
 from daemon.cli.apply.resources import Key, Resource
 from daemon.cli.apply.sets import ApplySet, last_part
-from daemon.cli.console import Console
-from daemon.cli.session import Session
-from daemon.cli.settings import Settings
-from daemon.cli.text import clean
+from daemon.cli.connection import connect
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.settings import Settings
+from daemon.cli.terminal.console import Console
+from daemon.cli.terminal.text import clean
 from daemon.model.enums import JobHealth
 from daemon.model.errors import EncampError, InvalidInput
 

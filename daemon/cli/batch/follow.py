@@ -13,10 +13,10 @@ from typing import Any
 from daemon.api.batch import BATCH_STATUS, RESULT_READ, BatchStatus, ResultStub
 from daemon.api.operation import Operation
 from daemon.cli.batch.live_output import LiveOutput
-from daemon.cli.meter import Meter
+from daemon.cli.connection.session import Session
 from daemon.cli.outage import OUTAGE, insist
-from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.terminal.meter import Meter
+from daemon.cli.terminal.text import clean
 from daemon.cli.views import batch as views
 from daemon.folders import FolderError
 from daemon.folders.results import Origin, OutputFolder

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 
 from daemon.api.alloc_files import FS_LOGS, FileFrame
 from daemon.api.allocs import ALLOC_LIST
-from daemon.cli.console import write_raw
+from daemon.cli.connection.node_stream import NodeStream
+from daemon.cli.connection.session import Session
 from daemon.cli.logs.pump import Source, pump
-from daemon.cli.node_stream import NodeStream
-from daemon.cli.session import Session
+from daemon.cli.terminal.console import write_raw
 from daemon.model.base import decode
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import EncampError

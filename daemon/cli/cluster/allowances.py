@@ -9,8 +9,8 @@ from typing import Any
 from daemon.config.allowed import united
 from daemon.config.settings import AgentConfig
 from daemon.model.job import Job, Task
-from daemon.model.local_data import written_host_paths
-from daemon.model.volume import DynamicVolume, VolumeKind
+from daemon.model.storage.local_data import written_host_paths
+from daemon.model.storage.volume import DynamicVolume, VolumeKind
 from plugins.configblock import decode
 from plugins.docker_driver.config import DockerConfig
 from plugins.docker_driver.grants import missing_settings

@@ -13,8 +13,8 @@ from daemon.cli.cluster.machine import Machine, has_files, replace_config_file
 from daemon.config.generated import WILDCARD, render
 from daemon.config.interfaces import machine_interfaces
 from daemon.config.settings import AgentConfig
-from daemon.model.addresses import host_port, is_loopback, is_public, parse_ip
 from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.networking.addresses import host_port, is_loopback, is_public, parse_ip
 from daemon.template.sources import Interface
 from plugins.fingerprint.network import ordered
 from plugins.private import private_directory

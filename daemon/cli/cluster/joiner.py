@@ -13,10 +13,8 @@ from daemon.agent.advertise import advertised
 from daemon.api.joining import JOIN_CHECK, JoinOffer
 from daemon.api.operation import Operation
 from daemon.cli.cluster.configure import listening
-from daemon.cli.text import span
+from daemon.cli.terminal.text import span
 from daemon.config.settings import AgentConfig
-from daemon.model.addresses import is_public, parse_ip
-from daemon.model.armor import unarmor
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import (
     Conflict,
@@ -26,8 +24,10 @@ from daemon.model.errors import (
     PermissionDenied,
     Unavailable,
 )
-from daemon.model.join_token import PREFIX, JoinTicket
 from daemon.model.levels import LEVEL
+from daemon.model.networking.addresses import is_public, parse_ip
+from daemon.model.security.armor import unarmor
+from daemon.model.security.join_token import PREFIX, JoinTicket
 from daemon.rpc.address import Address, parse_address
 from daemon.rpc.keys import KEY_BYTES
 from daemon.rpc.probe import unreachable

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from daemon.model.crashes import Crashes
 from daemon.model.errors import EncampError
+from daemon.model.monitoring.crashes import Crashes
 from daemon.rpc.address import default_socket
 from daemon.rpc.run_file import read_runs
 lazy from daemon.config.load import load_config

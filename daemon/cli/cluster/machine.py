@@ -19,11 +19,11 @@ from pathlib import Path
 import click
 
 from daemon.agent.socket_claim import socket_path
-from daemon.cli import connect
-from daemon.cli.console import Console
+from daemon.cli.connection import connect
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.settings import Settings
 from daemon.cli.framework import option
-from daemon.cli.session import Session
-from daemon.cli.settings import Settings
+from daemon.cli.terminal.console import Console
 from daemon.config.load import load_config
 from daemon.config.settings import AgentConfig
 from daemon.model.errors import Conflict, DeadlineExceeded, NotFound, NotLeader, PermissionDenied, Unavailable

@@ -4,10 +4,10 @@ import shlex
 
 from daemon.api import catalog as api
 from daemon.cli.cluster.machine import wait_until
-from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.connection.session import Session
+from daemon.cli.terminal.text import clean
+from daemon.model.networking.private_network import NetworkSettings
 from daemon.model.node import BEHIND_NAT, PRIVATE_NETWORK_PROBLEM, Node
-from daemon.model.private_network import NetworkSettings
 from daemon.model.resources import PRIVATE_MODE
 
 REACHED_S = 20.0

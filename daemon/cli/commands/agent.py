@@ -11,13 +11,13 @@ from typing import Any
 
 import click
 
-from daemon.cli.console import Console
 from daemon.cli.framework import command, meta_of, option, settings_of
-from daemon.cli.text import Cell, Report, pairs
+from daemon.cli.terminal.console import Console
+from daemon.cli.terminal.text import Cell, Report, pairs
 lazy from daemon.agent.run import run_agent
 lazy from daemon.config.load import load_config
 lazy from daemon.config.settings import AgentConfig
-lazy from daemon.model.addresses import host_port
+lazy from daemon.model.networking.addresses import host_port
 lazy from encamp import __version__
 
 #: flag -> key in the configuration, for values that are copied unchanged.

@@ -1,10 +1,10 @@
 """`encamp agent-info`: the figures of one agent."""
 
 from daemon.api.agent import AGENT_SELF
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option
-from daemon.cli.session import Session
-from daemon.cli.text import pairs
-from daemon.cli.with_session import with_session
+from daemon.cli.terminal.text import pairs
 
 
 @command("agent-info", example="encamp agent-info")

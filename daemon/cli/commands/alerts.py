@@ -10,15 +10,15 @@ from msgspec.structs import replace
 
 from daemon.api import alerts as api
 from daemon.cli import resources, spec_file
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.durations import duration_option
 from daemon.cli.framework import command, json_option, option
-from daemon.cli.session import Session
-from daemon.cli.text import clean, many, span
+from daemon.cli.terminal.text import clean, many, span
 from daemon.cli.views import alerts as views
-from daemon.cli.with_session import with_session
-from daemon.model.alert import Silence
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
+from daemon.model.monitoring.alert import Silence
 from daemon.model.scopes import DEFAULT
 
 

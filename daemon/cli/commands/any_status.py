@@ -4,9 +4,11 @@ from contextlib import suppress
 
 import click
 
-from daemon.cli import resolve
-from daemon.cli.commands import alloc_status, deployments, eval_status, node_status
-from daemon.cli.session import Session
+from daemon.cli.commands import deployments, eval_status
+from daemon.cli.commands.alloc import status as alloc_status
+from daemon.cli.commands.node import status as node_status
+from daemon.cli.connection.session import Session
+from daemon.cli.lookup import resolve
 from daemon.model.errors import NotFound, PermissionDenied
 
 

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import click
 
-from daemon.cli import connect
 from daemon.cli.apply import git, health
 from daemon.cli.apply.changes import Prune, Run
 from daemon.cli.apply.folder import Folder
@@ -17,10 +16,11 @@ from daemon.cli.apply.record import Record
 from daemon.cli.apply.resources import NAMED
 from daemon.cli.apply.sets import ApplySet
 from daemon.cli.apply.watch import Watch
+from daemon.cli.connection import connect
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, current_console, current_settings, option
 from daemon.cli.release.options import ReleaseOptions
-from daemon.cli.text import many
+from daemon.cli.terminal.text import many
 from daemon.model.errors import Conflict, InvalidInput
 
 DRIFT = 2

@@ -2,9 +2,9 @@
 
 from daemon.api.backups import BACKUP_TARGETS, TARGET_TAKE_OVER, TARGET_TEST
 from daemon.cli import resources
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command
-from daemon.cli.session import Session
-from daemon.cli.with_session import with_session
 
 
 @command("test", example="encamp backup-target test offsite")

@@ -12,21 +12,21 @@ from msgspec.structs import replace
 
 from daemon.api.batch import BATCH_JOB, BATCH_STATUS, JOB_RETRY
 from daemon.api.jobs import JOB_DEREGISTER, JOB_GET, JOB_REGISTER
-from daemon.cli import complete, resolve
 from daemon.cli.batch.follow import BatchFollower
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.durations import duration_option
 from daemon.cli.framework import command, json_option, option
+from daemon.cli.lookup import complete, resolve
 from daemon.cli.megabytes import MEGABYTES
-from daemon.cli.session import Session
-from daemon.cli.text import clean, first_of
+from daemon.cli.terminal.text import clean, first_of
 from daemon.cli.variables import as_text, env_option, variables_of
 from daemon.cli.views import batch as views
-from daemon.cli.with_session import with_session
 from daemon.folders import FolderError
 from daemon.model.base import NS_PER_S
-from daemon.model.batch import FOLDER_META, folder_label
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job
+from daemon.model.runs.batch import FOLDER_META, folder_label
 from daemon.model.wording import many
 lazy from daemon.cli.job_file import placed_by_flags
 lazy from daemon.cli.uploads.folder_upload import FolderUpload

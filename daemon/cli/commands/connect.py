@@ -5,14 +5,14 @@ from functools import partial
 import click
 
 from daemon.api import connect as api
-from daemon.cli import complete
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, option
-from daemon.cli.session import Session
+from daemon.cli.lookup import complete
 from daemon.cli.views import connect as view
-from daemon.cli.with_session import with_session
-from daemon.model.connect import Traffic
 from daemon.model.errors import DeadlineExceeded, NotFound, Unavailable
-from daemon.model.intention import parts
+from daemon.model.networking.connect import Traffic
+from daemon.model.networking.intention import parts
 
 
 @command("status", example="encamp connect status\nencamp connect status db")

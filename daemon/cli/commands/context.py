@@ -6,12 +6,12 @@ import time
 
 import click
 
-from daemon.cli import contexts
-from daemon.cli.console import Console
+from daemon.cli.connection import contexts
+from daemon.cli.connection.settings import CONTEXT_FIELDS, contexts_path
 from daemon.cli.framework import command, current_console, json_option, option, settings_of
-from daemon.cli.settings import CONTEXT_FIELDS, contexts_path
-from daemon.cli.text import Cell, iso, table
-from daemon.model.armor import CHARS_MAX, unarmor
+from daemon.cli.terminal.console import Console
+from daemon.cli.terminal.text import Cell, iso, table
+from daemon.model.security.armor import CHARS_MAX, unarmor
 
 
 @command(

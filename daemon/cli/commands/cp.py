@@ -9,13 +9,14 @@ import click
 
 from daemon.api.allocs import ALLOC_GET
 from daemon.api.task_access import ALLOC_COPY
-from daemon.cli import alloc_choice, signals
+from daemon.cli import signals
 from daemon.cli.access import destination, transfer
 from daemon.cli.access.places import Place, parse_places
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import namespace_hint, with_session
 from daemon.cli.framework import command, option
-from daemon.cli.meter import Meter
-from daemon.cli.session import Session
-from daemon.cli.with_session import namespace_hint, with_session
+from daemon.cli.lookup import alloc_choice
+from daemon.cli.terminal.meter import Meter
 from daemon.copying.receiver import name_of
 from daemon.copying.records import CopyError
 from daemon.model.alloc import Allocation

@@ -4,13 +4,14 @@ import os
 from pathlib import Path
 from typing import Any
 
-from daemon.cli import connect, job_file
+from daemon.cli import job_file
+from daemon.cli.connection import connect
+from daemon.cli.connection.session import Session
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, current_console, current_settings, option, verbose_option
 from daemon.cli.release.choice import release_of
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.release.submission import FOLLOW_S, submit
-from daemon.cli.session import Session
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job
 lazy from daemon.cli.release.dry_run import DryRun

@@ -15,15 +15,15 @@ from daemon.api.deployments import (
     DeploymentUpdateResponse,
 )
 from daemon.api.operation import Operation
-from daemon.cli import complete, resolve
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.following.follow import Follower
 from daemon.cli.following.judge import why_bad
 from daemon.cli.framework import command, filter_option, json_option, option, verbose_option
+from daemon.cli.lookup import complete, resolve
 from daemon.cli.registry import Entry
-from daemon.cli.session import Session
-from daemon.cli.shaping import filtered
+from daemon.cli.terminal.result_filters import filtered
 from daemon.cli.views import deployments as view
-from daemon.cli.with_session import with_session
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import InvalidInput
 lazy from daemon.api.rollouts import DEPLOYMENT_UNBLOCK

@@ -10,16 +10,16 @@ import click
 
 from daemon.api import env as api
 from daemon.api.jobs import JOB_GET, JOB_VERSIONS, JOB_WHY
-from daemon.cli import complete, resolve
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, option, verbose_option
-from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.lookup import complete, resolve
+from daemon.cli.terminal.text import clean
 from daemon.cli.views import env as view
-from daemon.cli.with_session import with_session
-from daemon.model.encrypted_env import VERSION_BYTES_MAX
 from daemon.model.enums import JobType
-from daemon.model.env_overrides import check_name
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
+from daemon.model.releases.encrypted_env import VERSION_BYTES_MAX
+from daemon.model.releases.env_overrides import check_name
 from daemon.model.text import text_of
 from daemon.model.wording import some_names
 lazy from daemon.api.consequences import fate_of_values

@@ -6,15 +6,15 @@ from functools import partial
 import click
 
 from daemon.api.allocs import ALLOC_LIST, EVAL_GET, EVAL_LIST
-from daemon.cli import complete, resolve
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.following import follow
 from daemon.cli.framework import command, filter_option, json_option, option, verbose_option
-from daemon.cli.session import Session
-from daemon.cli.shaping import filtered
+from daemon.cli.lookup import complete, resolve
+from daemon.cli.terminal.result_filters import filtered
 from daemon.cli.views import evals as view
 from daemon.cli.views.jobs import alloc_table
 from daemon.cli.views.metrics import failures
-from daemon.cli.with_session import with_session
 
 
 @command("list", example="encamp eval list -job web -status blocked")

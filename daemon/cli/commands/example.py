@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 
 from daemon.cli.framework import command, current_console
-from daemon.cli.text import table
+from daemon.cli.terminal.text import table
 from daemon.model.errors import Conflict, NotFound
 
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import click
 
-from daemon.cli.console import Console
 from daemon.cli.framework import command, option
+from daemon.cli.terminal.console import Console
 from daemon.jobspec.hcl.layout import laid_out
 from daemon.model.errors import InvalidInput
 

@@ -10,12 +10,14 @@ from contextlib import suppress
 
 import click
 
-from daemon.cli import complete, connect, signals
+from daemon.cli import signals
 from daemon.cli.access import destination, port_pairs
 from daemon.cli.access.forward import Forward
-from daemon.cli.console import Console
+from daemon.cli.connection import connect
+from daemon.cli.connection.with_session import namespace_hint
 from daemon.cli.framework import Command, option, settings_of
-from daemon.cli.with_session import namespace_hint
+from daemon.cli.lookup import complete
+from daemon.cli.terminal.console import Console
 
 _PROGRAM = "encamp.forward.program"
 #: what the program has sent before its end may still be on its way.

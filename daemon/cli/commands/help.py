@@ -8,7 +8,7 @@ import click
 
 from daemon.cli.framework import command, current_console
 from daemon.cli.manual import ALIASES, heading, pages, search, topic_for, without_links
-from daemon.cli.text import table, title
+from daemon.cli.terminal.text import table, title
 from daemon.model.errors import NotFound
 
 _HITS_MAX = 8

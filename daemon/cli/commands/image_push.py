@@ -8,16 +8,16 @@ from contextlib import ExitStack
 
 import click
 
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.images.building import UserEngine
 from daemon.cli.images.export import LocalImage
 from daemon.cli.images.saved import read_archive
 from daemon.cli.images.upload import ImageUploader
-from daemon.cli.session import Session
-from daemon.cli.text import clean
-from daemon.cli.with_session import with_session
+from daemon.cli.terminal.text import clean
 from daemon.model.errors import InvalidInput
-from daemon.model.upload import Upload
+from daemon.model.storage.upload import Upload
 from plugins.images import UPLOAD_SCHEME
 
 

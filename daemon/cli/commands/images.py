@@ -5,11 +5,11 @@ import time
 import click
 
 from daemon.api import uploads as api
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, verbose_option
-from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from daemon.cli.views import uploads as view
-from daemon.cli.with_session import with_session
 
 
 @command("list", example="encamp image list\nencamp image list -namespace '*'")

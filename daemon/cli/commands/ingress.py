@@ -7,15 +7,15 @@ from typing import BinaryIO
 import click
 
 from daemon.api import ingress as api
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.durations import duration_option
 from daemon.cli.framework import command, json_option, option
-from daemon.cli.session import Session
-from daemon.cli.text import Report, clean
+from daemon.cli.terminal.text import Report, clean
 from daemon.cli.views import ingress as views
-from daemon.cli.with_session import with_session
 from daemon.model.errors import InvalidInput, NotFound
-from daemon.model.ingress import AcmeSettings
-from daemon.model.route import ACME, Route
+from daemon.model.networking.ingress import AcmeSettings
+from daemon.model.networking.route import ACME, Route
 from daemon.model.text import text_of
 
 _LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"

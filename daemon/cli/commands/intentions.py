@@ -6,12 +6,12 @@ from typing import Any
 import click
 
 from daemon.api import connect as api
-from daemon.cli import complete
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, option
-from daemon.cli.session import Session
+from daemon.cli.lookup import complete
 from daemon.cli.views import connect as view
-from daemon.cli.with_session import with_session
-from daemon.model.intention import Intention, parts
+from daemon.model.networking.intention import Intention, parts
 
 _source = click.argument("source", shell_complete=complete.services)
 _destination = click.argument("destination", shell_complete=complete.services)

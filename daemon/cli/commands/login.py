@@ -7,16 +7,16 @@ from urllib.parse import parse_qsl, urlsplit
 import click
 
 from daemon.api import login as api
-from daemon.cli import connect, contexts
-from daemon.cli.commands.acl_login import given_text
+from daemon.cli.commands.acl.login import given_text
+from daemon.cli.connection import connect, contexts
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.settings import contexts_path
 from daemon.cli.framework import command, json_option, option, settings_of
-from daemon.cli.session import Session
-from daemon.cli.settings import contexts_path
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from daemon.cli.views.acl import token_lines
-from daemon.model.acl import Token
 from daemon.model.errors import NotFound, PermissionDenied
-from daemon.model.login import AuthMethodStub
+from daemon.model.security.acl import Token
+from daemon.model.security.login import AuthMethodStub
 lazy from daemon.cli.oidc_callback import Callback, open_browser
 
 #: the servers may have to ask the provider several times.

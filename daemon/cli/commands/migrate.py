@@ -5,11 +5,11 @@ import ssl
 
 import click
 
-from daemon.cli import connect
+from daemon.cli.connection import connect
 from daemon.cli.framework import command, json_option, option, settings_of
 from daemon.cli.migration.copier import Copier, Item
 from daemon.cli.migration.source import Nomad
-from daemon.cli.text import table
+from daemon.cli.terminal.text import table
 from daemon.model.errors import InvalidInput
 from plugins.tls import client_context
 

@@ -3,10 +3,10 @@
 import click
 
 from daemon.api.agent import AGENT_MONITOR, NODE_MONITOR
-from daemon.cli import complete, resolve
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, option
-from daemon.cli.session import Session
-from daemon.cli.with_session import with_session
+from daemon.cli.lookup import complete, resolve
 
 LEVELS = ("trace", "debug", "info", "warn", "error")
 

@@ -8,12 +8,13 @@ from msgspec.structs import replace
 
 from daemon.api.namespaces import NAMESPACE_GET, NAMESPACE_PUT, NAMESPACES
 from daemon.api.quotas import QUOTAS
-from daemon.cli import complete, resolve, resources, spec_file
+from daemon.cli import resources, spec_file
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, option
-from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.lookup import complete, resolve
+from daemon.cli.terminal.text import clean
 from daemon.cli.views import scopes as view
-from daemon.cli.with_session import with_session
 from daemon.model.errors import NotFound
 from daemon.model.scopes import Namespace
 lazy from daemon.jobspec.scope_file import read_namespace

@@ -13,9 +13,12 @@ import click
 
 from daemon.api.allocs import ALLOC_GET, ALLOC_LIST, EVAL_GET
 from daemon.api.runs import ALLOC_ATTACH, RUN_ONCE, RUN_WITHDRAW, RunOnceResponse
-from daemon.cli import complete, signals, targets
+from daemon.cli import signals
+from daemon.cli.connection.session import Session, StreamPort
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.durations import duration_option
 from daemon.cli.framework import command, option
+from daemon.cli.lookup import complete, targets
 from daemon.cli.relay import (
     Relay,
     escape_character,
@@ -24,16 +27,14 @@ from daemon.cli.relay import (
     tty_option,
     wants_terminal,
 )
-from daemon.cli.session import Session, StreamPort
-from daemon.cli.text import clean, render
+from daemon.cli.terminal.text import clean, render
 from daemon.cli.variables import as_text, env_option, variables_of
-from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import EvalStatus
 from daemon.model.errors import EncampError, InvalidInput, NotFound, PermissionDenied, Unavailable
-from daemon.model.one_off import CLIENT_GRACE_NS
-from daemon.model.volume import VolumeKind
+from daemon.model.runs.one_off import CLIENT_GRACE_NS
+from daemon.model.storage.volume import VolumeKind
 lazy from daemon.cli.views.metrics import failures
 
 _NO_ROOM = 2

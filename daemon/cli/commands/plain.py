@@ -9,12 +9,12 @@ import click
 from daemon.api.resource import PlainResource, label_of
 from daemon.api.resources import PLAIN_RESOURCES
 from daemon.cli import resources, spec_file
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option
 from daemon.cli.registry import Entry
-from daemon.cli.session import Session
-from daemon.cli.text import Report, field_text, pairs
+from daemon.cli.terminal.text import Report, field_text, pairs
 from daemon.cli.views.listing import listing_of
-from daemon.cli.with_session import with_session
 
 
 def _resource(entry: Entry) -> PlainResource[Any]:

@@ -6,7 +6,7 @@ from typing import Any
 import click
 
 from daemon.cli.framework import command, current_console, json_option, option
-from daemon.cli.text import Cell, Spans, Styled, clean, table
+from daemon.cli.terminal.text import Cell, Spans, Styled, clean, table
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 lazy from daemon.cli import plugin_packages
 lazy from daemon.cli.new_plugin import package

@@ -7,14 +7,14 @@ import click
 from daemon.api.quotas import QUOTA_GET, QUOTA_PUT, QUOTA_USAGE_GET, QUOTAS
 from daemon.api.regions import REGION_LIST
 from daemon.cli import resources, spec_file
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, option
-from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from daemon.cli.views import quotas as view
-from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
 from daemon.model.errors import EncampError
-from daemon.model.quota import QuotaSpec, QuotaUsage
+from daemon.model.scheduling.quota import QuotaSpec, QuotaUsage
 lazy from daemon.cli.job_file import read_file
 lazy from daemon.jobspec.quota_file import read_quota
 

@@ -1,10 +1,10 @@
 """`encamp region list` and `region accept-authority`."""
 
 from daemon.api.regions import REGION_ACCEPT, REGION_LIST
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option
-from daemon.cli.session import Session
-from daemon.cli.text import Cell, boolean, table
-from daemon.cli.with_session import with_session
+from daemon.cli.terminal.text import Cell, boolean, table
 
 
 @command("list", example="encamp region list")

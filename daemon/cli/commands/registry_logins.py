@@ -7,12 +7,12 @@ from functools import partial
 import click
 
 from daemon.api import registry_logins as api
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, option
-from daemon.cli.session import Session
 from daemon.cli.views import registry_logins as view
-from daemon.cli.with_session import with_session
 from daemon.model.errors import InvalidInput
-from daemon.model.registry_login import PASSWORD_BYTES_MAX, check_credentials, registry_name
+from daemon.model.security.registry_login import PASSWORD_BYTES_MAX, check_credentials, registry_name
 
 
 @command(

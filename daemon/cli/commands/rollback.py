@@ -16,15 +16,15 @@ from daemon.api.deployments import (
     RollbackPlan,
 )
 from daemon.api.jobs import JOB_GET, JobRegisterResponse
-from daemon.cli import complete, resolve
-from daemon.cli.confirm import confirm
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.images.shipment import fetch_for_revert
+from daemon.cli.lookup import complete, resolve
 from daemon.cli.release.submission import follow_restored, follower_for
-from daemon.cli.session import Session
-from daemon.cli.text import age, clean, iso
+from daemon.cli.terminal.confirm import confirm
+from daemon.cli.terminal.text import age, clean, iso
 from daemon.cli.views.plan import diff_lines
-from daemon.cli.with_session import with_session
 from daemon.jobspec.hidden import hidden_in_diff
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound

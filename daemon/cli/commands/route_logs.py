@@ -7,14 +7,14 @@ from time import sleep
 import click
 
 from daemon.api.route_logs import ROUTE_LOGS, RouteLogsResponse
-from daemon.cli.console import Console
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.logs.merged import timestamp
-from daemon.cli.session import Session
-from daemon.cli.text import Spans, Styled, clean, many
-from daemon.cli.with_session import with_session
+from daemon.cli.terminal.console import Console
+from daemon.cli.terminal.text import Spans, Styled, clean, many
 from daemon.model.errors import DeadlineExceeded, NotLeader, Unavailable
-from daemon.model.route_log import REQUESTS_MAX, LoggedRequest
+from daemon.model.networking.route_log import REQUESTS_MAX, LoggedRequest
 
 POLL_S = 1.0
 #: with -f, the servers may be unavailable for so many attempts in a row, as during an election.

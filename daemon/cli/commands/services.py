@@ -7,11 +7,11 @@ import click
 
 from daemon.api.namespaces import NAMESPACE_GET
 from daemon.api.services import SERVICE_DELETE, SERVICE_GET, SERVICE_LIST
-from daemon.cli import complete
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, verbose_option
-from daemon.cli.session import Session
+from daemon.cli.lookup import complete
 from daemon.cli.views import services as view
-from daemon.cli.with_session import with_session
 from daemon.model.errors import NotFound, PermissionDenied
 
 

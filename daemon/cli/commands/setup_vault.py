@@ -7,7 +7,7 @@ import shlex
 from daemon.cli.framework import command, current_console, option
 from daemon.config.vault import is_url
 from daemon.model.errors import InvalidInput
-from daemon.model.vault import DefaultIdentity, VaultSettings
+from daemon.model.security.vault import DefaultIdentity, VaultSettings
 
 _NAME = "nomad-workloads"
 _MOUNT = re.compile(r"[\w.-]+(/[\w.-]+)*", re.ASCII)

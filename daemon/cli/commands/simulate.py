@@ -6,8 +6,9 @@ from pathlib import Path
 
 import click
 
-from daemon.cli import connect, job_file
-from daemon.cli.console import Console
+from daemon.cli import job_file
+from daemon.cli.connection import connect
+from daemon.cli.connection.settings import Settings
 from daemon.cli.framework import (
     command,
     current_console,
@@ -16,10 +17,10 @@ from daemon.cli.framework import (
     option,
     verbose_option,
 )
-from daemon.cli.settings import Settings
-from daemon.cli.text import many
+from daemon.cli.terminal.console import Console
+from daemon.cli.terminal.text import many
 from daemon.model.errors import InvalidInput
-from daemon.model.rebalance import GOALS
+from daemon.model.scheduling.rebalance import GOALS
 lazy from daemon.cli.live_cluster import read_cluster
 lazy from daemon.cli.views import simulation as view
 lazy from daemon.jobspec.diagnostics import render

@@ -1,9 +1,9 @@
 """`encamp system gc`."""
 
 from daemon.api.operator import SYSTEM_GC
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command
-from daemon.cli.session import Session
-from daemon.cli.with_session import with_session
 
 GC_S = 60.0
 

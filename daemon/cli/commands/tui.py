@@ -7,9 +7,9 @@ import threading
 
 import click
 
-from daemon.cli.console import Console
 from daemon.cli.framework import command, current_settings, option
-from daemon.cli.text import paint
+from daemon.cli.terminal.console import Console
+from daemon.cli.terminal.text import paint
 from daemon.model.errors import InvalidInput
 
 #: xterm's sequences: to the alternate screen, emptied, without a cursor; and back.

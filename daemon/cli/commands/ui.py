@@ -7,12 +7,12 @@ import click
 
 from daemon.api.acl import ONE_TIME_CREATE, POLICY_LIST
 from daemon.api.agent import AGENT_HEALTH
-from daemon.cli import complete, resolve
+from daemon.cli.connection.http_url import reachable
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, option
-from daemon.cli.http_url import reachable
+from daemon.cli.lookup import complete, resolve
 from daemon.cli.oidc_callback import open_browser
-from daemon.cli.session import Session
-from daemon.cli.with_session import with_session
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied, Unavailable
 
 

@@ -8,16 +8,16 @@ from typing import Any
 import click
 
 from daemon.api.usage import FAILURE_USAGE, JOB_RECOMMEND, JOB_USAGE, NODE_USAGE
-from daemon.cli import complete, resolve, targets
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.durations import SINCE
 from daemon.cli.framework import command, json_option, option
-from daemon.cli.session import Session
-from daemon.cli.text import Report, Styled, clean
+from daemon.cli.lookup import complete, resolve, targets
+from daemon.cli.terminal.text import Report, Styled, clean
 from daemon.cli.views import usage as view
-from daemon.cli.with_session import with_session
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import EncampError, InvalidInput, NotFound, PermissionDenied
-from daemon.model.failure import Failure
+from daemon.model.monitoring.failure import Failure
 
 _WIDTH_MAX = 160
 _since = option(

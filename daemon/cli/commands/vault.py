@@ -3,10 +3,10 @@
 import click
 
 from daemon.api.vault import VAULT_AUTHORITY, VAULT_GRANT, VAULT_GRANT_LIST, VAULT_REVOKE
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, option
-from daemon.cli.session import Session
-from daemon.cli.text import table
-from daemon.cli.with_session import with_session
+from daemon.cli.terminal.text import table
 
 
 @command(

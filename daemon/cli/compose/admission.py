@@ -3,7 +3,7 @@
 from contextlib import suppress
 
 from daemon.api.jobs import JOB_PLAN, JOB_VALIDATE
-from daemon.cli.session import Session
+from daemon.cli.connection.session import Session
 from daemon.jobspec.difftypes import JobDiff
 from daemon.model.errors import InvalidInput, PermissionDenied, index_conflict
 from daemon.model.job import Job

@@ -22,24 +22,24 @@ from msgspec.structs import replace
 
 from daemon.api.jobs import JOB_DEREGISTER, JOB_REGISTER
 from daemon.api.volumes import VOLUME_DELETE, VOLUME_GET
-from daemon.cli import volume_archives
-from daemon.cli.commands.volumes import put_host_volume
+from daemon.cli.commands.volume.lifecycle import put_host_volume
 from daemon.cli.compose import user_engine
 from daemon.cli.compose.local_engine import Nodes, how_to_allow, require_settings
 from daemon.cli.compose.provisions import project_volume
 from daemon.cli.compose.user_engine import docker, inspect
-from daemon.cli.session import Session
-from daemon.cli.text import clean, size
+from daemon.cli.connection.session import Session
+from daemon.cli.terminal.text import clean, size
+from daemon.cli.volumes import archives as volume_archives
 from daemon.compose.plan import ProjectPlan
 from daemon.compose.storage import allowing
 from daemon.model.base import NS_PER_S
-from daemon.model.enclosure import Enclosure
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, EncampError, NotFound
 from daemon.model.job import Job, JobSource
 from daemon.model.policies import Constraint
-from daemon.model.seeds import DATA
-from daemon.model.volume import VolumeKind, anonymous_name
+from daemon.model.releases.enclosure import Enclosure
+from daemon.model.storage.seeds import DATA
+from daemon.model.storage.volume import VolumeKind, anonymous_name
 from plugins.docker_driver.mounts import anonymous_folder
 
 _LABEL = "com.docker.compose."

@@ -9,11 +9,11 @@ from daemon.api.jobs import JOB_GET, JOB_PLAN
 from daemon.api.node_list import NODE_LIST
 from daemon.cli.compose.mount_data import is_vacant, node_with
 from daemon.cli.compose.own_node import find_own_node
-from daemon.cli.session import Session
+from daemon.cli.connection.session import Session
 from daemon.compose.facts import ClusterFacts, Registered
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.model.job import COMPOSE_META, Job, Task, TaskGroup
-from daemon.model.projects import ENCRYPTED
+from daemon.model.releases.projects import ENCRYPTED
 from daemon.model.resources import Network
 
 

@@ -5,17 +5,17 @@ from collections.abc import Iterator
 import click
 from msgspec.structs import replace
 
-from daemon.cli.confirm import confirm
-from daemon.cli.console import Console
 from daemon.cli.release.options import ReleaseOptions
-from daemon.cli.text import clean
+from daemon.cli.terminal.confirm import confirm
+from daemon.cli.terminal.console import Console
+from daemon.cli.terminal.text import clean
 from daemon.compose.abandoned import copies_into_volumes
 from daemon.compose.facts import ClusterFacts
 from daemon.model.errors import Conflict
 from daemon.model.job import Job, TaskGroup
-from daemon.model.projects import ENCRYPTS_IN_PLACE_SINCE, has_plain_values
-from daemon.model.route_changes import lost_hosts_warning
-from daemon.model.start_order import overlap_obstacle
+from daemon.model.networking.route_changes import lost_hosts_warning
+from daemon.model.releases.projects import ENCRYPTS_IN_PLACE_SINCE, has_plain_values
+from daemon.model.releases.start_order import overlap_obstacle
 
 
 def check_update(console: Console, job: Job, cluster: ClusterFacts, options: ReleaseOptions) -> None:

@@ -11,7 +11,7 @@ from daemon.api.nodes import NODE_GET
 from daemon.cli.cluster.allowances import docker_configs
 from daemon.cli.compose.own_node import own_node_id
 from daemon.cli.compose.user_engine import docker
-from daemon.cli.session import Session
+from daemon.cli.connection.session import Session
 from daemon.compose.plan import ProjectPlan
 from daemon.config.generated import as_hcl
 from daemon.model.errors import Conflict, PermissionDenied

@@ -2,10 +2,10 @@
 
 from msgspec.structs import replace
 
-from daemon.cli.session import Session
+from daemon.cli.connection.session import Session
 from daemon.model.errors import PermissionDenied
 from daemon.model.job import Job, MigrationBasis, Task, TaskGroup
-from daemon.model.volume import anonymous_name
+from daemon.model.storage.volume import anonymous_name
 
 
 def with_migration_basis(session: Session, job: Job, before: Job | None) -> Job:

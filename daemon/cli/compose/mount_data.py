@@ -14,14 +14,14 @@ from daemon.api.namespaces import NAMESPACE_GET
 from daemon.api.nodes import NODE_GET
 from daemon.api.volume_data import VOLUME_CHECK_SEED
 from daemon.api.volumes import VOLUME_GET
-from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.connection.session import Session
+from daemon.cli.terminal.text import clean
 from daemon.compose.plan import ProjectPlan
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import Conflict, EncampError, NotFound, PermissionDenied, Unavailable
 from daemon.model.job import Job
-from daemon.model.seeds import DATA, sent_digests
-from daemon.model.volume import DynamicVolume
+from daemon.model.storage.seeds import DATA, sent_digests
+from daemon.model.storage.volume import DynamicVolume
 from plugins.docker_driver.host_paths import IDENTITIES_ATTRIBUTE, identity_of
 
 #: in a larger cluster, only the nodes that are named after this machine are asked.

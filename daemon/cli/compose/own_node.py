@@ -5,13 +5,13 @@ from contextlib import suppress
 
 from daemon.api.jobs import JOB_PLAN
 from daemon.api.nodes import NODE_GET
-from daemon.cli.session import Session
+from daemon.cli.connection.session import Session
 from daemon.compose.facts import OwnNode
 from daemon.compose.plan import ProjectPlan
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import Job
-from daemon.model.shared_volumes import without_volumes
-from daemon.model.volume import anonymous_name
+from daemon.model.storage.shared_volumes import without_volumes
+from daemon.model.storage.volume import anonymous_name
 
 #: in a larger cluster, only the nodes that are named after this machine are asked.
 _NODES_MAX = 50

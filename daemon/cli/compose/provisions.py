@@ -12,17 +12,17 @@ from daemon.cli.apply.resources import Key, Resource, Secrets
 from daemon.cli.apply.volumes import HostVolume
 from daemon.cli.compose.local_engine import Nodes
 from daemon.cli.compose.own_node import own_node_id
+from daemon.cli.connection.session import Session
 from daemon.cli.images.shipment import ask_hosts
-from daemon.cli.session import Session
 from daemon.compose.abandoned import mounted_at
 from daemon.compose.folders import Filling
 from daemon.compose.plan import ProjectPlan
 from daemon.model.errors import PermissionDenied
 from daemon.model.job import Job, Task, TaskGroup
-from daemon.model.local_data import anonymous_paths, leaves_anonymous_volume_unused
-from daemon.model.seeds import writable_copies
-from daemon.model.shared_volumes import HAS_DOCKER, circle_of, volume_constraints, without_volumes
-from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume, VolumeKind, anonymous_name
+from daemon.model.storage.local_data import anonymous_paths, leaves_anonymous_volume_unused
+from daemon.model.storage.seeds import writable_copies
+from daemon.model.storage.shared_volumes import HAS_DOCKER, circle_of, volume_constraints, without_volumes
+from daemon.model.storage.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume, VolumeKind, anonymous_name
 
 
 def project_volume(job: Job, name: str) -> DynamicVolume:

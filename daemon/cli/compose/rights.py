@@ -9,13 +9,13 @@ from daemon.cli.apply.resources import Secrets
 from daemon.cli.apply.volumes import HostVolume
 from daemon.cli.compose.mount_data import asks_about_data
 from daemon.cli.compose.provisions import needed
-from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.connection.session import Session
+from daemon.cli.terminal.text import clean
 from daemon.compose.plan import ProjectPlan
 from daemon.jobspec.writer import literal
-from daemon.model.capabilities import KIND_OF, words_for
 from daemon.model.errors import PermissionDenied, Unavailable
 from daemon.model.job import Job
+from daemon.model.security.capabilities import KIND_OF, words_for
 
 
 class Right(NamedTuple):

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import ExitStack
 from typing import Any
 
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from daemon.fetch.tar_streams import PIECE_BYTES, TAR_END, tar_entries, tar_pieces
 from daemon.model.errors import Conflict
 

@@ -8,10 +8,10 @@ from collections.abc import Iterable
 
 from daemon.api.allocs import CheckResult
 from daemon.cli.following.watch import Line
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job
-from daemon.model.service import check_title
+from daemon.model.networking.service import check_title
 
 #: allocations that are polled in one round, and the seconds between two rounds.
 POLLED_MAX = 3

@@ -9,7 +9,7 @@ from collections.abc import Container, Iterable
 from daemon.api.jobs import GroupWhy
 from daemon.cli.following.judge import Outcome, Verdict, update_of
 from daemon.cli.following.watch import Line
-from daemon.cli.text import clean, many, span
+from daemon.cli.terminal.text import clean, many, span
 from daemon.model.base import NS_PER_S
 from daemon.model.job import Job
 

@@ -12,12 +12,12 @@ from msgspec import Struct, field
 
 from daemon.cli.following.judge import Outcome, Verdict, why_bad
 from daemon.cli.following.watch import Line
-from daemon.cli.text import clean, short
+from daemon.cli.terminal.text import clean, short
 from daemon.model.alloc import Allocation
-from daemon.model.condition import Cause, Phase
-from daemon.model.deployment import Deployment
 from daemon.model.enums import DeploymentStatus
-from daemon.model.kept_data import choices
+from daemon.model.monitoring.condition import Cause, Phase
+from daemon.model.releases.deployment import Deployment
+from daemon.model.storage.kept_data import choices
 from daemon.model.wording import some_names
 
 

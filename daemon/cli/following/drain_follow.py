@@ -10,12 +10,12 @@ from collections.abc import Callable
 
 from daemon.api.node_list import NodeStub
 from daemon.api.nodes import NODE_GET
+from daemon.cli.connection.session import Session
 from daemon.cli.following.drain_watch import DrainWatch
 from daemon.cli.following.follow import Follower
 from daemon.cli.following.volume_follow import DrainMoves
 from daemon.cli.following.watch import Line
-from daemon.cli.session import Session
-from daemon.cli.text import short, span
+from daemon.cli.terminal.text import short, span
 from daemon.model.alloc import Allocation
 from daemon.model.node import Node
 

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 
 from daemon.cli.following.watch import LINES_MAX, Line
-from daemon.cli.text import job_name, many, short, span
+from daemon.cli.terminal.text import job_name, many, short, span
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.node import DrainStrategy, Node

@@ -17,6 +17,7 @@ from daemon.api.allocs import ALLOC_CHECKS, ALLOC_LIST, EVAL_GET
 from daemon.api.deployments import DEPLOYMENT_GET, JOB_DEPLOYMENTS
 from daemon.api.jobs import JOB_GET, JOB_WHY, GroupWhy
 from daemon.api.operation import Operation
+from daemon.cli.connection.session import Session
 from daemon.cli.following.checks import CheckWatch
 from daemon.cli.following.confirmation import Confirmation
 from daemon.cli.following.deployment_watch import DeploymentWatch
@@ -33,16 +34,15 @@ from daemon.cli.following.judge import (
 )
 from daemon.cli.following.watch import AllocWatch, EvalWatch, Line
 from daemon.cli.outage import insist
-from daemon.cli.session import Session
-from daemon.cli.text import clean, iso, many, short, span
+from daemon.cli.terminal.text import clean, iso, many, short, span
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
-from daemon.model.deployment import Deployment
 from daemon.model.enums import ClientStatus, DeploymentStatus
 from daemon.model.errors import EncampError, NotFound
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
-from daemon.model.route import UPSTREAMS_REFRESH_MS
+from daemon.model.networking.route import UPSTREAMS_REFRESH_MS
+from daemon.model.releases.deployment import Deployment
+from daemon.model.scheduling.evaluation import Evaluation
 
 POLL_S = 1.0
 PAUSE_S = 0.1

@@ -15,7 +15,7 @@ lazy import shlex
 from msgspec import Struct, field
 
 from daemon.api.jobs import GroupWhy
-from daemon.cli.text import clean, iso, span
+from daemon.cli.terminal.text import clean, iso, span
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, DesiredStatus, JobType
 from daemon.model.job import Job, TaskGroup
@@ -23,7 +23,7 @@ from daemon.model.policies import UpdateStrategy
 lazy from daemon.cli.following.watch import Line
 lazy from daemon.cli.views.allocs import last_words
 lazy from daemon.model.alloc import Allocation
-lazy from daemon.model.completion import did_its_work
+lazy from daemon.model.runs.completion import did_its_work
 lazy from daemon.model.wording import some_names
 
 #: extra seconds for a node to report the health of tasks that have been seen running for min_healthy_time.

@@ -5,12 +5,12 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from daemon.cli.connection.session import Session
 from daemon.cli.following.follow import Follower
 from daemon.cli.following.judge import Verdict, excused_groups
 from daemon.cli.following.watch import Line
-from daemon.cli.meter import Meter
-from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.terminal.meter import Meter
+from daemon.cli.terminal.text import clean
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job, TaskGroup

@@ -6,14 +6,14 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from daemon.api.rollouts import ROLLOUT_GET
+from daemon.cli.connection.session import Session
 from daemon.cli.following.follow import POLL_S, Follower
 from daemon.cli.following.judge import Outcome, Verdict
 from daemon.cli.following.watch import Line
-from daemon.cli.session import Session
-from daemon.cli.text import Report, clean, render, short, span, status, table
+from daemon.cli.terminal.text import Report, clean, render, short, span, status, table
 from daemon.model.errors import EncampError
 from daemon.model.job import Job
-from daemon.model.rollout import Phase
+from daemon.model.releases.rollout import Phase
 
 UNKNOWN = "unknown"
 

@@ -10,15 +10,14 @@ from daemon.api.backups import REPOSITORY_LIST
 from daemon.api.jobs import JOB_GET
 from daemon.api.nodes import NODE_GET
 from daemon.api.volumes import VOLUME_GET, VolumeResponse
+from daemon.cli.connection.session import Session
 from daemon.cli.following.volume_users import await_lost_jobs, await_users
-from daemon.cli.meter import Meter
 from daemon.cli.outage import insist
-from daemon.cli.session import Session
-from daemon.cli.text import clean, iso, short
-from daemon.cli.vacant_volumes import vacant_ids
+from daemon.cli.terminal.meter import Meter
+from daemon.cli.terminal.text import clean, iso, short
 from daemon.cli.views.volumes import STEPS, amount, lost
+from daemon.cli.volumes.vacant import vacant_ids
 from daemon.model.alloc import Allocation
-from daemon.model.backup import SNAPSHOTS_LISTED, BackupRepository
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import (
     Conflict,
@@ -28,9 +27,10 @@ from daemon.model.errors import (
     PermissionDenied,
 )
 from daemon.model.node import Node
-from daemon.model.snapshots import Release
-from daemon.model.stops import StopReason
-from daemon.model.volume import BACKUP, MOVE, READY, RESTORE, DynamicVolume, Step, VolumeOperation
+from daemon.model.scheduling.stops import StopReason
+from daemon.model.storage.backup import SNAPSHOTS_LISTED, BackupRepository
+from daemon.model.storage.snapshots import Release
+from daemon.model.storage.volume import BACKUP, MOVE, READY, RESTORE, DynamicVolume, Step, VolumeOperation
 
 #: how long the servers may be unreachable, as during an election.
 _OUTAGE_S = 60.0

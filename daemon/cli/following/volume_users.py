@@ -7,13 +7,13 @@ from contextlib import suppress
 
 from daemon.api.jobs import JOB_GET
 from daemon.api.volumes import VOLUME_SUMMARIES
-from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.connection.session import Session
+from daemon.cli.terminal.text import clean
 from daemon.model.alloc import Allocation
-from daemon.model.completion import did_its_work
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, EncampError
-from daemon.model.stops import StopReason
+from daemon.model.runs.completion import did_its_work
+from daemon.model.scheduling.stops import StopReason
 
 _WAIT_S = 30.0
 _POLL_S = 0.2

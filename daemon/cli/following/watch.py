@@ -9,12 +9,12 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from daemon.api.allocs import EvalResponse
-from daemon.cli.text import clean, many, short
+from daemon.cli.terminal.text import clean, many, short
 from daemon.cli.views.allocs import quoted, source_lines
 from daemon.cli.views.metrics import failures
 from daemon.model.alloc import Allocation
 from daemon.model.enums import Trigger
-from daemon.model.evaluation import Evaluation
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.model.tasks import START_FAILURES, WAITS, EventType
 
 #: lines for one step; a job with a million allocations is not listed one by one.

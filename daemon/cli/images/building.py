@@ -15,12 +15,12 @@ from typing import Any
 
 from daemon.api.pins import TaskImage
 from daemon.cli.compose.user_engine import TRANSFER_S, docker, inspect, run_visibly
+from daemon.cli.connection.session import Session
 from daemon.cli.images.export import LocalImage
-from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from daemon.compose.build import Build
 from daemon.model.errors import Conflict
-from daemon.model.pins import ImagePin
+from daemon.model.releases.pins import ImagePin
 from plugins.docker_driver.content import registry_digests
 from plugins.docker_driver.facts import engine_id
 from plugins.docker_driver.kept import HOST

@@ -12,13 +12,13 @@ from msgspec.structs import replace
 from daemon.api import prefetch
 from daemon.api.pins import IMAGE_PREPARE, ImageHost, ImageProgress, ImageWish, TaskImage
 from daemon.api.prefetch import AWAY
-from daemon.cli.meter import Meter
-from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.connection.session import Session
+from daemon.cli.terminal.meter import Meter
+from daemon.cli.terminal.text import clean
 from daemon.model.base import decode
 from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.job import Job, Task
-from daemon.model.pins import ImagePin
+from daemon.model.releases.pins import ImagePin
 from plugins.image_names import DEFAULT_TAG, split_image
 from plugins.images import UPLOAD_SCHEME
 

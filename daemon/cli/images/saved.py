@@ -16,7 +16,7 @@ import msgspec
 
 from daemon.fetch.compression import CORRUPT, Damaged, Decompressed, compression_of
 from daemon.model.errors import InvalidInput
-from daemon.model.upload import CONFIG_BYTES_MAX, Blob
+from daemon.model.storage.upload import CONFIG_BYTES_MAX, Blob
 from plugins.docker_driver.content import facts_of
 from plugins.images import ImageFacts
 

@@ -6,12 +6,12 @@ from functools import cached_property
 
 from daemon.api.pins import IMAGE_HOSTS, ImageHostsResponse, TaskImage
 from daemon.api.prefetch import HOSTS_S, pins_of_revert
+from daemon.cli.connection.session import Session
 from daemon.cli.images.pinning import NoImage, Pinner
-from daemon.cli.session import Session
 from daemon.compose.build import Build
 from daemon.model.errors import InvalidInput, PermissionDenied
 from daemon.model.job import Job
-from daemon.model.pins import ImagePin
+from daemon.model.releases.pins import ImagePin
 from plugins.image_names import named_registry
 from plugins.images import UPLOAD_SCHEME
 lazy from daemon.cli.images.building import Builder, Built, UserEngine, push, push_lasting_tag

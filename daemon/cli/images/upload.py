@@ -4,14 +4,14 @@ import io
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 
+from daemon.cli.connection.session import Session
 from daemon.cli.images.export import LocalImage, exported
 from daemon.cli.images.saved import SavedImage
-from daemon.cli.meter import Meter
-from daemon.cli.session import Session
-from daemon.cli.text import clean, size
+from daemon.cli.terminal.meter import Meter
+from daemon.cli.terminal.text import clean, size
 from daemon.cli.uploads import transfer
 from daemon.model.errors import EncampError, NotFound, PermissionDenied
-from daemon.model.upload import Blob, ImageVariant, Upload, UploadKind, digest_of
+from daemon.model.storage.upload import Blob, ImageVariant, Upload, UploadKind, digest_of
 
 
 class ImageUploader:

@@ -4,7 +4,7 @@ import os
 import time
 from pathlib import Path
 
-from daemon.cli.commands.install_service import updated_units
+from daemon.cli.commands.operator.install_service import updated_units
 from daemon.cli.installer.rules import Outcome, Start, Unit
 from daemon.cli.installer.versions import run
 

@@ -5,13 +5,13 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from daemon.api.log_archive import ARCHIVE_LIST
-from daemon.cli import resolve, targets
+from daemon.cli.connection.session import Session
 from daemon.cli.logs.merged import timestamp
-from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.lookup import resolve, targets
+from daemon.cli.terminal.text import clean
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import EncampError, InvalidInput, NotFound
-from daemon.model.log_archive import RETENTION_NS
+from daemon.model.monitoring.log_archive import RETENTION_NS
 
 
 class Source(NamedTuple):

@@ -9,12 +9,12 @@ from typing import Any
 
 from daemon.api.alloc_files import FS_LOGS, FileFrame
 from daemon.api.log_archive import ARCHIVE_READ
+from daemon.cli.connection.node_stream import NodeStream
+from daemon.cli.connection.session import Session
 from daemon.cli.logs.pump import BURST
 from daemon.cli.logs.timeline import DELAY_S, Log, due
-from daemon.cli.node_stream import NodeStream
-from daemon.cli.session import Session
-from daemon.cli.tail import Lines
-from daemon.cli.text import paint
+from daemon.cli.terminal.tail import Lines
+from daemon.cli.terminal.text import paint
 from daemon.model.base import decode
 from daemon.model.errors import EncampError
 

@@ -12,9 +12,9 @@ from typing import Any
 from msgspec import Struct, field
 
 from daemon.api.operation import Operation
-from daemon.cli.node_stream import NodeStream
-from daemon.cli.session import Session
-from daemon.cli.tail import WINDOW_BYTES, enough_lines, last_lines
+from daemon.cli.connection.node_stream import NodeStream
+from daemon.cli.connection.session import Session
+from daemon.cli.terminal.tail import WINDOW_BYTES, enough_lines, last_lines
 
 BURST = 16
 QUIET_S = 0.3

@@ -5,12 +5,12 @@ from functools import lru_cache
 from typing import Any
 
 from daemon.api.log_search import LOG_SEARCH, SEARCH_SILENCE_S, GapCause, LogFrame
+from daemon.cli.connection.session import Session
 from daemon.cli.logs.merged import TASK_COLORS, timestamp
-from daemon.cli.session import Session
-from daemon.cli.text import clean, paint
+from daemon.cli.terminal.text import clean, paint
 from daemon.model.base import decode
 from daemon.model.errors import DeadlineExceeded, Unavailable
-from daemon.model.log_lines import only_colours
+from daemon.model.monitoring.log_lines import only_colours
 
 
 def frames(session: Session, **fields: Any) -> Iterator[LogFrame]:

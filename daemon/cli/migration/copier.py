@@ -14,17 +14,17 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.operation import Operation
 from daemon.api.resource import payload
+from daemon.cli.connection.session import Session
 from daemon.cli.migration.needs import needs
 from daemon.cli.migration.source import Nomad
-from daemon.cli.session import Session
 from daemon.jobspec.policy_file import read_policy
 from daemon.jobspec.round_trip import with_nomad_only
 from daemon.jobspec.validate import validate_job
-from daemon.model.acl import ANONYMOUS, Policy
 from daemon.model.defaults import canonicalize
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import JobSource
 from daemon.model.scopes import Namespace, NodePool
+from daemon.model.security.acl import ANONYMOUS, Policy
 from daemon.nomad_json.job_input import read_job
 from daemon.nomad_json.read import from_nomad
 

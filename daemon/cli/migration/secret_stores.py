@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from daemon.folders.text import read_text
 from daemon.model.errors import InvalidInput, Unavailable
-from daemon.model.variable import item_of_key, path_of_secret
+from daemon.model.security.variable import item_of_key, path_of_secret
 from daemon.node.vault import answers
 from daemon.node.vault.client import Client, Mount
 from daemon.node.vault.core import Failure

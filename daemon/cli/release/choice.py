@@ -1,9 +1,9 @@
 """Chooses the kind of release for a file. That of a job file imports nothing about Compose."""
 
+from daemon.cli.connection.session import Session
 from daemon.cli.job_file import Loaded
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.release.pipeline import Release
-from daemon.cli.session import Session
 lazy from daemon.cli.release.project import ProjectRelease
 
 

@@ -14,14 +14,14 @@ lazy from pathlib import Path
 from msgspec.structs import replace
 
 from daemon.api.jobs import JOB_GET
+from daemon.cli.connection.session import Session
 from daemon.cli.job_file import Loaded
 from daemon.cli.release.options import ReleaseOptions
-from daemon.cli.session import Session
 from daemon.cli.uploads.folders import upload_folders
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job
 lazy from daemon.cli.apply.git import commit_of
-lazy from daemon.cli.commands.volume_backups import back_up_job
+lazy from daemon.cli.commands.volume.backups import back_up_job
 lazy from daemon.cli.images.shipment import Shipment
 lazy from daemon.compose.build import Build
 lazy from plugins.images import UPLOAD_SCHEME

@@ -13,16 +13,16 @@ from daemon.cli.compose.migrations import with_migration_basis
 from daemon.cli.compose.mount_data import check_edits
 from daemon.cli.compose.provisions import needed
 from daemon.cli.compose.rights import require_rights
+from daemon.cli.connection.session import Session
 from daemon.cli.job_file import Loaded
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.release.pipeline import Release, Send
-from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from daemon.jobspec.difftypes import JobDiff
 from daemon.jobspec.hidden import changed_values
 from daemon.model.errors import DeadlineExceeded, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.model.job import Job
-from daemon.model.projects import has_plain_values
+from daemon.model.releases.projects import has_plain_values
 lazy from daemon.cli.compose.adoption import Adoption
 
 

@@ -7,9 +7,9 @@ from typing import Any
 lazy import shlex
 
 from daemon.api.jobs import JOB_GET, JOB_REGISTER, JobRegisterResponse
+from daemon.cli.connection.session import Session
 from daemon.cli.following.judge import Outcome, Verdict, is_under_way
-from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from daemon.model.enums import JobStatus, JobType
 from daemon.model.errors import DeadlineExceeded, EncampError, NotLeader, Unavailable
 from daemon.model.job import Job, JobSource

@@ -5,13 +5,13 @@ from contextlib import contextmanager
 
 from msgspec.structs import replace
 
-from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.connection.session import Session
+from daemon.cli.terminal.text import clean
 from daemon.cli.uploads import transfer
 from daemon.folders import FolderError
 from daemon.folders.parts import File, read_parts
 from daemon.model.errors import EncampError, InvalidInput
-from daemon.model.upload import Blob, Upload, UploadKind, content_id
+from daemon.model.storage.upload import Blob, Upload, UploadKind, content_id
 from plugins.sizes import size
 
 #: a new leader may lack parts that the old one has accepted.

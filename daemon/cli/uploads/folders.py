@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from msgspec.structs import replace
 
-from daemon.cli.session import Session
+from daemon.cli.connection.session import Session
 from daemon.model.artifact import Artifact
-from daemon.model.batch import Workspace
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.runs.batch import Workspace
 lazy from daemon.folders.parts import all_files
 lazy from daemon.folders.selection import project_files
 

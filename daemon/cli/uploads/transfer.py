@@ -10,7 +10,7 @@ from typing import IO, Any, NamedTuple
 
 from daemon.api import uploads as api
 from daemon.api.operation import Operation
-from daemon.cli.session import Session
+from daemon.cli.connection.session import Session
 from daemon.model.errors import (
     Conflict,
     DeadlineExceeded,
@@ -19,7 +19,7 @@ from daemon.model.errors import (
     NotLeader,
     Unavailable,
 )
-from daemon.model.upload import Blob, Upload, check_upload
+from daemon.model.storage.upload import Blob, Upload, check_upload
 from daemon.rpc.pieces import PIECES_MAX, WRITE_BYTES_MAX, pack
 
 #: is told how many bytes of the blob the servers have.

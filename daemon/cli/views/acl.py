@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 
 from daemon.api.acl import CheckResponse
-from daemon.cli.text import Cell, Report, Section, Styled, clean, iso, pairs, table, title
-from daemon.model.acl import MANAGEMENT, AclRole, Policy, PolicyStub, Token, TokenStub
+from daemon.cli.terminal.text import Cell, Report, Section, Styled, clean, iso, pairs, table, title
+from daemon.model.security.acl import MANAGEMENT, AclRole, Policy, PolicyStub, Token, TokenStub
 
 
 def token_lines(token: Token) -> Report:

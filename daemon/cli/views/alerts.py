@@ -4,9 +4,9 @@ import shlex
 from collections.abc import Sequence
 
 from daemon.api.alerts import ALERT_LIST, NOTIFIER_LIST
-from daemon.cli.text import Cell, Report, Styled, age, clean, iso, job_name, section, span, table
+from daemon.cli.terminal.text import Cell, Report, Styled, age, clean, iso, job_name, section, span, table
 from daemon.cli.views.listing import Field, Listing
-from daemon.model.alert import KINDS, Alert, NotifierStatus, Silence
+from daemon.model.monitoring.alert import KINDS, Alert, NotifierStatus, Silence
 
 _DETAILS_MAX = 20
 _STYLES = {"critical": "red", "warning": "yellow", "silenced": "dim"}

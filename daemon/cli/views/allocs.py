@@ -4,12 +4,25 @@ import shlex
 from collections.abc import Mapping
 
 from daemon.api.allocs import TaskUsage
-from daemon.cli.text import Cell, Report, Section, age, clean, iso, pairs, short, size, status, table, title
+from daemon.cli.terminal.text import (
+    Cell,
+    Report,
+    Section,
+    age,
+    clean,
+    iso,
+    pairs,
+    short,
+    size,
+    status,
+    table,
+    title,
+)
 from daemon.cli.views.devices import of_task
-from daemon.model.addresses import host_port
 from daemon.model.alloc import Allocation
-from daemon.model.condition import Condition
 from daemon.model.job import Job
+from daemon.model.monitoring.condition import Condition
+from daemon.model.networking.addresses import host_port
 from daemon.model.tasks import START_FAILURES, EventType, TaskEvent, TaskState
 
 

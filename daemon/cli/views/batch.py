@@ -4,7 +4,7 @@ import shlex
 from collections import deque
 
 from daemon.api.batch import BatchStatus, InputFailure, RunningInput
-from daemon.cli.text import clean, span
+from daemon.cli.terminal.text import clean, span
 from daemon.model.base import NS_PER_S
 from daemon.model.wording import many
 lazy from daemon.folders.results import OutputFolder

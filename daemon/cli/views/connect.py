@@ -4,10 +4,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 
 from daemon.api.connect import IntentionCheckResponse, MeshUpstream
-from daemon.cli.text import Cell, Report, Styled, clean, size, table
+from daemon.cli.terminal.text import Cell, Report, Styled, clean, size, table
 from daemon.model.base import Wire
-from daemon.model.connect import Traffic
-from daemon.model.intention import Intention
+from daemon.model.networking.connect import Traffic
+from daemon.model.networking.intention import Intention
 
 _SUMMED = ("open", "connections", "denied", "failed", "sent_bytes", "received_bytes")
 

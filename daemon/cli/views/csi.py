@@ -4,9 +4,9 @@ from collections.abc import Sequence
 from typing import Any
 
 from daemon.api.csi import CSIPlugin, CSIVolumeStatus
-from daemon.cli.text import Cell, Report, pairs, section, short, size, status, table
+from daemon.cli.terminal.text import Cell, Report, pairs, section, short, size, status, table
 from daemon.model.base import to_plain
-from daemon.model.csi import CSIAttachment, Topology
+from daemon.model.storage.csi import CSIAttachment, Topology
 
 _HEADER = ("ID", "Name", "Namespace", "Plugin ID", "State", "Claims")
 

@@ -2,9 +2,21 @@
 
 from collections.abc import Sequence
 
-from daemon.cli.text import Cell, Report, Section, boolean, clean, iso, job_name, pairs, short, status, table
+from daemon.cli.terminal.text import (
+    Cell,
+    Report,
+    Section,
+    boolean,
+    clean,
+    iso,
+    job_name,
+    pairs,
+    short,
+    status,
+    table,
+)
 from daemon.model.alloc import Allocation
-from daemon.model.deployment import Deployment
+from daemon.model.releases.deployment import Deployment
 
 
 def deployment_list(

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from daemon.api.devices import DeviceFigure, DeviceUsage
-from daemon.cli.text import Cell, Report, clean, pairs, status, table
+from daemon.cli.terminal.text import Cell, Report, clean, pairs, status, table
 from daemon.model.node import Node
 
 

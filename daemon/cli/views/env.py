@@ -5,7 +5,7 @@ import shlex
 from collections.abc import Sequence
 
 from daemon.api.env import EnvEntry
-from daemon.cli.text import Report, table
+from daemon.cli.terminal.text import Report, table
 
 
 def entries(rows: Sequence[EnvEntry], job_id: str) -> Report:

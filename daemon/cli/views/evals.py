@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from daemon.cli.text import Cell, Report, boolean, iso, job_name, pairs, short, status, table
-from daemon.model.evaluation import Evaluation
+from daemon.cli.terminal.text import Cell, Report, boolean, iso, job_name, pairs, short, status, table
+from daemon.model.scheduling.evaluation import Evaluation
 
 
 def eval_list(evals: Sequence[Evaluation], *, verbose: bool = False, all_namespaces: bool = False) -> Report:

@@ -3,8 +3,8 @@
 import shlex
 from collections.abc import Sequence
 
-from daemon.cli.text import Cell, Report, Styled, age, clean, iso, pairs, section, short, size, table
-from daemon.model.failure import Failure
+from daemon.cli.terminal.text import Cell, Report, Styled, age, clean, iso, pairs, section, short, size, table
+from daemon.model.monitoring.failure import Failure
 
 _RECENT = 3
 

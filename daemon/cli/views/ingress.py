@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from functools import partial
 
 from daemon.api.ingress import ROUTE_LIST, IngressStatusResponse, RouteStatus, RouteUsageResponse
-from daemon.cli.chart import Value, chart
-from daemon.cli.text import (
+from daemon.cli.terminal.chart import Value, chart
+from daemon.cli.terminal.text import (
     Cell,
     Drawing,
     Report,
@@ -23,7 +23,7 @@ from daemon.cli.text import (
 from daemon.cli.views.listing import Field, Listing
 from daemon.cli.views.usage import missing
 from daemon.model.base import NS_PER_S
-from daemon.model.usage import Window
+from daemon.model.monitoring.usage import Window
 
 
 def _job(route: RouteStatus, now_ns: int) -> str:

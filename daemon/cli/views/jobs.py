@@ -2,13 +2,13 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from daemon.cli.text import Cell, Report, age, boolean, iso, job_name, pairs, short, status, table
+from daemon.cli.terminal.text import Cell, Report, age, boolean, iso, job_name, pairs, short, status, table
 from daemon.model.enums import ClientStatus, JobHealth
 from daemon.model.summary import GroupSummary
 lazy from daemon.api.job_list import JobStub
 lazy from daemon.api.jobs import JobResponse
 lazy from daemon.model.alloc import Allocation
-lazy from daemon.model.evaluation import Evaluation
+lazy from daemon.model.scheduling.evaluation import Evaluation
 
 
 def status_word(word: str, stop: bool, health: str) -> Cell:

@@ -1,9 +1,9 @@
 """The list of join tokens. Pure."""
 
 from daemon.api.joining import JOIN_TOKEN_LIST
-from daemon.cli.text import clean, iso
+from daemon.cli.terminal.text import clean, iso
 from daemon.cli.views.listing import Field, Listing
-from daemon.model.join_token import JoinToken
+from daemon.model.security.join_token import JoinToken
 
 
 def _role(token: JoinToken, now_ns: int) -> str:

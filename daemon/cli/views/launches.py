@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from msgspec.structs import asdict
 
 from daemon.api.jobs import JobResponse
-from daemon.cli.text import Cell, Report, iso, pairs, span, status, table
+from daemon.cli.terminal.text import Cell, Report, iso, pairs, span, status, table
 from daemon.model.base import NS_PER_S
-from daemon.model.launch import Run
+from daemon.model.runs.launch import Run
 from daemon.model.summary import LaunchCounts
 lazy from daemon.api.launches import LaunchStub
 

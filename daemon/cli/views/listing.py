@@ -6,7 +6,7 @@ from typing import Any
 
 from daemon.api.operation import Operation
 from daemon.api.resource import PlainResource, label_of
-from daemon.cli.text import Cell, Report, field_text, table
+from daemon.cli.terminal.text import Cell, Report, field_text, table
 
 
 @dataclass(frozen=True)

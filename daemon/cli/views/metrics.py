@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping, Sequence
 
-from daemon.cli.text import clean, many
-from daemon.model.metrics import AllocMetric
+from daemon.cli.terminal.text import clean, many
+from daemon.model.scheduling.metrics import AllocMetric
 
 
 def failures(

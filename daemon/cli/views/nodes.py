@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from daemon.api.node_list import NodeStub
-from daemon.cli.text import Cell, Report, clean, iso, pairs, short, size, span, status, table
+from daemon.cli.terminal.text import Cell, Report, clean, iso, pairs, short, size, span, status, table
 from daemon.model.node import (
     BEHIND_NAT,
     PLUGIN_PROBLEM,

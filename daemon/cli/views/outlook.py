@@ -3,8 +3,8 @@
 from collections import Counter
 from collections.abc import Sequence
 
-from daemon.cli.text import Report, Styled, clean, first_of, table, title
-from daemon.model.outlook import GroupOutlook, OnLoss
+from daemon.cli.terminal.text import Report, Styled, clean, first_of, table, title
+from daemon.model.scheduling.outlook import GroupOutlook, OnLoss
 
 _NODES_MAX = 5
 

@@ -3,11 +3,11 @@
 from collections.abc import Mapping
 
 from daemon.api.jobs import JobPlanResponse
-from daemon.cli.text import Report, Spans, Styled, clean, iso, title
+from daemon.cli.terminal.text import Report, Spans, Styled, clean, iso, title
 from daemon.cli.views.metrics import failures
 from daemon.cli.views.outlook import outlook
 from daemon.jobspec.difftypes import JobDiff
-from daemon.model.annotation import GroupAnnotation
+from daemon.model.scheduling.annotation import GroupAnnotation
 lazy from daemon.jobspec.render import marked_lines
 
 #: the end of a plan. The editor of the terminal UI shows a key instead.

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from statistics import median
 
 from daemon.api.private_network import NetworkNodeStatus, NetworkStatusResponse
-from daemon.cli.text import Cell, Report, Styled, clean, many, pairs, section, table
+from daemon.cli.terminal.text import Cell, Report, Styled, clean, many, pairs, section, table
 from daemon.health.private_network import Pair, by_node
-from daemon.model.private_network import PairState
+from daemon.model.networking.private_network import PairState
 from daemon.model.wording import some_names
 
 OFF = "The private network is off; `encamp cluster network enable` turns it on."

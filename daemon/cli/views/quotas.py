@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping, Sequence
 
-from daemon.cli.text import Cell, Report, pairs, table
-from daemon.model.quota import DEVICE, FIELDS, QuotaLimit, QuotaSpec, QuotaUsage
+from daemon.cli.terminal.text import Cell, Report, pairs, table
+from daemon.model.scheduling.quota import DEVICE, FIELDS, QuotaLimit, QuotaSpec, QuotaUsage
 
 
 def quotas(rows: Sequence[QuotaSpec]) -> Report:

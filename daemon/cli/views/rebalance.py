@@ -5,8 +5,20 @@ from collections.abc import Sequence
 from msgspec.structs import astuple
 
 from daemon.api.rebalance import RebalanceResponse
-from daemon.cli.text import Cell, Report, Styled, clean, first_of, many, pairs, section, short, status, table
-from daemon.model.rebalance import NodeLoad, Rebalance, RebalancePlan
+from daemon.cli.terminal.text import (
+    Cell,
+    Report,
+    Styled,
+    clean,
+    first_of,
+    many,
+    pairs,
+    section,
+    short,
+    status,
+    table,
+)
+from daemon.model.scheduling.rebalance import NodeLoad, Rebalance, RebalancePlan
 
 #: rows of a table without -verbose.
 _SHOWN = 20

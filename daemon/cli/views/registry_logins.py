@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from daemon.cli.text import Report, age, table
-from daemon.model.registry_login import RegistryLogin
+from daemon.cli.terminal.text import Report, age, table
+from daemon.model.security.registry_login import RegistryLogin
 
 
 def logins(rows: Sequence[RegistryLogin], now_ns: int) -> Report:

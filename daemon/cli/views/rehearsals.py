@@ -2,10 +2,10 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from daemon.cli.text import Report, age, clean, pairs, section, status, table
-from daemon.model.backup import BackupRepository
+from daemon.cli.terminal.text import Report, age, clean, pairs, section, status, table
 from daemon.model.base import NS_PER_S
-from daemon.model.rehearsal import JobRehearsals, Rehearsal, Result
+from daemon.model.releases.rehearsal import JobRehearsals, Rehearsal, Result
+from daemon.model.storage.backup import BackupRepository
 from daemon.model.wording import iso, span
 from plugins.sizes import size
 

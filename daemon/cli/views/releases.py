@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable
 
-from daemon.cli.text import clean
+from daemon.cli.terminal.text import clean
 from daemon.model.job import Task
-from daemon.model.pins import ImagePin
+from daemon.model.releases.pins import ImagePin
 
 
 def images_of(tasks: Iterable[Task]) -> list[str]:

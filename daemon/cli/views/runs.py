@@ -4,11 +4,11 @@ import shlex
 from collections.abc import Sequence
 
 from daemon.api.jobs import JobResponse
-from daemon.cli.text import Cell, Report, iso, pairs, section, status, table
+from daemon.cli.terminal.text import Cell, Report, iso, pairs, section, status, table
 from daemon.cli.views.launches import next_launch, run_table
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job
-lazy from daemon.model.run_result import result_of
+lazy from daemon.model.runs.run_result import result_of
 
 _COMMAND_CHARS = 60
 

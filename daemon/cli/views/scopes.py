@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from daemon.cli.text import Report, pairs, section, table
+from daemon.cli.terminal.text import Report, pairs, section, table
 from daemon.model.scopes import Capabilities, Namespace, NodePool, PoolLimits, PoolSchedulerConfig
 
 _OF_CLUSTER = "as in the cluster"

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from daemon.cli.text import Cell, Report, Styled, boolean, pairs, short, status, table
+from daemon.cli.terminal.text import Cell, Report, Styled, boolean, pairs, short, status, table
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.server import ServerHealth
 from plugins.durations import format_duration

@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 
 from daemon.api.allocs import CheckResult
 from daemon.api.services import ServiceStub
-from daemon.cli.text import Cell, Report, clean, pairs, short, status, table
-from daemon.model.service import Health, ServiceInstance
+from daemon.cli.terminal.text import Cell, Report, clean, pairs, short, status, table
+from daemon.model.networking.service import Health, ServiceInstance
 
 
 def services(rows: Sequence[ServiceStub], *, several: bool) -> Report:

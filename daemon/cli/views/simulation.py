@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from textwrap import wrap
 
-from daemon.cli.text import Cell, Report, Spans, Styled, clean, many, table, title
+from daemon.cli.terminal.text import Cell, Report, Spans, Styled, clean, many, table, title
 from daemon.cli.views import rebalance
 from daemon.cli.views.plan import group_words
 from daemon.simulate.report import GroupResult, Loss, Machines, Needed, NodeUse

@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 
 from daemon.api.uploads import UploadStub, UploadUsage
-from daemon.cli.text import Cell, Report, Styled, age, table
+from daemon.cli.terminal.text import Cell, Report, Styled, age, table
 from daemon.model.base import NS_PER_S
-from daemon.model.upload import short_id
+from daemon.model.storage.upload import short_id
 from daemon.model.wording import span
 from plugins.sizes import size
 

@@ -15,8 +15,8 @@ from daemon.api.usage import (
     UsageResponse,
     UsageSeries,
 )
-from daemon.cli.chart import LIMIT, MARKS, PEAK, RESERVED, Value, chart
-from daemon.cli.text import (
+from daemon.cli.terminal.chart import LIMIT, MARKS, PEAK, RESERVED, Value, chart
+from daemon.cli.terminal.text import (
     Cell,
     Drawing,
     Report,
@@ -32,7 +32,7 @@ from daemon.cli.text import (
     title,
 )
 from daemon.model.base import NS_PER_S
-from daemon.model.usage import Window
+from daemon.model.monitoring.usage import Window
 
 _NAMES_MAX, _MARKS_MAX, _SAVINGS_MAX = 5, 10, 20
 

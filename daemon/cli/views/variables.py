@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping, Sequence
 
-from daemon.cli.text import Cell, Report, Section, clean, iso, pairs, table, title
-from daemon.model.variable import RootKey, Variable, VariableStub
+from daemon.cli.terminal.text import Cell, Report, Section, clean, iso, pairs, table, title
+from daemon.model.security.variable import RootKey, Variable, VariableStub
 
 
 def table_of(rows: Sequence[VariableStub]) -> Report:

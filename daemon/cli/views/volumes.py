@@ -4,13 +4,13 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from daemon.api.volumes import VolumeResponse
-from daemon.cli.text import Cell, Report, age, clean, iso, pairs, section, short, size, status, table
+from daemon.cli.terminal.text import Cell, Report, age, clean, iso, pairs, section, short, size, status, table
 from daemon.cli.views.jobs import alloc_table
-from daemon.model.backup import BackupRepository
 from daemon.model.base import to_plain
-from daemon.model.directories import is_stable
-from daemon.model.snapshots import BackupWriter, Snapshot, by_writer
-from daemon.model.volume import BACKUP, UNFILLED, DynamicVolume, Role, Step
+from daemon.model.storage.backup import BackupRepository
+from daemon.model.storage.directories import is_stable
+from daemon.model.storage.snapshots import BackupWriter, Snapshot, by_writer
+from daemon.model.storage.volume import BACKUP, UNFILLED, DynamicVolume, Role, Step
 
 _HEADER = ("ID", "Name", "Namespace", "Plugin ID", "Node ID", "Node Pool", "State")
 STEPS = {

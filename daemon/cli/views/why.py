@@ -1,7 +1,7 @@
 """`job why`: the reasons, group by group, in plain words. Pure."""
 
 from daemon.api.jobs import GroupWhy, JobWhyResponse
-from daemon.cli.text import Report, Section, Spans, Styled, clean, title
+from daemon.cli.terminal.text import Report, Section, Spans, Styled, clean, title
 from daemon.cli.views.metrics import metric_lines
 
 

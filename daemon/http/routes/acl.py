@@ -8,9 +8,9 @@ from daemon.http.errors import HttpError
 from daemon.http.exchange import Exchange
 from daemon.http.listing import listed
 from daemon.http.route import route, serve
-from daemon.model.acl import AclRole, Token
 from daemon.model.errors import NotFound
-from daemon.model.login import AuthMethod, BindingRule
+from daemon.model.security.acl import AclRole, Token
+from daemon.model.security.login import AuthMethod, BindingRule
 from daemon.nomad_json.acl import rules_json
 from daemon.nomad_json.read import member
 from daemon.nomad_json.write import time_text, to_nomad

@@ -23,7 +23,7 @@ from daemon.http.listing import in_turns, listed
 from daemon.http.route import route, serve
 from daemon.model.alloc import Allocation
 from daemon.model.errors import NotFound
-from daemon.model.evaluation import Evaluation
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.nomad_json.allocs import alloc_json, alloc_stub, eval_stub
 from daemon.nomad_json.tasks import usage_json
 from daemon.nomad_json.write import to_nomad

@@ -9,7 +9,7 @@ from daemon.api.operation import Operation
 from daemon.api.private_network import ASKING_NODES_S, NETWORK_STATUS, NetworkNodeStatus
 from daemon.http.exchange import CALL_S, Exchange
 from daemon.http.route import route
-from daemon.model.private_network import PairState
+from daemon.model.networking.private_network import PairState
 from daemon.nomad_json.write import to_nomad
 lazy from daemon.checkup import check_up
 lazy from daemon.health.private_network import pairs_of

@@ -13,7 +13,7 @@ from daemon.http.exchange import Exchange
 from daemon.http.listing import listed
 from daemon.http.route import route
 from daemon.model.errors import InvalidInput, NotFound
-from daemon.model.volume import DELETING, PENDING, READY
+from daemon.model.storage.volume import DELETING, PENDING, READY
 from daemon.nomad_json.csi import plugin_json, plugin_stub, volume_json, wanted_volume
 from daemon.nomad_json.read import member
 

@@ -19,9 +19,9 @@ from daemon.http.listing import in_turns, listed
 from daemon.http.route import route, serve
 from daemon.jobspec.diff import diff_jobs
 from daemon.model.base import to_plain
-from daemon.model.deployment import Deployment
 from daemon.model.errors import NotFound
 from daemon.model.job import Job
+from daemon.model.releases.deployment import Deployment
 from daemon.nomad_json.jobs import job_of, summary_json
 from daemon.nomad_json.read import member
 from daemon.nomad_json.write import to_nomad

@@ -13,7 +13,7 @@ from daemon.http.errors import HttpError
 from daemon.http.exchange import Exchange
 from daemon.http.route import route
 from daemon.http.streaming import JSON, TEXT, Chunks, frames, streamed
-from daemon.model.log_lines import LineFilter, without_controls
+from daemon.model.monitoring.log_lines import LineFilter, without_controls
 
 
 @route(LOG_SEARCH, missing="job not found")

@@ -13,7 +13,7 @@ from daemon.http.listing import listed
 from daemon.http.route import route
 from daemon.model.errors import NotFound
 from daemon.model.node import HostVolume, Node
-from daemon.model.volume import READY
+from daemon.model.storage.volume import READY
 from daemon.nomad_json.allocs import alloc_json
 from daemon.nomad_json.nodes import DynamicHostVolume, host_stats_json, stub_json
 

@@ -15,8 +15,8 @@ from daemon.http.exchange import Exchange
 from daemon.http.route import route, serve
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.errors import Conflict
-from daemon.model.rebalance import RebalancePlan
-from daemon.model.scheduler_config import BINPACK, SchedulerConfig
+from daemon.model.scheduling.rebalance import RebalancePlan
+from daemon.model.scheduling.scheduler_config import BINPACK, SchedulerConfig
 from daemon.model.server import ServerHealth
 from daemon.nomad_json.operator import UNWRITTEN_INDEX, health_json, peer_json, root_key_json
 from daemon.nomad_json.read import from_nomad, member

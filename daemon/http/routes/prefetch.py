@@ -11,7 +11,7 @@ from daemon.http.route import route
 from daemon.model.base import decode
 from daemon.model.errors import NotFound, PermissionDenied
 from daemon.model.job import Job
-from daemon.model.pins import ImagePin
+from daemon.model.releases.pins import ImagePin
 
 #: the node limits the time of a pull more closely.
 _PULL_S = 3600.0

@@ -10,7 +10,7 @@ from daemon.http.exchange import Exchange
 from daemon.http.route import route, serve
 from daemon.http.routes.jobs import listed_jobs
 from daemon.http.routes.nodes import node_list
-from daemon.model.quota import QuotaSpec
+from daemon.model.scheduling.quota import QuotaSpec
 from daemon.model.scopes import Namespace, NodePool
 from daemon.nomad_json.read import from_nomad, member
 from daemon.nomad_json.scopes import NODE_IDENTITY_TTL_NS

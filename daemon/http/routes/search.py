@@ -7,7 +7,7 @@ from daemon.api.search import SEARCH_FUZZY, SEARCH_PREFIX, SearchResponse
 from daemon.http.exchange import Exchange
 from daemon.http.listing import listed
 from daemon.http.route import route
-from daemon.model.scaling_policy import JobPolicy
+from daemon.model.scheduling.scaling_policy import JobPolicy
 from daemon.nomad_json.write import to_nomad
 
 _OF_STUB = ("ID", "Enabled", "Type", "Target", "CreateIndex", "ModifyIndex")

@@ -14,7 +14,7 @@ from daemon.api.services import (
 from daemon.http.exchange import Exchange
 from daemon.http.listing import listed
 from daemon.http.route import route, serve
-from daemon.model.service import ServiceInstance, chosen, read_choose
+from daemon.model.networking.service import ServiceInstance, chosen, read_choose
 
 serve(JOB_SERVICES, summary="The service instances of a job.", answer="instances", missing="job not found")
 serve(

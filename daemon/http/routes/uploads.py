@@ -8,7 +8,7 @@ from daemon.api.uploads import UPLOAD_DELETE, UPLOAD_PUT, UPLOAD_SURVEY, UPLOAD_
 from daemon.http.bodies import read_body
 from daemon.http.exchange import Exchange
 from daemon.http.route import route, serve
-from daemon.model.upload import Blob
+from daemon.model.storage.upload import Blob
 from daemon.rpc.pieces import READ_BYTES, WRITE_BYTES_MAX, pack, unpack
 
 serve(UPLOAD_DELETE, summary="Delete an upload that is not in use, by its name or id.", answer=None)

@@ -12,7 +12,7 @@ from daemon.http.errors import HttpError, one_line
 from daemon.http.exchange import Exchange
 from daemon.http.route import route, serve
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
-from daemon.model.variable import DELAY_NS, TTL_NS, Variable, VariableLock, VariableStub, with_items
+from daemon.model.security.variable import DELAY_NS, TTL_NS, Variable, VariableLock, VariableStub, with_items
 from daemon.nomad_json.read import from_nomad, member
 
 _MISSING = "variable not found"

@@ -14,7 +14,7 @@ from daemon.http.listing import listed
 from daemon.http.route import route
 from daemon.model.base import wire_name
 from daemon.model.errors import NotFound, PermissionDenied
-from daemon.model.volume import READY, DynamicVolume
+from daemon.model.storage.volume import READY, DynamicVolume
 from daemon.nomad_json.allocs import alloc_stub
 from daemon.nomad_json.csi import volume_stub
 from daemon.nomad_json.read import from_nomad, member

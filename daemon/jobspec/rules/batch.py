@@ -1,9 +1,9 @@
 """Rules for a group's `inputs` and a task's `workspace`. Pure."""
 
 from daemon.jobspec.rules.problem import Report, step
-from daemon.model.batch import INPUT_BYTES_MAX, INPUTS_BYTES_MAX, INPUTS_MAX, Workspace, is_output_path
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
+from daemon.model.runs.batch import INPUT_BYTES_MAX, INPUTS_BYTES_MAX, INPUTS_MAX, Workspace, is_output_path
 
 OUTPUT_RULE = (
     "the output must be a folder inside the uploaded one, not hidden, and without , : $ or \\ in its name"

@@ -2,11 +2,11 @@
 
 from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.services import SERVICE_NAME
-from daemon.model.connect import LOOPBACK, Gateway, SidecarService
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
-from daemon.model.service import Service
-lazy from daemon.model.addresses import parse_ip
+from daemon.model.networking.connect import LOOPBACK, Gateway, SidecarService
+from daemon.model.networking.service import Service
+lazy from daemon.model.networking.addresses import parse_ip
 
 _BRIDGE = 'network { mode = "bridge" }'
 

@@ -6,8 +6,8 @@ import re
 from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Problem, Report
 from daemon.model.base import NS_PER_S, encode
-from daemon.model.csi import CSI_MODES, PLUGIN_TYPES, CSISecrets, CSIVolume, is_single_node
 from daemon.model.job import CSIPluginConfig, TaskGroup, VolumeRequest
+from daemon.model.storage.csi import CSI_MODES, PLUGIN_TYPES, CSISecrets, CSIVolume, is_single_node
 
 #: nodes make paths of both.
 _PLUGIN_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,127}")

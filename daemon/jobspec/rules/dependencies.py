@@ -6,9 +6,9 @@ lazy from graphlib import CycleError, TopologicalSorter
 from daemon.jobspec.diagnostics import nearest
 from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Report, step
-from daemon.model.dependency import CONDITIONS, Dependency
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
+from daemon.model.releases.dependency import CONDITIONS, Dependency
 
 #: (job id, group).
 Vertex = tuple[str, str]

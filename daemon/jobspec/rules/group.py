@@ -24,8 +24,8 @@ from daemon.model.job import Job, TaskGroup, VolumeRequest
 from daemon.model.resources import Network, Port
 lazy from daemon.jobspec.rules.csi import check_request
 lazy from daemon.jobspec.rules.volumes import VOLUME_NAME
-lazy from daemon.model.addresses import parse_ip_without_zone
-lazy from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MOUNT_FLAGS, anonymous_name
+lazy from daemon.model.networking.addresses import parse_ip_without_zone
+lazy from daemon.model.storage.volume import ACCESS_MODES, ATTACHMENT_MODES, MOUNT_FLAGS, anonymous_name
 
 #: characters that an environment variable cannot have in its name; tasks get an underscore instead.
 ALIAS = re.compile(r"(?=.{1,253}\Z)[\w-]{1,63}(\.[\w-]{1,63})*", re.ASCII)

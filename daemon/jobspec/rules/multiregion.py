@@ -3,7 +3,7 @@
 from collections import Counter
 
 from daemon.jobspec.rules.problem import Report, step
-from daemon.model.multiregion import ON_FAILURE, Multiregion
+from daemon.model.releases.multiregion import ON_FAILURE, Multiregion
 
 REGIONS_MAX = 64
 

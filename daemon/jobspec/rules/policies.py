@@ -15,7 +15,7 @@ from daemon.model.policies import (
     RestartPolicy,
     UpdateStrategy,
 )
-lazy from daemon.model.local_data import exclusive_data
+lazy from daemon.model.storage.local_data import exclusive_data
 lazy from daemon.model.wording import many
 lazy from plugins.durations import format_duration
 

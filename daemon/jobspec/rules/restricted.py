@@ -18,11 +18,11 @@ from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.services import port_labels
 from daemon.jobspec.schema.blocks import BlockDef, Child, Key, Refused
 from daemon.jobspec.schema.tables import JOB
-from daemon.model.connect import PROXY_SUFFIX
 from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.networking.connect import PROXY_SUFFIX
+from daemon.model.networking.service import ALLOC_MODES, Service
 from daemon.model.resources import PRIVATE_MODE
 from daemon.model.scopes import Namespace
-from daemon.model.service import ALLOC_MODES, Service
 
 Test = Callable[[Any], bool]
 _WHERE = "in a restricted namespace"

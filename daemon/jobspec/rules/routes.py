@@ -8,8 +8,8 @@ from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Report, step
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
-from daemon.model.route import BY_ADDRESS, BY_COOKIE, NO_TLS, TLS_MODES, Route
-from daemon.model.service import Service
+from daemon.model.networking.route import BY_ADDRESS, BY_COOKIE, NO_TLS, TLS_MODES, Route
+from daemon.model.networking.service import Service
 
 _LABEL = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
 _HOST = re.compile(rf"(?=.{{1,253}}\Z)(?:{_LABEL}\.)*(?=[a-z]){_LABEL}")

@@ -5,9 +5,8 @@ import re
 from daemon.jobspec.rules.problem import Problem, Report
 from daemon.jobspec.rules.restricted import ALLOWED, RAW_EXEC, RAW_EXEC_REASON
 from daemon.jobspec.validate import PRIORITY_MAX
-from daemon.model.acl import TEXT_MAX
 from daemon.model.patterns import matches
-from daemon.model.scheduler_config import ALGORITHMS
+from daemon.model.scheduling.scheduler_config import ALGORITHMS
 from daemon.model.scopes import (
     BUILT_IN_POOLS,
     DEFAULT,
@@ -17,6 +16,7 @@ from daemon.model.scopes import (
     NodePool,
     PoolLimits,
 )
+from daemon.model.security.acl import TEXT_MAX
 
 LIST_MAX = 256
 META_CHARS_MAX = 64 * 1024

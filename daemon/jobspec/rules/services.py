@@ -8,9 +8,9 @@ from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.routes import check_service_routes
 from daemon.model.job import Task, TaskGroup
+from daemon.model.networking.service import ALLOC_MODES, Check, Service
 from daemon.model.policies import SECOND
-from daemon.model.service import ALLOC_MODES, Check, Service
-lazy from daemon.model.addresses import parse_ip
+lazy from daemon.model.networking.addresses import parse_ip
 
 SERVICE_NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?\Z")
 _TYPES = ("http", "tcp", "grpc", "script")

@@ -12,9 +12,9 @@ from daemon.jobspec.rules.preferences import check_affinities
 from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.signals import check_signal
 from daemon.jobspec.rules.templates import check_path, check_secrets_and_actions, check_templates
-from daemon.model.credentials import Identity
 from daemon.model.job import Task, TaskGroup
 from daemon.model.resources import DeviceRequest, Resources
+from daemon.model.security.credentials import Identity
 lazy from daemon.jobspec.rules.artifacts import check_artifacts
 lazy from daemon.jobspec.rules.csi import check_plugin
 lazy from daemon.jobspec.rules.destinations import warn_if_hidden

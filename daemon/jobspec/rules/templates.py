@@ -7,8 +7,8 @@ from collections import Counter
 from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.signals import check_signal
-from daemon.model.credentials import Secret, SecretConfig
 from daemon.model.job import Action, Task
+from daemon.model.security.credentials import Secret, SecretConfig
 from daemon.model.template import Template
 lazy from daemon.jobspec.rules.destinations import place_in_allocation, warn_if_hidden
 lazy from daemon.template.faults import TemplateFault

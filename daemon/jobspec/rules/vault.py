@@ -5,7 +5,7 @@ import re
 from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Report
 from daemon.jobspec.rules.signals import check_signal
-from daemon.model.vault import Vault
+from daemon.model.security.vault import Vault
 
 CLUSTER_NAME = re.compile(r"[A-Za-z0-9_-]{1,100}")
 #: it is sent in an HTTP header.

@@ -6,9 +6,9 @@ import re
 from daemon.jobspec.rules.constraints import check_constraints
 from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Problem, Report
-from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MKDIR, BackupPolicy, DynamicVolume
+from daemon.model.storage.volume import ACCESS_MODES, ATTACHMENT_MODES, MKDIR, BackupPolicy, DynamicVolume
 lazy from daemon.jobspec import cron
-lazy from daemon.model.backup import KEEP_KEYS
+lazy from daemon.model.storage.backup import KEEP_KEYS
 
 #: plugins make paths of these two.
 VOLUME_ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")

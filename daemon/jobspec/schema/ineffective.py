@@ -11,7 +11,7 @@ from daemon.jobspec.diagnostics import warning
 from daemon.jobspec.schema.blocks import BlockDef
 from daemon.jobspec.schema.job_builder import SHORT_OPERATORS
 from daemon.jobspec.schema.reader import Fields, Reader
-from daemon.model.service import Check
+from daemon.model.networking.service import Check
 
 #: keys and inner blocks, why they have no effect, and what to do instead.
 Finding = tuple[tuple[str, ...], str, str]

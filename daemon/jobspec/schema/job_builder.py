@@ -16,12 +16,12 @@ from daemon.jobspec.schema.blocks import BlockDef
 from daemon.jobspec.schema.build import Builder, values_of
 from daemon.jobspec.schema.ports import group_networks, move_task_ports
 from daemon.jobspec.schema.reader import Fields, Reader
-from daemon.model.credentials import Identity
 from daemon.model.defaults import default_reschedule, default_restart
 from daemon.model.enums import JobType
 from daemon.model.job import CSIPluginConfig, Job
 from daemon.model.policies import DisconnectStrategy, ReschedulePolicy, RestartPolicy, UpdateStrategy
-from daemon.model.vault import Vault
+from daemon.model.security.credentials import Identity
+from daemon.model.security.vault import Vault
 
 SHORT_OPERATORS = ("version", "semver", "regexp", "set_contains", "set_contains_all", "set_contains_any")
 #: older key of a group -> the key of the disconnect block that it sets.

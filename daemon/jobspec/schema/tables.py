@@ -10,22 +10,6 @@ from msgspec.structs import replace
 
 from daemon.jobspec.schema.blocks import BlockDef, Child, Key, Permitted, Refused, Update, block
 from daemon.model.artifact import Artifact
-from daemon.model.batch import Workspace
-from daemon.model.connect import (
-    Connect,
-    Expose,
-    ExposedPath,
-    Gateway,
-    GatewayService,
-    IngressGateway,
-    IngressListener,
-    SidecarProxy,
-    SidecarService,
-    TerminatingGateway,
-    Upstream,
-)
-from daemon.model.credentials import Identity, Secret, SecretConfig
-from daemon.model.dependency import Dependency
 from daemon.model.job import (
     Action,
     CSIPluginConfig,
@@ -41,9 +25,21 @@ from daemon.model.job import (
     VolumeMount,
     VolumeRequest,
 )
-from daemon.model.multiregion import Multiregion, MultiregionRegion, MultiregionStrategy
-from daemon.model.one_off import Schedule
-from daemon.model.pins import ImagePin
+from daemon.model.networking.connect import (
+    Connect,
+    Expose,
+    ExposedPath,
+    Gateway,
+    GatewayService,
+    IngressGateway,
+    IngressListener,
+    SidecarProxy,
+    SidecarService,
+    TerminatingGateway,
+    Upstream,
+)
+from daemon.model.networking.route import Route
+from daemon.model.networking.service import Check, CheckRestart, Service
 from daemon.model.policies import (
     Affinity,
     Constraint,
@@ -60,12 +56,16 @@ from daemon.model.policies import (
     SpreadTarget,
     UpdateStrategy,
 )
+from daemon.model.releases.dependency import Dependency
+from daemon.model.releases.multiregion import Multiregion, MultiregionRegion, MultiregionStrategy
+from daemon.model.releases.pins import ImagePin
 from daemon.model.resources import CNIConfig, DeviceRequest, DNSConfig, Network, Port, Resources, Segment
-from daemon.model.route import Route
-from daemon.model.scaling import ScalingPolicy, ScalingTarget, TaskScaling
-from daemon.model.service import Check, CheckRestart, Service
+from daemon.model.runs.batch import Workspace
+from daemon.model.runs.one_off import Schedule
+from daemon.model.scheduling.scaling import ScalingPolicy, ScalingTarget, TaskScaling
+from daemon.model.security.credentials import Identity, Secret, SecretConfig
+from daemon.model.security.vault import Vault
 from daemon.model.template import ChangeScript, Template, TemplateWait
-from daemon.model.vault import Vault
 
 IN_PLACE, DESTRUCTIVE, CONDITIONAL = Update.IN_PLACE, Update.DESTRUCTIVE, Update.CONDITIONAL
 ALLOWED, LIMITED = Permitted.ALLOWED, Permitted.LIMITED

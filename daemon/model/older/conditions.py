@@ -7,10 +7,10 @@ and restarts in progress are not derived: the node states a condition with its n
 from collections.abc import Mapping, Sequence
 
 from daemon.model.alloc import Allocation
-from daemon.model.condition import Cause, Condition, Crash, Phase
 from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.job import TaskGroup
-from daemon.model.service import Health, ServiceInstance
+from daemon.model.monitoring.condition import Cause, Condition, Crash, Phase
+from daemon.model.networking.service import Health, ServiceInstance
 from daemon.model.tasks import REQUESTED, START_FAILURES, EventType, TaskState
 
 #: the worst first.

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from daemon.model.enums import NodeEventKind
-from daemon.model.stops import StopReason
+from daemon.model.scheduling.stops import StopReason
 
 _UNKNOWN_METHOD = re.compile(r"no such RPC method: '([^']*)'")
 _NODE_LOST = re.compile("node .* is unreachable")

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from daemon.model.connect import Traffic
+from daemon.model.networking.connect import Traffic
 from daemon.model.node import failing_upstream
 from daemon.proxy.table import Outbound, Table
 

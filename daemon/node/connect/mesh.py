@@ -33,9 +33,9 @@ from daemon.api.connect import (
     MeshTrustRequest,
 )
 from daemon.api.templates import SourceKind
-from daemon.model.connect import PROXY_SUFFIX
 from daemon.model.errors import DeadlineExceeded, EncampError, NotLeader, Unavailable
-from daemon.model.intention import identity, parts
+from daemon.model.networking.connect import PROXY_SUFFIX
+from daemon.model.networking.intention import identity, parts
 from daemon.model.node import MESH_FAILING, MESH_PROBLEM, Node
 from daemon.node.connect.failures import FailingUpstreams, Streak
 from daemon.node.connect.routing import (

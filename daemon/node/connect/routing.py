@@ -7,10 +7,10 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from daemon.api.templates import Found
-from daemon.model.connect import PROXY_SUFFIX, Connect
-from daemon.model.intention import identity, parts
-from daemon.model.route import PORT_PREFIX, backend_name
-from daemon.model.service import Service, ServiceInstance
+from daemon.model.networking.connect import PROXY_SUFFIX, Connect
+from daemon.model.networking.intention import identity, parts
+from daemon.model.networking.route import PORT_PREFIX, backend_name
+from daemon.model.networking.service import Service, ServiceInstance
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.network.detours import Detours
 from daemon.node.runner.taskconfig import Placed

@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from daemon.aio.retry import backoff_s
 from daemon.api.consul import NODE_CATALOG, CatalogRequest, CatalogResponse
-from daemon.model.consul import LocalAgent
 from daemon.model.errors import EncampError
+from daemon.model.networking.consul import LocalAgent
 from daemon.node.consul.clients import Containers
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
-from daemon.model.consul import CONSUL_VERSION, NAMESPACES_ATTRIBUTE, CatalogMember, LocalAgent
+from daemon.model.networking.consul import CONSUL_VERSION, NAMESPACES_ATTRIBUTE, CatalogMember, LocalAgent
 from daemon.model.node import Node
 from daemon.node.config import NodeConfig
 from daemon.node.consul.clients import Clients, Containers

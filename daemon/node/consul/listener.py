@@ -14,7 +14,7 @@ from daemon.aio.activation import Activation
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
 from daemon.api.consul import CatalogResponse
-from daemon.model.consul import LocalAgent
+from daemon.model.networking.consul import LocalAgent
 from daemon.node.consul.clients import Containers
 from daemon.node.consul.feed import ApiSetup, Update, framed
 from daemon.node.network.sockets import bound

@@ -17,9 +17,16 @@ from msgspec.structs import replace
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
 from daemon.api.csi import NODE_CSI_REPORT, NODE_CSI_VOLUME, NodeCSIReport, NodeCSIRequest, NodeCSIResponse
-from daemon.model.csi import CALL_LEASE_S, CallResult, ControllerCall, CSIAttachment, NodeMounts, VolumeKey
 from daemon.model.errors import EncampError
 from daemon.model.node import Node
+from daemon.model.storage.csi import (
+    CALL_LEASE_S,
+    CallResult,
+    ControllerCall,
+    CSIAttachment,
+    NodeMounts,
+    VolumeKey,
+)
 from daemon.node.identity import Identity
 from daemon.node.machine import Machine
 from daemon.node.ports import ServerPort

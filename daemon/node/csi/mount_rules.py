@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection
 from typing import Literal, NamedTuple
 
 from daemon.api.csi import UnmountReport
-from daemon.model.csi import AttachmentState, ClaimState, CSIAttachment, NodeMounts
+from daemon.model.storage.csi import AttachmentState, ClaimState, CSIAttachment, NodeMounts
 
 
 class Step(NamedTuple):

@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from daemon.aio.signal import Signal
 from daemon.api.csi import NodeCSIResponse
-from daemon.model.csi import RETRYABLE, CSIAttachment, NodeMounts, VolumeKey
 from daemon.model.errors import EncampError, Unavailable
+from daemon.model.storage.csi import RETRYABLE, CSIAttachment, NodeMounts, VolumeKey
 from daemon.node.csi import mount_rules
 from daemon.node.csi.host import CSIHost
 from daemon.node.csi.plugin import Plugin

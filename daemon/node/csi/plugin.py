@@ -5,9 +5,9 @@ import posixpath
 from msgspec.structs import replace
 
 from daemon.api.csi import NodeCSIResponse
-from daemon.model.csi import CSI_MODES, CallResult, CSIAttachment, CSIClaim
 from daemon.model.job import MountOptions
 from daemon.model.node import CSIPluginInfo
+from daemon.model.storage.csi import CSI_MODES, CallResult, CSIAttachment, CSIClaim
 from daemon.node.csi import messages as m
 from daemon.node.csi.host import CSIHost
 from daemon.node.grpc.codec import Message

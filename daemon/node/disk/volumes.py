@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from daemon.model.job import Task, TaskGroup, VolumeMount, VolumeRequest
 from daemon.model.node import HostVolume
-from daemon.model.volume import MOUNT_FLAGS, source_of
+from daemon.model.storage.volume import MOUNT_FLAGS, source_of
 from daemon.node.env.interpolate import Interpolator
 from plugins import mounts
 from plugins.driver import Capabilities, DriverError, Mount

@@ -6,8 +6,8 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from daemon.model.consul import OF_MEMBERS, LocalAgent, by_name, own_services
-from daemon.model.service import ServiceInstance
+from daemon.model.networking.consul import OF_MEMBERS, LocalAgent, by_name, own_services
+from daemon.model.networking.service import ServiceInstance
 from daemon.node.dns.lookup import Expiry, Lookup
 lazy from daemon.node.dns.zone import Question
 

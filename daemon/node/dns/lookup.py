@@ -17,9 +17,9 @@ from msgspec.structs import replace
 
 from daemon.aio.scope import Scope
 from daemon.api.templates import NODE_SOURCES, Found, SourceKind, SourcesRequest, Want
-from daemon.model.consul import CatalogMember
 from daemon.model.errors import EncampError
-from daemon.model.service import ServiceInstance
+from daemon.model.networking.consul import CatalogMember
+from daemon.model.networking.service import ServiceInstance
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
 

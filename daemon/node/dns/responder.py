@@ -19,7 +19,7 @@ from functools import partial
 from typing import Any
 
 from daemon.aio.scope import Scope
-from daemon.model.service import ServiceInstance
+from daemon.model.networking.service import ServiceInstance
 from daemon.node.dns.aliases import Aliases, alias_at
 from daemon.node.dns.lookup import TTL_S, Expiry, Lookup
 from daemon.node.dns.upstream import Upstream, read_message, write_message

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from daemon.api.templates import Found
 from daemon.model.base import Wire
-from daemon.model.consul import LocalAgent
+from daemon.model.networking.consul import LocalAgent
 from daemon.node.consul.clients import Clients, Containers
 from daemon.node.dns.aliases import Aliases, JobAliases
 from daemon.node.dns.consul import ConsulNames

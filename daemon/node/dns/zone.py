@@ -29,9 +29,9 @@ from dns.rcode import Rcode
 from dns.rdataclass import RdataClass
 from dns.rdatatype import RdataType
 
-from daemon.model.addresses import parse_ip_without_zone
-from daemon.model.consul import status_of
-from daemon.model.service import ServiceInstance
+from daemon.model.networking.addresses import parse_ip_without_zone
+from daemon.model.networking.consul import status_of
+from daemon.model.networking.service import ServiceInstance
 
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 

@@ -12,11 +12,11 @@ from fnmatch import fnmatchcase
 
 import msgspec
 
-from daemon.model.addresses import host_port
 from daemon.model.alloc import Allocation
-from daemon.model.batch import INPUT_VARIABLE
 from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.networking.addresses import host_port
 from daemon.model.resources import AllocatedPort, AllocatedTask
+from daemon.model.runs.batch import INPUT_VARIABLE
 from daemon.model.task_paths import API_SOCKET
 from daemon.node.env.interpolate import Interpolator, NodeFacts
 

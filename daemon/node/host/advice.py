@@ -6,7 +6,7 @@ from ipaddress import ip_interface
 
 from daemon.api.diagnosis import HostNote
 from daemon.config.settings import AgentConfig
-from daemon.model.addresses import CONTAINER_BRIDGES, is_loopback, is_public, parse_ip
+from daemon.model.networking.addresses import CONTAINER_BRIDGES, is_loopback, is_public, parse_ip
 from daemon.node.host.firewalls import Firewalld, Traffic, Ufw
 from daemon.node.network.firewall import IPTABLES_INPUT
 from daemon.template.sources import Interface

@@ -8,7 +8,7 @@ from pathlib import Path
 from daemon.api.diagnosis import HostNote
 from daemon.config.interfaces import machine_interfaces
 from daemon.config.settings import AgentConfig
-from daemon.model.private_network import NetworkSettings
+from daemon.model.networking.private_network import NetworkSettings
 from daemon.node.host.advice import Host, notes
 from daemon.node.host.firewalls import Firewalld, Ufw
 from daemon.node.network import programs

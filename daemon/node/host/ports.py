@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from daemon.api.diagnosis import HostNote
 from daemon.config.interfaces import machine_interfaces
-from daemon.model.addresses import is_public
+from daemon.model.networking.addresses import is_public
 from daemon.node.network.listeners import hidden_listener
 from daemon.node.network.plan import Mapping
 

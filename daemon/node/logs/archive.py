@@ -17,7 +17,7 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
-from daemon.model.log_archive import RETENTION_NS, ArchivedLogs
+from daemon.model.monitoring.log_archive import RETENTION_NS, ArchivedLogs
 from plugins import mounts
 from plugins.folder import Folder
 from plugins.logs.times import index_name

@@ -9,7 +9,7 @@ from daemon.aio.signal import Signal
 from daemon.aio.threads import in_thread
 from daemon.api.log_archive import NODE_LOG_OWNERS, LogOwnersRequest
 from daemon.model.errors import EncampError
-from daemon.model.log_archive import ArchivedLogs
+from daemon.model.monitoring.log_archive import ArchivedLogs
 from daemon.node.identity import Identity
 from daemon.node.logs.archive import LogArchive
 from daemon.node.ports import ServerPort

@@ -8,8 +8,8 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from daemon.model.addresses import parse_ip_without_zone
 from daemon.model.job import Job
+from daemon.model.networking.addresses import parse_ip_without_zone
 from daemon.model.resources import DNSConfig, Network
 
 #: in `extra_hosts`, this stands for the address of the node.

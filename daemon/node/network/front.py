@@ -10,8 +10,8 @@ from daemon.api.private_network import (
     NodeNetworkCheckRequest,
     NodeNetworkResponse,
 )
+from daemon.model.networking.private_network import NetworkSettings
 from daemon.model.node import Node
-from daemon.model.private_network import NetworkSettings
 from daemon.node.config import NodeConfig
 from daemon.node.identity import Identity
 from daemon.node.network.detours import Detours

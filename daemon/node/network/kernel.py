@@ -12,7 +12,7 @@ from pathlib import Path
 
 import psutil
 
-from daemon.model.addresses import CONTAINER_BRIDGES
+from daemon.model.networking.addresses import CONTAINER_BRIDGES
 from daemon.node.network.drift import IPV6_FORWARDING, Interface, Kernel
 from daemon.node.network.plan import Bridge, routes_ipv4, routes_ipv6, uplinks
 from plugins.fingerprint.files import text_of

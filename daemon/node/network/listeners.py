@@ -10,7 +10,7 @@ from contextlib import suppress
 
 import psutil
 
-from daemon.model.addresses import host_port, is_loopback
+from daemon.model.networking.addresses import host_port, is_loopback
 from daemon.node.network.plan import LOCALHOST, Mapping
 from daemon.node.network.programs import NetworkProblem
 

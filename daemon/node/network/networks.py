@@ -18,7 +18,7 @@ from pathlib import Path
 
 import msgspec
 
-from daemon.model.addresses import is_loopback
+from daemon.model.networking.addresses import is_loopback
 from daemon.model.node import BRIDGE_BLOCKED, CUT_OFF, CUT_OFF_CAUSE, Node, NodeNetwork
 from daemon.model.resources import AllocatedPort, DNSConfig
 from daemon.node.network import kernel, links, networkd, programs, rule_events

@@ -8,7 +8,7 @@ from daemon.aio.scope import Scope
 from daemon.api import pins as api
 from daemon.model.base import encode
 from daemon.model.errors import EncampError, NotFound
-from daemon.model.pins import ImagePin
+from daemon.model.releases.pins import ImagePin
 from daemon.node.drivers.images import RemoteImageStore
 from daemon.node.drivers.manager import DriverManager
 from daemon.node.pins.fetching import load_upload

@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import Any
 
 from daemon.model.alloc import Allocation
-from daemon.model.pins import ImagePin
+from daemon.model.releases.pins import ImagePin
 from daemon.node.drivers.images import RemoteImageStore
 from daemon.node.uploads.reader import UploadReader, UploadUnreadable
 from plugins.driver import DriverError

@@ -14,10 +14,10 @@ from typing import Any
 
 import msgspec
 
-from daemon.model.condition import Cause
-from daemon.model.condition import Phase as ConditionPhase
 from daemon.model.errors import InvariantBroken
-from daemon.model.stops import StopReason, StopRecord
+from daemon.model.monitoring.condition import Cause
+from daemon.model.monitoring.condition import Phase as ConditionPhase
+from daemon.model.scheduling.stops import StopReason, StopRecord
 from daemon.model.tasks import EventType, TaskEvent
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events

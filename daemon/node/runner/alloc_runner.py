@@ -16,11 +16,11 @@ from daemon.aio.scope import Scope
 from daemon.api.rehearsals import ActionProgress
 from daemon.model.alloc import Allocation
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
-from daemon.model.fault import Subject
-from daemon.model.service import ServiceInstance
+from daemon.model.monitoring.fault import Subject
+from daemon.model.networking.service import ServiceInstance
+from daemon.model.storage.volume import ends_before_move
 from daemon.model.task_paths import CHROOT_DRIVERS
 from daemon.model.tasks import EventType
-from daemon.model.volume import ends_before_move
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.prepare import explain
 from daemon.node.drivers.remote import RemoteDriver

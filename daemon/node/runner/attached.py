@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict
-from daemon.model.one_off import CLIENT_GRACE_NS
+from daemon.model.runs.one_off import CLIENT_GRACE_NS
 from daemon.node.drivers.remote import NoInput, RemoteDriver
 from plugins.driver import Attachment, DriverError, ExecIO, TaskConfig, TaskHandle
 

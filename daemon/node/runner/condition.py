@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from daemon.model.condition import Cause, Condition, Crash, Phase, Trial
+from daemon.model.monitoring.condition import Cause, Condition, Crash, Phase, Trial
 from daemon.node.runner.records import ENDING, After, AllocPhase, AllocRecord
 from daemon.node.runner.specs import SIDECARS, AllocSpec, Role
 from daemon.node.runner.task_core import TaskCore

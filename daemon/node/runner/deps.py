@@ -11,9 +11,9 @@ import msgspec
 
 from daemon.aio.faults import Work
 from daemon.model.alloc import Allocation
-from daemon.model.consul import LocalAgent
 from daemon.model.job import Job
-from daemon.model.service import ServiceInstance
+from daemon.model.networking.consul import LocalAgent
+from daemon.model.networking.service import ServiceInstance
 from daemon.node.artifacts.fetcher import Fetcher
 from daemon.node.csi.manager import CSIManager
 from daemon.node.devices.manager import DeviceManager

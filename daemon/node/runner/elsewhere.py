@@ -1,7 +1,7 @@
 """Decides whether an allocation whose driver does not work should fail, so that another node runs it."""
 
 from daemon.model.job import TaskGroup
-from daemon.model.local_data import writable_mounts
+from daemon.model.storage.local_data import writable_mounts
 from daemon.node.runner.deps import RunnerDeps
 from daemon.node.runner.taskconfig import Placed
 

@@ -6,8 +6,8 @@ is ignored.
 
 import msgspec
 
-from daemon.model.condition import Cause
-from daemon.model.stops import StopReason
+from daemon.model.monitoring.condition import Cause
+from daemon.model.scheduling.stops import StopReason
 from daemon.model.tasks import EventType, TaskEvent
 from plugins.driver import ExitResult, TaskHandle
 

@@ -3,8 +3,8 @@
 import asyncio
 from pathlib import Path
 
+from daemon.model.storage.volume import source_of
 from daemon.model.tasks import EventType
-from daemon.model.volume import source_of
 from daemon.node.runner.hooks.base import TaskContext
 from plugins.driver import DriverError
 

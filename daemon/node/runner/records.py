@@ -8,8 +8,8 @@ are executed. So the runner can continue after a crash at any line. Times are th
 from enum import StrEnum
 
 from daemon.model.base import Wire
-from daemon.model.condition import Cause, Condition, Crash
-from daemon.model.stops import StopReason
+from daemon.model.monitoring.condition import Cause, Condition, Crash
+from daemon.model.scheduling.stops import StopReason
 from daemon.model.tasks import TaskEvent, TaskState
 from plugins.driver import TaskHandle
 

@@ -9,15 +9,15 @@ from enum import StrEnum
 
 import msgspec
 
-from daemon.model.absence import absence_limit_ns
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobType
-from daemon.model.health import health_rules
 from daemon.model.job import KILL_TIMEOUT_MAX_S, Job, Task, TaskGroup
-from daemon.model.migrations import has_healthy_deadline
+from daemon.model.monitoring.absence import absence_limit_ns
+from daemon.model.monitoring.health import health_rules
+from daemon.model.networking.route import ROUTE_DELAY_NS
 from daemon.model.policies import RestartPolicy
-from daemon.model.route import ROUTE_DELAY_NS
+from daemon.model.releases.migrations import has_healthy_deadline
 
 
 class Role(StrEnum):

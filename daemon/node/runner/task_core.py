@@ -15,9 +15,9 @@ from typing import Any
 
 import msgspec
 
-from daemon.model.condition import Crash
 from daemon.model.enums import TaskStateName
 from daemon.model.errors import InvariantBroken
+from daemon.model.monitoring.condition import Crash
 from daemon.model.tasks import EventType, TaskEvent
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events

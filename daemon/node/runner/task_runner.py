@@ -21,7 +21,7 @@ from msgspec.structs import replace
 from daemon.aio.retry import backoff_s
 from daemon.aio.scope import Scope
 from daemon.model.errors import EncampError, NotFound
-from daemon.model.volume import source_of
+from daemon.model.storage.volume import source_of
 from daemon.node.drivers.remote import NoInput, RemoteDriver
 from daemon.node.drivers.starts import EndedAgent
 from daemon.node.runner import inputs as i

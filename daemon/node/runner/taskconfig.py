@@ -17,8 +17,8 @@ from daemon.model.enums import JobType
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.node import HostVolume, Node
-from daemon.model.registry_login import RegistryCredentials, preferring_local_image, with_credentials
 from daemon.model.resources import AllocatedTask, DNSConfig, Network
+from daemon.model.security.registry_login import RegistryCredentials, preferring_local_image, with_credentials
 from daemon.node.devices.cuda import cuda_variables
 from daemon.node.disk.command import make_executable
 from daemon.node.disk.layout import AllocLayout

@@ -14,7 +14,7 @@ from daemon.api.alloc_files import ExecOutput
 from daemon.api.runs import AttachRequest
 from daemon.model.base import encode
 from daemon.model.errors import EncampError, InvalidInput
-from daemon.model.run_result import result_of
+from daemon.model.runs.run_result import result_of
 from daemon.node.ports import ServerStream
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.attached import AttachedRun

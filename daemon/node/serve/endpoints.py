@@ -16,7 +16,7 @@ from daemon.api import catalog as api
 from daemon.api.allocs import CheckResult
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
-from daemon.model.service import Health
+from daemon.model.networking.service import Health
 from daemon.node.devices.manager import DeviceManager
 from daemon.node.disk.contain import list_directory
 from daemon.node.logs.endpoints import ArchiveEndpoints

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from daemon.api.log_search import LogScanRequest, ScanPage
 from daemon.model.base import NS_PER_S
-from daemon.model.log_lines import Matcher, TimedLine
+from daemon.model.monitoring.log_lines import Matcher, TimedLine
 from daemon.node.serve.files import CHUNK_BYTES
 from daemon.node.serve.logs import LogReader
 

@@ -8,7 +8,7 @@ from contextlib import closing, contextmanager, suppress
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
 from daemon.model.errors import Conflict, DeadlineExceeded, InvalidInput, Unavailable
-from daemon.model.seeds import ABSENT
+from daemon.model.storage.seeds import ABSENT
 from daemon.node.volumes.manager import VolumeManager
 from daemon.rpc.dispatch import Call, handles
 from daemon.rpc.stream import Stream

@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from daemon.model.condition import Cause
-from daemon.model.service import Check, CheckRestart, Health, check_title
+from daemon.model.monitoring.condition import Cause
+from daemon.model.networking.service import Check, CheckRestart, Health, check_title
 from daemon.node.runner.inputs import CheckFailed
 from daemon.node.services.probes import Result
 from daemon.node.services.registrations import ServiceCheck

@@ -9,9 +9,9 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from daemon.model.base import encode
-from daemon.model.connect import Connect, GatewayService, Upstream
 from daemon.model.job import Task
-from daemon.model.service import Check, Service
+from daemon.model.networking.connect import Connect, GatewayService, Upstream
+from daemon.model.networking.service import Check, Service
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.runner.taskconfig import Placed
 lazy from daemon.jobspec.rules.connect import check_connect

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from daemon.model.service import ServiceInstance
+from daemon.model.networking.service import ServiceInstance
 from daemon.node.network.etc import is_loopback
 
 

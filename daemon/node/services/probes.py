@@ -2,7 +2,7 @@
 
 import msgspec
 
-from daemon.model.service import Health
+from daemon.model.networking.service import Health
 
 
 class Probe(msgspec.Struct, frozen=True, kw_only=True):

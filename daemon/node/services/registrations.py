@@ -12,10 +12,10 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S
-from daemon.model.connect import PROXY_SUFFIX, SidecarService
 from daemon.model.job import Task
+from daemon.model.networking.connect import PROXY_SUFFIX, SidecarService
+from daemon.model.networking.service import ALLOC_MODES, Check, Service, ServiceInstance
 from daemon.model.resources import AllocatedPort
-from daemon.model.service import ALLOC_MODES, Check, Service, ServiceInstance
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.env.taskenv import INSIDE, EnvInput, task_environment
 from daemon.node.runner.taskconfig import NodeView, Placed, driver_ports

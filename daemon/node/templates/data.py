@@ -10,9 +10,9 @@ from datetime import datetime
 from typing import Any
 
 from daemon.api.templates import Found, SourceKind
-from daemon.model.consul import OF_MEMBERS, LocalAgent, by_name, own_services
-from daemon.model.service import Health, ServiceInstance, rank
-from daemon.model.variable import Variable, item_of_key
+from daemon.model.networking.consul import OF_MEMBERS, LocalAgent, by_name, own_services
+from daemon.model.networking.service import Health, ServiceInstance, rank
+from daemon.model.security.variable import Variable, item_of_key
 from daemon.node.templates.secrets import Secrets, VaultView
 from daemon.node.templates.watcher import Key
 from daemon.template.sources import Interface, Machine, Service

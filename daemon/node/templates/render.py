@@ -18,12 +18,12 @@ from msgspec.structs import replace
 from daemon.aio.scope import Scope
 from daemon.api.templates import Found, SourceKind
 from daemon.config.interfaces import machine_interfaces
-from daemon.model.consul import LocalAgent
-from daemon.model.credentials import Secret
 from daemon.model.errors import EncampError
-from daemon.model.service import ServiceInstance
+from daemon.model.networking.consul import LocalAgent
+from daemon.model.networking.service import ServiceInstance
+from daemon.model.security.credentials import Secret
+from daemon.model.security.variable import item_of_key
 from daemon.model.template import Template
-from daemon.model.variable import item_of_key
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.runner.delivered import Delivered
 from daemon.node.runner.hooks.base import HookError, TaskContext

@@ -12,8 +12,14 @@ from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from daemon.api.templates import Found, SourceKind
-from daemon.model.variable import Variable, check_path, former_path_of_secret, path_of_secret, put_command
-from daemon.model.vault import is_own_path, mount_of_issue
+from daemon.model.security.variable import (
+    Variable,
+    check_path,
+    former_path_of_secret,
+    path_of_secret,
+    put_command,
+)
+from daemon.model.security.vault import is_own_path, mount_of_issue
 from daemon.node.vault import answers
 from daemon.node.vault.core import CALLS_MAX, WRITE, Answer, Call
 from daemon.template.values import Number, Object, SecretData, Strings

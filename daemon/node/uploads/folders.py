@@ -12,7 +12,7 @@ from daemon.aio.threads import in_thread
 from daemon.fetch.order import LOAD
 from daemon.model.alloc import Allocation
 from daemon.model.artifact import Artifact
-from daemon.model.upload import UploadKind
+from daemon.model.storage.upload import UploadKind
 from daemon.node.artifacts.fetcher import DownloadFailed, Fetcher, Progress
 from daemon.node.uploads.reader import UploadReader, UploadUnreadable
 from plugins.folder import Folder

@@ -25,7 +25,7 @@ from daemon.model.errors import (
     PeerFault,
     Unavailable,
 )
-from daemon.model.upload import Blob, Upload, short_id
+from daemon.model.storage.upload import Blob, Upload, short_id
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
 lazy from daemon.rpc.pieces import READ_BYTES, unpack

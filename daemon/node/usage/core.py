@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from daemon.model.usage import MINUTE_S, Bucket, Window
+from daemon.model.monitoring.usage import MINUTE_S, Bucket, Window
 from plugins.driver import ExitResult, TaskStats
 
 INTERVAL_S = 15

@@ -21,8 +21,8 @@ from msgspec.structs import replace
 
 from daemon.api.usage import ReadUsageRequest, ReadUsageResponse, TaskHistory
 from daemon.model.base import NS_PER_S
-from daemon.model.failure import FAILURES_KEPT_NS
-from daemon.model.usage import KEPT_S, MINUTE_S, QUARTER_S, SUMS, TASKS_MAX, Bucket, Window
+from daemon.model.monitoring.failure import FAILURES_KEPT_NS
+from daemon.model.monitoring.usage import KEPT_S, MINUTE_S, QUARTER_S, SUMS, TASKS_MAX, Bucket, Window
 from daemon.node.usage.core import Key, Unwritten, curve_buckets
 
 log = logging.getLogger("encamp.node")

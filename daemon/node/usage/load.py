@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from daemon.api.usage import NODE_REPORT_LOAD, ReportLoadRequest
 from daemon.model.errors import EncampError
-from daemon.model.scaling import LOAD_INTERVAL_S, AllocLoad
+from daemon.model.scheduling.scaling import LOAD_INTERVAL_S, AllocLoad
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
 from daemon.node.runner.alloc_runner import AllocRunner

@@ -19,9 +19,9 @@ from daemon.aio.scope import Scope
 from daemon.aio.threads import in_thread
 from daemon.api.usage import USAGE_READ, ReadUsageRequest, ReadUsageResponse
 from daemon.model.errors import Unavailable
+from daemon.model.monitoring.usage import MINUTE_S, Bucket
 from daemon.model.node import NodeResources
 from daemon.model.resources import AllocatedTask
-from daemon.model.usage import MINUTE_S, Bucket
 from daemon.node.drivers.remote import RemoteDriver
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.usage.core import Key, Run, Unwritten

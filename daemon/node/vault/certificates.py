@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import serialization
 
 from daemon import pki
 from daemon.model.errors import EncampError, InvalidInput, PermissionDenied
-from daemon.model.vault import is_address, names_of
+from daemon.model.security.vault import is_address, names_of
 from daemon.node.runner.hooks.base import TaskContext
 from daemon.node.vault.core import Call, Failure, Fetched
 

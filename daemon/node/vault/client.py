@@ -14,7 +14,7 @@ import h11
 from daemon.aio.http_client import Response, exchange
 from daemon.aio.threads import in_thread
 from daemon.config.vault import is_url
-from daemon.model.vault import VaultSettings
+from daemon.model.security.vault import VaultSettings
 from daemon.node.vault import answers
 from daemon.node.vault.core import Failure
 from plugins.tls import client_context

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from daemon.model.errors import EncampError
-from daemon.model.vault import Vault
+from daemon.model.security.vault import Vault
 from daemon.node.runner.hooks.base import TaskContext
 from daemon.node.vault import answers
 from daemon.node.vault.client import Mount

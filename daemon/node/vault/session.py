@@ -14,8 +14,8 @@ import msgspec
 
 from daemon.aio.signal import Signal
 from daemon.model.errors import EncampError
+from daemon.model.security.vault import placement
 from daemon.model.tasks import EventType
-from daemon.model.vault import placement
 from daemon.node.disk import memory
 from daemon.node.runner.hooks.base import TaskContext
 from daemon.node.templates.files import read_file

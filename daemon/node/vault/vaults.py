@@ -15,7 +15,7 @@ from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
 from daemon.model.errors import Unavailable
 from daemon.model.node import PLUGIN_PROBLEM
-from daemon.model.vault import VaultSettings, version_attribute
+from daemon.model.security.vault import VaultSettings, version_attribute
 from daemon.node.store import NodeStore
 lazy from daemon.node.vault.answers import parse
 lazy from daemon.node.vault.client import Client

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from daemon.aio.threads import in_thread
 from daemon.model.errors import Conflict
-from daemon.model.volume import DynamicVolume
+from daemon.model.storage.volume import DynamicVolume
 from daemon.node.services.script import OutputTail
 from daemon.node.volumes.site import Site
 from plugins.folder import Folder

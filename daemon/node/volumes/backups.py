@@ -14,15 +14,15 @@ from urllib.parse import quote, unquote
 from daemon.aio.futures import all_or_cancel
 from daemon.aio.threads import in_thread
 from daemon.api.volume_data import RepositoryOrder
-from daemon.model.backup import not_removed
 from daemon.model.base import NS_PER_S
-from daemon.model.directories import INNER_DISK_ADVICE, is_inner_copy
 from daemon.model.errors import Conflict
 from daemon.model.job import TaskGroup
-from daemon.model.local_data import data_paths
-from daemon.model.path_mounts import written_subpaths
-from daemon.model.snapshots import PAUSED, RAN_BEFORE, Snapshot
-from daemon.model.volume import DynamicVolume, Step, VolumeOperation
+from daemon.model.storage.backup import not_removed
+from daemon.model.storage.directories import INNER_DISK_ADVICE, is_inner_copy
+from daemon.model.storage.local_data import data_paths
+from daemon.model.storage.path_mounts import written_subpaths
+from daemon.model.storage.snapshots import PAUSED, RAN_BEFORE, Snapshot
+from daemon.model.storage.volume import DynamicVolume, Step, VolumeOperation
 from daemon.node.volumes import directories
 from daemon.node.volumes.actions import run_action
 from daemon.node.volumes.inner_disks import inner_disks

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from daemon.model.directories import INNER_DISK_ADVICE, STABLE_FILE_SYSTEMS, Directory, is_inner_copy
 from daemon.model.errors import Conflict
+from daemon.model.storage.directories import INNER_DISK_ADVICE, STABLE_FILE_SYSTEMS, Directory, is_inner_copy
 from daemon.node.volumes import files
 from plugins import mounts, syscalls
 from plugins.folder import Folder

@@ -8,7 +8,7 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 
 from daemon.api.volume_data import FileEntry
-from daemon.model.directories import is_inner_copy
+from daemon.model.storage.directories import is_inner_copy
 from plugins import mounts
 from plugins.folder import Folder
 

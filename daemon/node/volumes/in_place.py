@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 from daemon.aio.threads import in_thread
 from daemon.model.errors import Conflict, InvalidInput
-from daemon.model.volume import DynamicVolume, VolumeKind
+from daemon.model.storage.volume import DynamicVolume, VolumeKind
 from daemon.node.volumes.plugins import VolumePlugins
 lazy from daemon.node.volumes import swap
 

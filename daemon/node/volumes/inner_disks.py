@@ -11,7 +11,7 @@ from pathlib import Path, PurePosixPath
 
 import msgspec
 
-from daemon.model.directories import STABLE_FILE_SYSTEMS
+from daemon.model.storage.directories import STABLE_FILE_SYSTEMS
 from plugins.mounts import mounts_below
 from plugins.private import replace_private_file
 

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from daemon.model.seeds import DATA, sent_digests, writable_copies
+from daemon.model.storage.seeds import DATA, sent_digests, writable_copies
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.volumes.seeded import differs

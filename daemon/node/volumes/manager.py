@@ -32,7 +32,6 @@ from daemon.api.volume_data import (
 )
 from daemon.api.volumes import NODE_REPORT_VOLUME, VolumeReportRequest
 from daemon.model.alloc import Allocation
-from daemon.model.directories import Directory, examined, is_stable
 from daemon.model.errors import (
     Conflict,
     EncampError,
@@ -42,8 +41,9 @@ from daemon.model.errors import (
 )
 from daemon.model.job import TaskGroup
 from daemon.model.node import HostVolume, Node
-from daemon.model.path_mounts import reads_by_path, written_by_path, written_subpaths
-from daemon.model.volume import (
+from daemon.model.storage.directories import Directory, examined, is_stable
+from daemon.model.storage.path_mounts import reads_by_path, written_by_path, written_subpaths
+from daemon.model.storage.volume import (
     DELETING,
     MKDIR,
     READY,

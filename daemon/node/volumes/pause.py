@@ -12,7 +12,7 @@ from typing import Protocol
 
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict
-from daemon.model.volume import DynamicVolume
+from daemon.model.storage.volume import DynamicVolume
 from daemon.node.volumes.site import Site, User
 
 #: for poststop tasks, and for batch jobs.

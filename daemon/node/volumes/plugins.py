@@ -16,9 +16,9 @@ from typing import IO, Annotated
 import msgspec
 
 from daemon.aio.threads import in_thread
-from daemon.model.backup import RESTIC_ATTRIBUTE
-from daemon.model.directories import COPY_MARK, Directory, is_inner_copy
-from daemon.model.volume import (
+from daemon.model.storage.backup import RESTIC_ATTRIBUTE
+from daemon.model.storage.directories import COPY_MARK, Directory, is_inner_copy
+from daemon.model.storage.volume import (
     MKDIR,
     PENDING,
     Adoption,

@@ -1,4 +1,4 @@
-"""Merges the files of a job into a seeded volume (daemon/model/seeds.py). Blocking.
+"""Merges the files of a job into a seeded volume (daemon/model/storage/seeds.py). Blocking.
 
 Theory: nothing is deleted. A file that is replaced or removed moves to `previous/` in the volume. The manifest is
 written last, and each step can be repeated, so a crash only delays a merge. No link of a task is followed.
@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 
 import msgspec
 
-from daemon.model.seeds import ABSENT, DATA, Outcome, merge
+from daemon.model.storage.seeds import ABSENT, DATA, Outcome, merge
 from plugins import mounts
 from plugins.folder import Folder
 

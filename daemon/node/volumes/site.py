@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import Any, Protocol
 
-from daemon.model.volume import DynamicVolume
+from daemon.model.storage.volume import DynamicVolume
 from daemon.node.config import NodeConfig
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.drivers.remote import RemoteDriver

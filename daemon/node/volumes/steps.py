@@ -27,7 +27,7 @@ from daemon.model.errors import (
     PeerFault,
     Unavailable,
 )
-from daemon.model.volume import DynamicVolume, Step
+from daemon.model.storage.volume import DynamicVolume, Step
 from daemon.node.preflight import require_startable
 from daemon.node.volumes.backups import Backups
 from daemon.node.volumes.mirror import Mirror, batches

@@ -13,8 +13,8 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path, PurePosixPath
 
 from daemon.model.base import Wire, decode, encode
-from daemon.model.directories import INNER_DISK_ADVICE, is_inner_copy
 from daemon.model.errors import Conflict
+from daemon.model.storage.directories import INNER_DISK_ADVICE, is_inner_copy
 from daemon.node.volumes import files
 from daemon.node.volumes.files import Names
 from plugins import mounts

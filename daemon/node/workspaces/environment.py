@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
 from daemon.folders.selection import DECLARING
-from daemon.model.batch import WORK_DIR
+from daemon.model.runs.batch import WORK_DIR
 from daemon.model.tasks import EventType
 from daemon.node.runner import last_lines, taskconfig
 from daemon.node.runner.hooks.base import HookError, TaskContext

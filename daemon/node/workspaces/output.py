@@ -16,7 +16,7 @@ from pathlib import Path
 from daemon.folders.links import DEPTH_MAX
 from daemon.folders.parts import ENTRIES_MAX, Joined
 from daemon.model.errors import InvalidInput
-from daemon.model.upload import Blob
+from daemon.model.storage.upload import Blob
 from daemon.node.disk.layout import AllocLayout
 from plugins.folder import Folder
 

@@ -8,7 +8,7 @@ from daemon.aio.threads import in_thread
 from daemon.api.batch import NODE_WRITE_RESULT, ResultWriteRequest
 from daemon.api.uploads import Piece
 from daemon.model.errors import DeadlineExceeded, NotLeader, PeerFault, Unavailable
-from daemon.model.upload import Blob
+from daemon.model.storage.upload import Blob
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
 from daemon.node.workspaces.output import Output

@@ -9,7 +9,7 @@ Not here: fetching the data; printing (the command line indents and colours).
 from msgspec.structs import replace
 
 from daemon.model.job import Job
-from daemon.model.metrics import AllocMetric
+from daemon.model.scheduling.metrics import AllocMetric
 from daemon.model.wording import many
 
 _SHORTAGES = {

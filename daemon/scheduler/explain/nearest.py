@@ -13,10 +13,10 @@ from msgspec.structs import replace
 from daemon.fleet.columns import Ints, Mask
 from daemon.fleet.deltas import STATE_WORDS
 from daemon.fleet.fleet import RESOURCES
-from daemon.model.metrics import AllocMetric, NearestMiss
 from daemon.model.node import PRIVATE_NETWORK_PROBLEM
 from daemon.model.policies import Constraint
 from daemon.model.resources import PRIVATE_MODE
+from daemon.model.scheduling.metrics import AllocMetric, NearestMiss
 from daemon.model.wording import many
 from daemon.scheduler.explain.report import GroupView, build_metric, capacity_checks, distinct_checks
 from daemon.scheduler.explain.unit_lack import core_words, device_words

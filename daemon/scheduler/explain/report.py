@@ -13,7 +13,7 @@ from daemon.fleet.columns import Column, Ints, Mask
 from daemon.fleet.deltas import STATE_WORDS
 from daemon.fleet.fleet import RESOURCES, Fleet
 from daemon.model.job import Job
-from daemon.model.metrics import NO_CLASS, AllocMetric, NearestMiss, NodeScore
+from daemon.model.scheduling.metrics import NO_CLASS, AllocMetric, NearestMiss, NodeScore
 from daemon.scheduler.explain.unit_lack import unit_checks
 from daemon.scheduler.fit.feasible import Check, Suited, cached
 from daemon.scheduler.rank.parts import parts_of

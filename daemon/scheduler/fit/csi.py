@@ -12,7 +12,8 @@ import numpy as np
 from daemon.fleet.columns import Mask
 from daemon.fleet.fleet import Fleet
 from daemon.model.alloc import Allocation
-from daemon.model.csi import (
+from daemon.model.job import TaskGroup, VolumeRequest
+from daemon.model.storage.csi import (
     CSIClaim,
     CSIView,
     CSIVolume,
@@ -22,8 +23,7 @@ from daemon.model.csi import (
     reaches,
     requests_of,
 )
-from daemon.model.job import TaskGroup, VolumeRequest
-from daemon.model.volume import READY
+from daemon.model.storage.volume import READY
 from daemon.scheduler.fit.feasible import Check
 
 

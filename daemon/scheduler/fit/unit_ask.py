@@ -14,11 +14,11 @@ from functools import lru_cache
 from itertools import islice
 
 from daemon.fleet.units import NO_CORES, core_unit, device_unit
-from daemon.model.budget import Budget
 from daemon.model.job import TaskGroup
 from daemon.model.node import NodeDevice
-from daemon.model.quota import device_dimensions
 from daemon.model.resources import AllocatedDevice, DeviceRequest
+from daemon.model.scheduling.budget import Budget
+from daemon.model.scheduling.quota import device_dimensions
 from daemon.scheduler.fit.operators import canonical, holds
 from daemon.scheduler.working import Working
 

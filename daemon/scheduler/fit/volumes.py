@@ -19,9 +19,9 @@ from daemon.fleet.fleet import Fleet
 from daemon.model.alloc import Allocation
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup, VolumeRequest
-from daemon.model.local_data import may_have_anonymous_volume
-from daemon.model.plan import EvalInput
-from daemon.model.volume import (
+from daemon.model.scheduling.plan import EvalInput
+from daemon.model.storage.local_data import may_have_anonymous_volume
+from daemon.model.storage.volume import (
     READY,
     SINGLE_WRITER,
     Binding,

@@ -18,8 +18,8 @@ from daemon.fleet.deltas import amounts
 from daemon.fleet.units import NO_CORES, core_unit, device_unit
 from daemon.model.enums import JobType
 from daemon.model.job import Job
-from daemon.model.plan import EvalInput, Neighbour
-from daemon.model.scheduler_config import PreemptionConfig
+from daemon.model.scheduling.plan import EvalInput, Neighbour
+from daemon.model.scheduling.scheduler_config import PreemptionConfig
 from daemon.model.scopes import RESTRICTED_PRIORITY_MAX
 from daemon.scheduler.explain.report import GroupView, distinct_checks
 from daemon.scheduler.fit.unit_ask import UnitAsk, choose_units, healthy, serves

@@ -9,7 +9,7 @@ import math
 from collections.abc import Mapping, Sequence
 
 from daemon.fleet.deltas import amounts
-from daemon.model.plan import Neighbour
+from daemon.model.scheduling.plan import Neighbour
 
 _PENALTY = 50.0
 _CENTRE, _RATE = 2048.0, 0.0048

@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from daemon.fleet.fleet import Fleet
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import Affinity, Constraint
-from daemon.model.scheduler_config import SPREAD, SchedulerConfig
+from daemon.model.scheduling.scheduler_config import SPREAD, SchedulerConfig
 from daemon.scheduler.fit.targets import constraint_mask
 from daemon.scheduler.rank.spread import Spreads, spreads_of
 

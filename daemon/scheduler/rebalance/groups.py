@@ -7,8 +7,8 @@ import numpy as np
 
 from daemon.fleet.columns import Codes, Ints, Mask
 from daemon.fleet.deltas import amounts
-from daemon.model.health import migrate_rules
 from daemon.model.job import Job, TaskGroup
+from daemon.model.monitoring.health import migrate_rules
 from daemon.model.policies import START_FIRST
 from daemon.scheduler.fit.distinct import DistinctProperty, distinct_rules
 from daemon.scheduler.fit.feasible import cached, location_checks, suited

@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 from daemon.fleet.columns import Ints, Mask, true_rows
 from daemon.fleet.tracker import FleetTracker
 from daemon.health.availability import absent_nodes
-from daemon.model.rebalance import EVEN, PACK, REPAIR, Load, NodeLoad, PlannedMove, RebalancePlan
+from daemon.model.scheduling.rebalance import EVEN, PACK, REPAIR, Load, NodeLoad, PlannedMove, RebalancePlan
 from daemon.scheduler.rank.spread import SpreadBlock
 from daemon.scheduler.rebalance.groups import EPSILON, Group, Tally
 from daemon.scheduler.rebalance.movable import SYSTEM, live_by_group, movable

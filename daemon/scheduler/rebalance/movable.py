@@ -6,12 +6,12 @@ from typing import NamedTuple
 from daemon.health.availability import Assessor, Purpose
 from daemon.health.budget import Budget
 from daemon.model.alloc import AllocOutline
-from daemon.model.disruption import Availability
 from daemon.model.enums import JobType
-from daemon.model.health import migrate_rules
 from daemon.model.job import Job, TaskGroup
-from daemon.model.local_data import has_local_data
+from daemon.model.monitoring.health import migrate_rules
 from daemon.model.policies import START_FIRST
+from daemon.model.scheduling.disruption import Availability
+from daemon.model.storage.local_data import has_local_data
 from daemon.state.state import State
 
 SYSTEM = "system job"

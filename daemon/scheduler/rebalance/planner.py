@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 
-from daemon.model.rebalance import MOVES_MAX, RebalancePlan
+from daemon.model.scheduling.rebalance import MOVES_MAX, RebalancePlan
 from daemon.scheduler.rebalance.local_search import LocalSearch
 from daemon.scheduler.rebalance.shortest import shorten
 from daemon.state.state import State

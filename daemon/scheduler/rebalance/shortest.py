@@ -6,7 +6,7 @@ would move nothing. The search has a budget, after which the shortest plan so fa
 
 from collections.abc import Hashable, Iterator
 
-from daemon.model.rebalance import EVEN, PACK
+from daemon.model.scheduling.rebalance import EVEN, PACK
 from daemon.scheduler.rebalance.groups import EPSILON
 from daemon.scheduler.rebalance.local_search import TOLERANCE, LocalSearch, Step
 

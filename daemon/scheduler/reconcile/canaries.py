@@ -9,7 +9,7 @@ canaries matters, not their names.
 from collections.abc import Iterable
 
 from daemon.model.alloc import Allocation
-from daemon.model.stops import StopReason
+from daemon.model.scheduling.stops import StopReason
 from daemon.scheduler.reconcile.decision import Stop
 from daemon.scheduler.reconcile.deployments import DeploymentLimits
 from daemon.scheduler.reconcile.facts import GroupFacts

@@ -18,10 +18,10 @@ from enum import Enum, auto
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
-from daemon.model.completion import did_its_work
 from daemon.model.enums import ClientStatus, NodeStatus
-from daemon.model.plan import NodeView
 from daemon.model.policies import DisconnectStrategy
+from daemon.model.runs.completion import did_its_work
+from daemon.model.scheduling.plan import NodeView
 
 _LOST = frozenset({NodeStatus.DOWN, NodeStatus.DISCONNECTED})
 

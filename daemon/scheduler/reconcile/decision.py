@@ -3,10 +3,10 @@
 import msgspec
 
 from daemon.model.alloc import Allocation
-from daemon.model.disruption import Disruption
 from daemon.model.enums import ClientStatus
 from daemon.model.job import Job
-from daemon.model.stops import StopReason
+from daemon.model.scheduling.disruption import Disruption
+from daemon.model.scheduling.stops import StopReason
 
 
 class Stop(msgspec.Struct, frozen=True):

@@ -18,11 +18,11 @@ from msgspec.structs import replace
 
 from daemon.jobspec.updates import relies_on_surge
 from daemon.model.alloc import Allocation
-from daemon.model.deployment import Deployment, DeploymentChange, GroupDeployment, words_of
 from daemon.model.enums import ClientStatus, DeploymentStatus
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import START_FIRST, UpdateStrategy
+from daemon.model.releases.deployment import Deployment, DeploymentChange, GroupDeployment, words_of
+from daemon.model.scheduling.evaluation import Evaluation
 
 DONE = "all allocations of every group are placed and healthy"
 JOB_STOPPED = "the job was stopped"

@@ -8,7 +8,7 @@ from daemon.jobspec.updates import changes_checks, is_destructive
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
 from daemon.model.job import Job, TaskGroup
-from daemon.model.plan import EvalInput, NodeView
+from daemon.model.scheduling.plan import EvalInput, NodeView
 from daemon.scheduler.reconcile.classify import Sets, node_lost
 from daemon.scheduler.reconcile.decision import GroupDecision
 from daemon.scheduler.reconcile.deployments import DeploymentLimits, Deployments

@@ -9,9 +9,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from daemon.model.alloc import Allocation
-from daemon.model.completion import stays_complete
 from daemon.model.enums import ClientStatus
 from daemon.model.job import TaskGroup
+from daemon.model.runs.completion import stays_complete
 from daemon.scheduler.reconcile import reschedule
 from daemon.scheduler.reconcile.deployments import DeploymentLimits
 

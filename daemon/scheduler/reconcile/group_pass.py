@@ -12,10 +12,10 @@ from msgspec.structs import replace
 
 from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
-from daemon.model.disruption import Disruption
 from daemon.model.enums import ClientStatus
 from daemon.model.job import Job, TaskGroup
-from daemon.model.stops import StopReason
+from daemon.model.scheduling.disruption import Disruption
+from daemon.model.scheduling.stops import StopReason
 from daemon.scheduler.reconcile import canaries, once, overlap
 from daemon.scheduler.reconcile.away import set_apart
 from daemon.scheduler.reconcile.classify import Sets, classify, stuck_on_lost_nodes

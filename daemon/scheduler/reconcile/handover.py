@@ -1,9 +1,9 @@
 """When a route moves to another group, the old instances serve it until that group is available. Pure."""
 
 from daemon.model.alloc import Allocation
-from daemon.model.disruption import Availability, Disruption
 from daemon.model.job import Job, TaskGroup
-from daemon.model.route_changes import handover_obstacle, successor_groups
+from daemon.model.networking.route_changes import handover_obstacle, successor_groups
+from daemon.model.scheduling.disruption import Availability, Disruption
 from daemon.scheduler.reconcile.facts import GroupFacts, JobFacts
 
 

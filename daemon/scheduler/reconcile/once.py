@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterable
 
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
-from daemon.model.migrations import was_stopped
-from daemon.model.stops import StopReason
+from daemon.model.releases.migrations import was_stopped
+from daemon.model.scheduling.stops import StopReason
 from daemon.scheduler.reconcile.decision import Stop
 from daemon.scheduler.reconcile.facts import GroupFacts
 

@@ -8,10 +8,10 @@ overlaps the same old one. If the replacement is given up, they see the old allo
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
-from daemon.model.disruption import Availability, Disruption
 from daemon.model.enums import ClientStatus
 from daemon.model.policies import START_FIRST
-from daemon.model.stops import StopReason
+from daemon.model.scheduling.disruption import Availability, Disruption
+from daemon.model.scheduling.stops import StopReason
 from daemon.scheduler.reconcile.decision import Replace, Stop
 from daemon.scheduler.reconcile.facts import GroupFacts
 

@@ -10,12 +10,12 @@ from functools import cached_property
 
 from daemon.health.budget import Budget
 from daemon.model.alloc import Allocation
-from daemon.model.disruption import Availability, Disruption
-from daemon.model.health import migrate_rules
 from daemon.model.job import TaskGroup
-from daemon.model.plan import EvalInput
+from daemon.model.monitoring.health import migrate_rules
 from daemon.model.policies import START_FIRST
-from daemon.model.start_order import starts_first
+from daemon.model.releases.start_order import starts_first
+from daemon.model.scheduling.disruption import Availability, Disruption
+from daemon.model.scheduling.plan import EvalInput
 from daemon.scheduler.reconcile.decision import GroupDecision
 
 

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job, TaskGroup
-from daemon.model.plan import EvalInput, NodeView
-from daemon.model.stops import StopReason
+from daemon.model.scheduling.plan import EvalInput, NodeView
+from daemon.model.scheduling.stops import StopReason
 from daemon.scheduler.reconcile.classify import node_lost
 from daemon.scheduler.reconcile.decision import GroupDecision, Stop
 from daemon.scheduler.reconcile.deployments import Deployments

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
 from daemon.model.job import Job, TaskGroup
-from daemon.model.stops import StopReason
+from daemon.model.scheduling.stops import StopReason
 
 
 @dataclass

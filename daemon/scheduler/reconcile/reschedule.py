@@ -8,8 +8,8 @@ import msgspec
 
 from daemon.model.alloc import Allocation, RescheduleEvent, RescheduleTracker
 from daemon.model.base import NS_PER_S
-from daemon.model.condition import Cause
 from daemon.model.job import Job, TaskGroup
+from daemon.model.monitoring.condition import Cause
 from daemon.model.policies import ReschedulePolicy
 
 #: a replacement that is due within this time is due now.

@@ -9,9 +9,9 @@ from msgspec.structs import replace
 
 from daemon.health.budget import Budget
 from daemon.model.alloc import Allocation
-from daemon.model.disruption import Availability, Disruption
 from daemon.model.enums import DeploymentStatus
 from daemon.model.job import Job
+from daemon.model.scheduling.disruption import Availability, Disruption
 from daemon.scheduler.reconcile.decision import GroupDecision
 from daemon.scheduler.reconcile.deployments import Deployments
 from daemon.scheduler.reconcile.facts import JobFacts

@@ -10,10 +10,10 @@ from collections.abc import Callable
 import msgspec
 
 from daemon.model.alloc import Allocation
-from daemon.model.completion import did_its_work
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job, TaskGroup
-from daemon.model.plan import EvalInput
+from daemon.model.runs.completion import did_its_work
+from daemon.model.scheduling.plan import EvalInput
 from daemon.scheduler.reconcile.classify import node_lost
 from daemon.scheduler.reconcile.reschedule import due_at_ns, forced_at_ns
 

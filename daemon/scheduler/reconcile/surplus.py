@@ -9,9 +9,9 @@ surplus instances that serve stay until the remaining ones are available.
 from collections.abc import Iterable
 
 from daemon.model.alloc import Allocation
-from daemon.model.disruption import Availability, Disruption
 from daemon.model.enums import ClientStatus
-from daemon.model.stops import StopReason
+from daemon.model.scheduling.disruption import Availability, Disruption
+from daemon.model.scheduling.stops import StopReason
 from daemon.scheduler.reconcile.decision import Stop
 from daemon.scheduler.reconcile.deployments import DeploymentLimits
 from daemon.scheduler.reconcile.facts import GroupFacts

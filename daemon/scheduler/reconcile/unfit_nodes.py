@@ -9,9 +9,9 @@ from msgspec.structs import replace
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
 from daemon.model.job import TaskGroup
-from daemon.model.metrics import AllocMetric
-from daemon.model.plan import EvalInput, GroupProgress, Hold
 from daemon.model.policies import Constraint
+from daemon.model.scheduling.metrics import AllocMetric
+from daemon.model.scheduling.plan import EvalInput, GroupProgress, Hold
 
 _NODES_TRIED = 3
 CANNOT_START = Hold(reason="its task could not start on any node that was tried", is_final=True)

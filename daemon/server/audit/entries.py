@@ -15,11 +15,11 @@ import msgspec
 
 from daemon.api.access import InNamespace
 from daemon.config.settings import AuditFilter
-from daemon.model.acl import Link
 from daemon.model.base import NS_PER_S, decode
 from daemon.model.errors import EncampError, PermissionDenied
-from daemon.model.join_token import PREFIX
 from daemon.model.scopes import NAMESPACE_LIMIT
+from daemon.model.security.acl import Link
+from daemon.model.security.join_token import PREFIX
 from daemon.rpc.dispatch import Call
 from daemon.server.audit.subjects import details_of, field_of, object_of
 from daemon.state.state import State

@@ -14,10 +14,17 @@ from daemon.api.acl import ACL_BOOTSTRAP, TOKENS, TokenResponse
 from daemon.api.output import readable
 from daemon.api.rights import Rights
 from daemon.api.snapshots import SNAPSHOT_RESTORE
-from daemon.model.acl import ANONYMOUS, MANAGEMENT, ParsedPolicy, SealedToken, Workload, already_bootstrapped
 from daemon.model.base import NS_PER_S
-from daemon.model.capabilities import OF_EVERY_TOKEN
 from daemon.model.errors import EncampError, PermissionDenied
+from daemon.model.security.acl import (
+    ANONYMOUS,
+    MANAGEMENT,
+    ParsedPolicy,
+    SealedToken,
+    Workload,
+    already_bootstrapped,
+)
+from daemon.model.security.capabilities import OF_EVERY_TOKEN
 from daemon.rpc.dispatch import Call
 from daemon.server.auth.authorize import authorize
 from daemon.server.auth.plain_values import visible_answer

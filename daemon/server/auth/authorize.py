@@ -6,8 +6,8 @@ from typing import Any
 from daemon.api.access import Capable, Filtered, InNamespace, OnNamed, OnVariable, Role, Target
 from daemon.api.rights import Rights, variable_name
 from daemon.api.runs import ALLOC_ATTACH
-from daemon.model.capabilities import ISOLATING_DRIVERS
 from daemon.model.job import Job, Task
+from daemon.model.security.capabilities import ISOLATING_DRIVERS
 from daemon.rpc.dispatch import Call
 from daemon.server.queries import find, find_job, namespace_of
 from daemon.state.state import State

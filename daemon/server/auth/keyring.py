@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from daemon.api.access import Principal, Role
 from daemon.model.errors import Unavailable
-from daemon.model.key import EnrolledKey, KeyRole
+from daemon.model.security.key import EnrolledKey, KeyRole
 from daemon.rpc.keys import join_proof
 from daemon.state.changes import Changes
 from daemon.state.state import State

@@ -2,9 +2,9 @@
 
 from msgspec.structs import replace
 
-from daemon.model.acl import as_kind
 from daemon.model.errors import NotFound
-from daemon.model.login import REDACTED, AuthMethod, SealedAuthMethod
+from daemon.model.security.acl import as_kind
+from daemon.model.security.login import REDACTED, AuthMethod, SealedAuthMethod
 from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext
 from daemon.state.commands.acl import AuthMethodPut

@@ -1,6 +1,6 @@
 """Hides the environment of a project that has private values in plain text from callers who may not submit it.
 
-Whoever may submit a job can make it print its values. daemon/model/projects.py explains such projects.
+Whoever may submit a job can make it print its values. daemon/model/releases/projects.py explains such projects.
 """
 
 from itertools import pairwise
@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from daemon.api.rights import Rights
 from daemon.jobspec.difftypes import JobDiff
 from daemon.model.job import Job
-from daemon.model.projects import CONVERTED, HIDDEN, has_plain_values
+from daemon.model.releases.projects import CONVERTED, HIDDEN, has_plain_values
 from daemon.state.state import State
 lazy from daemon.jobspec.hidden import without_values
 

@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable
 
 from msgspec.structs import replace
 
-from daemon.model.acl import Link, SealedToken, Token, TokenStub, as_kind
 from daemon.model.errors import NotFound
+from daemon.model.security.acl import Link, SealedToken, Token, TokenStub, as_kind
 from daemon.server.context import ServerContext
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.commands.acl import TokenPut

@@ -13,9 +13,9 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from daemon.model.authority import ROOTS_MAX, Authority, Root
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, NotFound
+from daemon.model.security.authority import ROOTS_MAX, Authority, Root
 from daemon.server.context import ServerContext
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.commands.keys import AuthorityPut

@@ -8,9 +8,9 @@ from daemon.api.batch import BatchJobRequest
 from daemon.jobspec.rules.batch import OUTPUT_RULE, inputs_problem
 from daemon.jobspec.source import Range, Source
 from daemon.jobspec.writer import Writer, literal
-from daemon.model.batch import FOLDER_META, INPUT_VARIABLE, WORK_DIR, folder_label, is_output_path
 from daemon.model.errors import InvalidInput
 from daemon.model.node import Node
+from daemon.model.runs.batch import FOLDER_META, INPUT_VARIABLE, WORK_DIR, folder_label, is_output_path
 from daemon.model.scopes import ALL, Namespace
 from plugins.durations import format_duration
 

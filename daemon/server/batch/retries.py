@@ -7,11 +7,11 @@ from msgspec.structs import replace
 from daemon.api.batch import JobRetryRequest
 from daemon.health.batch import is_unfinished
 from daemon.model.alloc import Allocation
-from daemon.model.completion import counted_version, did_its_work
 from daemon.model.enums import ClientStatus, JobStatus, JobType
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.job import Job, Task, TaskGroup
-from daemon.model.job_kinds import is_parent
+from daemon.model.runs.completion import counted_version, did_its_work
+from daemon.model.runs.job_kinds import is_parent
 from daemon.state.state import State
 
 _BATCH = (JobType.BATCH, JobType.SYSBATCH)

@@ -7,9 +7,9 @@ from itertools import islice
 from daemon.api.batch import BatchStatus, BatchStatusRequest, InputFailure, ResultStub, RunningInput
 from daemon.evaluation.progress import JobProgress
 from daemon.model.alloc import Allocation
-from daemon.model.condition import Cause
 from daemon.model.enums import EvalStatus, JobStatus
 from daemon.model.job import Job
+from daemon.model.monitoring.condition import Cause
 from daemon.model.tasks import EventType, TaskState
 from daemon.server.why.job import explained
 from daemon.state.state import State

@@ -20,8 +20,8 @@ from typing import NamedTuple
 from daemon.aio.retry import backoff_s
 from daemon.aio.scope import Scope
 from daemon.consensus.log import Log
-from daemon.model.addresses import host_port
 from daemon.model.errors import Conflict, EncampError, NotFound, Unavailable
+from daemon.model.networking.addresses import host_port
 from daemon.model.server import ServerRecord
 from daemon.server.cluster.member import (
     MemberInfo,

@@ -7,8 +7,8 @@ from daemon.fleet.columns import Mask
 from daemon.fleet.fleet import Fleet
 from daemon.model.enums import JobStatus, JobType
 from daemon.model.job import Job, TaskGroup
-from daemon.model.job_kinds import is_parent
 from daemon.model.node import Node
+from daemon.model.runs.job_kinds import is_parent
 from daemon.scheduler.fit.feasible import conjunction, feasibility_checks, location_checks, suited
 from daemon.state.state import State
 

@@ -9,11 +9,11 @@ from daemon.fleet.fleet import Fleet
 from daemon.model.enums import JobType, NodeStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job, TaskGroup
-from daemon.model.local_data import writable_mounts
 from daemon.model.node import Node
-from daemon.model.path_mounts import is_reached_by_path, subpath_in
 from daemon.model.server import ServerHealth
-from daemon.model.volume import DELETING, DynamicVolume, bindings_in_force
+from daemon.model.storage.local_data import writable_mounts
+from daemon.model.storage.path_mounts import is_reached_by_path, subpath_in
+from daemon.model.storage.volume import DELETING, DynamicVolume, bindings_in_force
 from daemon.server.cluster.health import ALIVE, quorum_obstacle
 from daemon.server.cluster.other_places import tied_jobs
 from daemon.state.state import State

@@ -20,7 +20,7 @@ from typing import ClassVar
 from daemon.aio.faults import is_refusal
 from daemon.aio.signal import Signal
 from daemon.model.errors import EncampError, NotLeader, Unavailable
-from daemon.model.fault import CLUSTER, Subject
+from daemon.model.monitoring.fault import CLUSTER, Subject
 from daemon.server.context import ServerContext
 from daemon.server.controllers.subscriptions import Subscription
 from plugins.loops import note_failure, note_success

@@ -11,10 +11,10 @@ from collections.abc import Sequence
 from daemon.dependencies.gates import Gates, gives_up
 from daemon.jobspec.rules.dependencies import cycle, cycle_text
 from daemon.model.base import NS_PER_S
-from daemon.model.deployment import Deployment
 from daemon.model.enums import EvalStatus, Trigger
-from daemon.model.fault import Subject
 from daemon.model.job import Job
+from daemon.model.monitoring.fault import Subject
+from daemon.model.releases.deployment import Deployment
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.deployments.rollback import failure_command

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from daemon.aio.threads import in_thread
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, NotFound
-from daemon.model.variable import RootKey
+from daemon.model.security.variable import RootKey
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.variables.encrypter import Encrypter

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, EncampError, NotFound
-from daemon.model.variable import SealedVariable, VariableLock
+from daemon.model.security.variable import SealedVariable, VariableLock
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.subscriptions import Subscription, on_keys

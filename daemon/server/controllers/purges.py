@@ -1,8 +1,8 @@
 """The controller of purges: removes a job that was to be purged as soon as its tasks have ended."""
 
 from daemon.model.alloc import Allocation
-from daemon.model.fault import Subject
 from daemon.model.job import Job
+from daemon.model.monitoring.fault import Subject
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.subscriptions import Changed, Subscription, on_allocs, on_jobs
 from daemon.state.commands import JobsPurge

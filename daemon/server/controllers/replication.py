@@ -20,10 +20,10 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.resource import Resource
-from daemon.model.acl import ParsedPolicy, as_kind
 from daemon.model.base import NS_PER_S, decode, encode
 from daemon.model.errors import Conflict, InvalidInput
-from daemon.model.quota import QuotaSpec
+from daemon.model.scheduling.quota import QuotaSpec
+from daemon.model.security.acl import ParsedPolicy, as_kind
 from daemon.model.server import AuthorityRecord
 from daemon.rpc.dispatch import Call
 from daemon.server.auth.methods import MethodStore

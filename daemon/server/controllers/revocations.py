@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from daemon.api.regions import KEY_REVOKED, RevokedKeysRequest
 from daemon.model.errors import EncampError
-from daemon.model.key import EnrolledKey, KeyRole
+from daemon.model.security.key import EnrolledKey, KeyRole
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.routing.to_region import RegionRouter

@@ -13,10 +13,10 @@ from operator import attrgetter, methodcaller
 from typing import Any, NamedTuple
 
 from daemon.model.alloc import Allocation
-from daemon.model.deployment import Deployment
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
+from daemon.model.releases.deployment import Deployment
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.state.changes import Changes
 from daemon.state.table import Table
 from daemon.state.tables import TOPICS

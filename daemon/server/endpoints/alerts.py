@@ -9,8 +9,9 @@ from typing import Any
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.model.acl import as_kind
-from daemon.model.alert import (
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import Conflict, InvalidInput, NotFound
+from daemon.model.monitoring.alert import (
     KINDS,
     REDACTED,
     SECRET_FIELDS,
@@ -23,8 +24,7 @@ from daemon.model.alert import (
     check_notifier,
     is_webhook,
 )
-from daemon.model.base import NS_PER_S
-from daemon.model.errors import Conflict, InvalidInput, NotFound
+from daemon.model.security.acl import as_kind
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.controllers.alerts.causes import as_listed
 from daemon.server.controllers.alerts.cluster_conditions import lost_nodes

@@ -18,7 +18,7 @@ from daemon.server.cluster.peers import Peers
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
 from daemon.server.controllers.volumes.repositories import Repositories
-from daemon.server.endpoints.job_admission import JobAdmission
+from daemon.server.endpoints.jobs.admission import JobAdmission
 from daemon.server.events.buffer import ChangeBuffer
 from daemon.server.leader import Leader
 from daemon.server.nodes.connections import NodeConnections

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.errors import EncampError, NotFound, Unavailable
-from daemon.model.log_archive import AFTER_SNAPSHOT, JobLogs
+from daemon.model.monitoring.log_archive import AFTER_SNAPSHOT, JobLogs
 from daemon.model.node import Node
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate

@@ -1,6 +1,6 @@
 """NodePool.*: create, read and delete node pools.
 
-Not here: the jobs of a pool (job_list.py).
+Not here: the jobs of a pool (jobs/listing.py).
 """
 
 from collections.abc import Iterable
@@ -16,7 +16,7 @@ from daemon.model.enums import NodeStatus
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.scopes import ALL, NodePool
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.endpoints.nodes import node_page
+from daemon.server.endpoints.machines.nodes import node_page
 from daemon.server.endpoints.resource import ResourceEndpoints
 from daemon.server.queries import blocking, find_pool
 from daemon.state.commands import NodePoolUpsert

@@ -8,10 +8,10 @@ from typing import Any
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.model.acl import as_kind, check_name, check_text
 from daemon.model.base import encode
 from daemon.model.errors import InvalidInput
-from daemon.model.quota import QuotaSpec, QuotaUsage, StoredQuota, limit_faults, used_of
+from daemon.model.scheduling.quota import QuotaSpec, QuotaUsage, StoredQuota, limit_faults, used_of
+from daemon.model.security.acl import as_kind, check_name, check_text
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import blocks_on
 from daemon.server.endpoints.resource import ResourceEndpoints

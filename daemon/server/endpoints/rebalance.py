@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.errors import InvalidInput
-from daemon.model.rebalance import MOVES_MAX, check_goals
+from daemon.model.scheduling.rebalance import MOVES_MAX, check_goals
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints, blocks_on
 from daemon.server.queries import listed

@@ -1,71 +1,71 @@
 """The list of the classes of handlers. Those that need more than the `Parts` are made in server.py."""
 
 from daemon.api.resources import PLAIN_RESOURCES
-from daemon.server.endpoints.acl_policies import PolicyEndpoints, RoleEndpoints
-from daemon.server.endpoints.acl_tokens import OneTimeEndpoints, TokenEndpoints
 from daemon.server.endpoints.alerts import AlertEndpoints
-from daemon.server.endpoints.allocs import AllocEndpoints
-from daemon.server.endpoints.audit import AuditEndpoints
-from daemon.server.endpoints.auth_methods import AuthMethodEndpoints, BindingRuleEndpoints
-from daemon.server.endpoints.backup_files import BackupFileEndpoints
-from daemon.server.endpoints.backup_targets import BackupTargetEndpoints
 from daemon.server.endpoints.base import Endpoints, Parts
-from daemon.server.endpoints.batch import BatchEndpoints
-from daemon.server.endpoints.blobs import BlobEndpoints
-from daemon.server.endpoints.connect import ConnectEndpoints
-from daemon.server.endpoints.consul import ConsulEndpoints
-from daemon.server.endpoints.csi import CSIEndpoints
-from daemon.server.endpoints.data_rollback import DataRollbackEndpoints
-from daemon.server.endpoints.deployments import DeploymentEndpoints
-from daemon.server.endpoints.disks import DiskEndpoints
-from daemon.server.endpoints.env import EnvEndpoints
-from daemon.server.endpoints.evals import EvalEndpoints
 from daemon.server.endpoints.events import EventEndpoints
-from daemon.server.endpoints.failures import FailureEndpoints
-from daemon.server.endpoints.heartbeat import HeartbeatEndpoints
-from daemon.server.endpoints.https import HttpsEndpoints
-from daemon.server.endpoints.ingress import IngressEndpoints
-from daemon.server.endpoints.instances import InstanceEndpoints
-from daemon.server.endpoints.job_list import JobListEndpoints
-from daemon.server.endpoints.job_sources import JobSourceEndpoints
-from daemon.server.endpoints.jobs import JobEndpoints
-from daemon.server.endpoints.joining import JoinEndpoints
-from daemon.server.endpoints.keys import KeyEndpoints
-from daemon.server.endpoints.launch_list import LaunchListEndpoints
-from daemon.server.endpoints.launches import LaunchEndpoints
+from daemon.server.endpoints.jobs.allocs import AllocEndpoints
+from daemon.server.endpoints.jobs.batch import BatchEndpoints
+from daemon.server.endpoints.jobs.deployments import DeploymentEndpoints
+from daemon.server.endpoints.jobs.env import EnvEndpoints
+from daemon.server.endpoints.jobs.evals import EvalEndpoints
+from daemon.server.endpoints.jobs.failures import FailureEndpoints
+from daemon.server.endpoints.jobs.launch_list import LaunchListEndpoints
+from daemon.server.endpoints.jobs.launches import LaunchEndpoints
+from daemon.server.endpoints.jobs.lifecycle import JobEndpoints
+from daemon.server.endpoints.jobs.listing import JobListEndpoints
+from daemon.server.endpoints.jobs.pins import PinEndpoints
+from daemon.server.endpoints.jobs.project_files import ProjectFileEndpoints
+from daemon.server.endpoints.jobs.rehearsals import RehearsalEndpoints
+from daemon.server.endpoints.jobs.restarts import RestartEndpoints
+from daemon.server.endpoints.jobs.runs import RunEndpoints
+from daemon.server.endpoints.jobs.scaling import ScalingEndpoints, ScalingPolicyEndpoints
+from daemon.server.endpoints.jobs.sources import JobSourceEndpoints
+from daemon.server.endpoints.jobs.versions import VersionEndpoints
 from daemon.server.endpoints.log_archive import LogArchiveEndpoints
 from daemon.server.endpoints.log_search.endpoints import LogSearchEndpoints
-from daemon.server.endpoints.login import LoginEndpoints
+from daemon.server.endpoints.machines.disks import DiskEndpoints
+from daemon.server.endpoints.machines.heartbeat import HeartbeatEndpoints
+from daemon.server.endpoints.machines.joining import JoinEndpoints
+from daemon.server.endpoints.machines.nodes import NodeEndpoints
+from daemon.server.endpoints.machines.regions import RegionEndpoints
+from daemon.server.endpoints.machines.removal_preflight import RemovalPreflightEndpoints
 from daemon.server.endpoints.namespaces import NamespaceEndpoints
+from daemon.server.endpoints.networking.connect import ConnectEndpoints
+from daemon.server.endpoints.networking.consul import ConsulEndpoints
+from daemon.server.endpoints.networking.ingress import IngressEndpoints
+from daemon.server.endpoints.networking.instances import InstanceEndpoints
+from daemon.server.endpoints.networking.private_network import PrivateNetworkEndpoints
+from daemon.server.endpoints.networking.route_logs import RouteLogEndpoints
+from daemon.server.endpoints.networking.services import ServiceEndpoints
 from daemon.server.endpoints.node_pools import NodePoolEndpoints
-from daemon.server.endpoints.nodes import NodeEndpoints
 from daemon.server.endpoints.operator import OperatorEndpoints
-from daemon.server.endpoints.pins import PinEndpoints
-from daemon.server.endpoints.private_network import PrivateNetworkEndpoints
-from daemon.server.endpoints.project_files import ProjectFileEndpoints
 from daemon.server.endpoints.quotas import QuotaEndpoints
 from daemon.server.endpoints.rebalance import RebalanceEndpoints
-from daemon.server.endpoints.regions import RegionEndpoints
-from daemon.server.endpoints.registry_logins import RegistryLoginEndpoints
-from daemon.server.endpoints.rehearsals import RehearsalEndpoints
-from daemon.server.endpoints.removal_preflight import RemovalPreflightEndpoints
 from daemon.server.endpoints.resource import PlainEndpoints, ResourceEndpoints
-from daemon.server.endpoints.restarts import RestartEndpoints
-from daemon.server.endpoints.route_logs import RouteLogEndpoints
-from daemon.server.endpoints.runs import RunEndpoints
-from daemon.server.endpoints.scaling import ScalingEndpoints, ScalingPolicyEndpoints
 from daemon.server.endpoints.search import SearchEndpoints
-from daemon.server.endpoints.services import ServiceEndpoints
+from daemon.server.endpoints.security.acl_policies import PolicyEndpoints, RoleEndpoints
+from daemon.server.endpoints.security.acl_tokens import OneTimeEndpoints, TokenEndpoints
+from daemon.server.endpoints.security.audit import AuditEndpoints
+from daemon.server.endpoints.security.auth_methods import AuthMethodEndpoints, BindingRuleEndpoints
+from daemon.server.endpoints.security.https import HttpsEndpoints
+from daemon.server.endpoints.security.keys import KeyEndpoints
+from daemon.server.endpoints.security.login import LoginEndpoints
+from daemon.server.endpoints.security.registry_logins import RegistryLoginEndpoints
+from daemon.server.endpoints.security.variables import VariableEndpoints
+from daemon.server.endpoints.security.vault import VaultEndpoints
+from daemon.server.endpoints.storage.backup_files import BackupFileEndpoints
+from daemon.server.endpoints.storage.backup_targets import BackupTargetEndpoints
+from daemon.server.endpoints.storage.blobs import BlobEndpoints
+from daemon.server.endpoints.storage.csi import CSIEndpoints
+from daemon.server.endpoints.storage.data_rollback import DataRollbackEndpoints
+from daemon.server.endpoints.storage.uploads import UploadEndpoints
+from daemon.server.endpoints.storage.volume_data import VolumeDataEndpoints
+from daemon.server.endpoints.storage.volume_steps import VolumeStepEndpoints
+from daemon.server.endpoints.storage.volumes import VolumeEndpoints
 from daemon.server.endpoints.system import SystemEndpoints
 from daemon.server.endpoints.templates import TemplateEndpoints
-from daemon.server.endpoints.uploads import UploadEndpoints
 from daemon.server.endpoints.usage import UsageEndpoints
-from daemon.server.endpoints.variables import VariableEndpoints
-from daemon.server.endpoints.vault import VaultEndpoints
-from daemon.server.endpoints.versions import VersionEndpoints
-from daemon.server.endpoints.volume_data import VolumeDataEndpoints
-from daemon.server.endpoints.volume_steps import VolumeStepEndpoints
-from daemon.server.endpoints.volumes import VolumeEndpoints
 
 _SUBJECTS: tuple[type[Endpoints], ...] = (
     AlertEndpoints,

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from daemon.api import catalog as api
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job
-from daemon.model.scaling_policy import policies_of
+from daemon.model.scheduling.scaling_policy import policies_of
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import ID_PREFIX_MIN, namespace_of

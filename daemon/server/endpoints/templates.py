@@ -25,11 +25,11 @@ from daemon.api.templates import (
     TokensResponse,
     Want,
 )
-from daemon.model.acl import Workload
 from daemon.model.alloc import Allocation
-from daemon.model.consul import NAMESPACES_ATTRIBUTE
 from daemon.model.errors import PermissionDenied, Unavailable
-from daemon.model.variable import SealedVariable
+from daemon.model.networking.consul import NAMESPACES_ATTRIBUTE
+from daemon.model.security.acl import Workload
+from daemon.model.security.variable import SealedVariable
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate, own_alloc, runs_on, task_of
 from daemon.server.endpoints.base import Endpoints

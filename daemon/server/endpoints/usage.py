@@ -11,10 +11,10 @@ from daemon.api import usage as api
 from daemon.api.ingress import ROUTE_USAGE, RoutePoint, RouteUsageQuery, RouteUsageResponse
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import EncampError, InvalidInput, NotFound, Unavailable
-from daemon.model.ingress import Requests
 from daemon.model.job import Job
-from daemon.model.job_kinds import is_system
-from daemon.model.usage import DAY_S, HISTORY_S, MINUTE_S, TASKS_MAX, Window, route_series
+from daemon.model.monitoring.usage import DAY_S, HISTORY_S, MINUTE_S, TASKS_MAX, Window, route_series
+from daemon.model.networking.ingress import Requests
+from daemon.model.runs.job_kinds import is_system
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import namespace_of

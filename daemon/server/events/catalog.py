@@ -13,10 +13,10 @@ from typing import Any, NamedTuple
 from msgspec.structs import replace
 
 from daemon.api.events import PAYLOADS
-from daemon.model.acl import as_kind
 from daemon.model.alloc import Allocation
-from daemon.model.deployment import Deployment
 from daemon.model.node import Node
+from daemon.model.releases.deployment import Deployment
+from daemon.model.security.acl import as_kind
 from daemon.state.allocs.task_packing import unpack_states
 from daemon.state.changes import Changes
 

@@ -6,10 +6,10 @@ from fnmatch import fnmatchcase
 from typing import Any
 
 from daemon.model import selector
-from daemon.model.acl import MANAGEMENT, TEXT_MAX, Link, Token, TokenStub, check_name, check_text
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, PermissionDenied
-from daemon.model.login import AuthConfig, AuthMethod, BindingRule
+from daemon.model.security.acl import MANAGEMENT, TEXT_MAX, Link, Token, TokenStub, check_name, check_text
+from daemon.model.security.login import AuthConfig, AuthMethod, BindingRule
 from daemon.state.acl import AclTables
 
 _PLACEHOLDER = re.compile(r"\$\{([^{}]*)\}")

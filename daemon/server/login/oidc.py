@@ -18,10 +18,10 @@ from urllib.parse import quote_plus, urlencode
 from msgspec.structs import replace
 
 from daemon.api.login import AuthUrlRequest, CompleteAuthRequest
-from daemon.model.acl import Sealed
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, Unavailable
-from daemon.model.login import AuthConfig
+from daemon.model.security.acl import Sealed
+from daemon.model.security.login import AuthConfig
 from daemon.server.context import ServerContext
 from daemon.server.login import web
 from daemon.server.login.providers import Discovery, Providers, ca_of

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
 from daemon.model.errors import Unavailable
-from daemon.model.login import AuthConfig, is_web_url
+from daemon.model.security.login import AuthConfig, is_web_url
 from daemon.server.clock import Clock
 from daemon.server.login import verify, web
 

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
 from daemon.model.base import NS_PER_S, encode
 from daemon.model.errors import InvalidInput, PermissionDenied
-from daemon.model.login import AuthConfig, AuthMethod, is_web_url
+from daemon.model.security.login import AuthConfig, AuthMethod, is_web_url
 from plugins.tls import client_context
 
 #: only those with public keys: with HS256, anybody could sign with the published key.

@@ -4,9 +4,9 @@ from collections.abc import Collection, Iterable, Iterator
 
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, EvalStatus, JobType, Trigger
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.server.context import ServerContext
 from daemon.state.apply.revival import lost_with
 

@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from daemon.aio.signal import Signal
 from daemon.model.base import Wire, encode
 from daemon.model.job import Job
+from daemon.model.networking.private_network import Attachment, Directory, Roster
 from daemon.model.node import Node
-from daemon.model.private_network import Attachment, Directory, Roster
 from daemon.state.changes import Changes
 from daemon.state.state import State
 

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from daemon.api.private_network import NetworkReportRequest
 from daemon.model.errors import InvalidInput
-from daemon.model.private_network import (
+from daemon.model.networking.private_network import (
     ENDPOINTS_MAX,
     Attachment,
     Peer,

@@ -11,9 +11,9 @@ from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
-from daemon.model.condition import Condition
 from daemon.model.enums import ClientStatus
-from daemon.model.service import ServiceInstance
+from daemon.model.monitoring.condition import Condition
+from daemon.model.networking.service import ServiceInstance
 from daemon.model.tasks import TaskState
 from daemon.server.clock import Clock
 from daemon.state.calendar import Calendar

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from daemon.jobspec.updates import is_destructive
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import IMAGE_REVISION, Job, Task, TaskGroup
-from daemon.model.pins import ImagePin
-from daemon.model.registry_login import CONTAINER_DRIVERS
+from daemon.model.releases.pins import ImagePin
+from daemon.model.security.registry_login import CONTAINER_DRIVERS
 from daemon.server.submission import Submission
 from daemon.state.job_versions import same_release
 from plugins.image_names import DEFAULT_TAG, split_image

@@ -9,7 +9,7 @@ from daemon.model.alloc import AllocOutline
 from daemon.model.enums import ClientStatus, NodeStatus
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.node import Node
-from daemon.model.pins import ImagePin
+from daemon.model.releases.pins import ImagePin
 from daemon.scheduler.fit.feasible import suited
 from daemon.state.state import State
 from plugins.docker_driver.facts import ENGINE_ATTRIBUTE

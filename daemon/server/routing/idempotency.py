@@ -5,9 +5,9 @@ from typing import Any
 
 from daemon.api import catalog as api
 from daemon.api.operation import Operation
-from daemon.model.env_overrides import changed_groups
 from daemon.model.errors import NotFound, rebuild
 from daemon.model.job import VersionTag
+from daemon.model.releases.env_overrides import changed_groups
 from daemon.model.write import Written
 from daemon.server.queries import namespace_of, written_stub
 from daemon.state.state import State

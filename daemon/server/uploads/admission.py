@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from daemon.model.errors import InvalidInput
-from daemon.model.upload import uploads_of
+from daemon.model.storage.upload import uploads_of
 from daemon.server.submission import Purpose, Submission
 
 

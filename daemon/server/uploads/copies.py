@@ -18,7 +18,7 @@ from daemon.api.operation import Operation
 from daemon.consensus.log import Log
 from daemon.model.errors import EncampError, InvalidInput, NotFound, Unavailable
 from daemon.model.server import ServerRecord
-from daemon.model.upload import Blob
+from daemon.model.storage.upload import Blob
 from daemon.server.cluster.directory import Directory
 from daemon.server.cluster.peers import Peers
 from daemon.server.uploads.files import BlobKey, Stored

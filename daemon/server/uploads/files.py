@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from daemon.consensus.snapshot_file import sync_directory
 from daemon.model.errors import InvalidInput
-from daemon.model.upload import Blob, check_blob
+from daemon.model.storage.upload import Blob, check_blob
 
 PARTIAL = ".partial"
 _SPACE = r"[^/.\0][^/\0]{0,200}"

@@ -13,7 +13,7 @@ from daemon.aio.signal import Signal
 from daemon.api.uploads import ServerBacklogResponse
 from daemon.consensus.log import Log
 from daemon.model.errors import EncampError, NotFound
-from daemon.model.upload import Blob, Upload
+from daemon.model.storage.upload import Blob, Upload
 from daemon.rpc.timeouts import LOST_S
 from daemon.server.context import ServerContext
 from daemon.server.uploads.copies import Copies

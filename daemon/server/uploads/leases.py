@@ -9,7 +9,7 @@ in memory and follow the monotonic clock, so neither a restart nor a wrong clock
 from collections.abc import Container, Iterable
 from dataclasses import dataclass
 
-from daemon.model.upload import GRACE_S
+from daemon.model.storage.upload import GRACE_S
 from daemon.server.uploads.files import BlobKey
 
 #: how long a blob outlasts its last manifest: longer than the log may take for another that is on its way.

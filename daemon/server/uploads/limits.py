@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from daemon.model.errors import InvalidInput
-from daemon.model.upload import Blob, Upload
+from daemon.model.storage.upload import Blob, Upload
 from plugins.sizes import size
 
 #: a smaller file takes this much of the disk.

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterable
 
 from daemon.model.errors import InvalidInput
-from daemon.model.upload import Blob
+from daemon.model.storage.upload import Blob
 from daemon.server.uploads.files import BlobKey
 from daemon.server.uploads.limits import charged
 from daemon.state.state import State

@@ -8,7 +8,7 @@ from daemon.aio.scope import Scope
 from daemon.api import uploads as api
 from daemon.consensus.log import Log
 from daemon.model.errors import InvalidInput
-from daemon.model.upload import BLOBS_MAX, Blob, Upload, check_blob, check_config
+from daemon.model.storage.upload import BLOBS_MAX, Blob, Upload, check_blob, check_config
 from daemon.server.cluster.directory import Directory
 from daemon.server.cluster.peers import Peers
 from daemon.server.context import ServerContext

@@ -14,7 +14,7 @@ from daemon.aio.scope import Scope
 from daemon.aio.threads import in_thread
 from daemon.api.uploads import Piece
 from daemon.model.errors import InvalidInput, Unavailable
-from daemon.model.upload import Blob, check_blob
+from daemon.model.storage.upload import Blob, check_blob
 from daemon.rpc.pieces import PIECES_MAX, READ_BYTES, WRITE_BYTES_MAX, pack, unpack
 from daemon.server.context import ServerContext
 from daemon.server.uploads.files import BlobFiles, BlobKey, Stored

@@ -7,9 +7,9 @@ from msgspec.structs import replace
 
 from daemon.api.usage import TaskHistory, UsageMark, UsagePoint, UsageSeries
 from daemon.model.base import NS_PER_S
-from daemon.model.failure import Failure
 from daemon.model.job import Job
-from daemon.model.usage import Bucket
+from daemon.model.monitoring.failure import Failure
+from daemon.model.monitoring.usage import Bucket
 from daemon.state.state import State
 
 

@@ -9,9 +9,9 @@ from functools import reduce
 from math import ceil
 
 from daemon.api.usage import Recommendation, TaskHistory, TaskSize
-from daemon.model.failure import Failure
 from daemon.model.job import Task
-from daemon.model.usage import DAY_S, Bucket
+from daemon.model.monitoring.failure import Failure
+from daemon.model.monitoring.usage import DAY_S, Bucket
 
 _HEADROOM, _AFTER_OOM = 1.2, 1.5
 #: a smaller change is not worth a deployment. It is less than the headroom, so the peak still fits.

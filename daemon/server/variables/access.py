@@ -6,10 +6,16 @@ from collections.abc import Callable, Iterator
 from functools import lru_cache
 
 from daemon.api.rights import Rights
-from daemon.model.acl import Workload
 from daemon.model.job import Job, Task, TaskGroup
-from daemon.model.variable import JOBS, former_path_of_secret, item_of_key, path_of_secret, put_command
-from daemon.model.vault import grants_for, may_read, placement
+from daemon.model.security.acl import Workload
+from daemon.model.security.variable import (
+    JOBS,
+    former_path_of_secret,
+    item_of_key,
+    path_of_secret,
+    put_command,
+)
+from daemon.model.security.vault import grants_for, may_read, placement
 from daemon.server.submission import Submission
 from daemon.state.state import State
 lazy from daemon.template.nodes import calls

@@ -1,12 +1,12 @@
-"""Seals, compares and opens the values of `encrypted_env`; daemon/model/encrypted_env.py explains them."""
+"""Seals, compares and opens the values of `encrypted_env`; daemon/model/releases/encrypted_env.py explains them."""
 
 from contextlib import suppress
 
-from daemon.model.enclosure import Enclosure
-from daemon.model.encrypted_env import EncryptedValue, value_key
-from daemon.model.env_overrides import without_overrides
 from daemon.model.errors import NotFound, Unavailable
 from daemon.model.job import Job, Task
+from daemon.model.releases.enclosure import Enclosure
+from daemon.model.releases.encrypted_env import EncryptedValue, value_key
+from daemon.model.releases.env_overrides import without_overrides
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.state import State
 

@@ -10,9 +10,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from daemon.model.acl import Sealed
 from daemon.model.errors import InvalidInput, Unavailable
-from daemon.model.variable import RootKey, SealedVariable, Variable, with_items
+from daemon.model.security.acl import Sealed
+from daemon.model.security.variable import RootKey, SealedVariable, Variable, with_items
 from daemon.server.context import Ids
 from daemon.server.variables import sealing, tokens
 from daemon.server.variables.sealing import WrappingKeys

@@ -3,7 +3,7 @@
 from typing import Any
 
 from daemon.model.job import Task
-from daemon.model.registry_login import (
+from daemon.model.security.registry_login import (
     RegistryCredentials,
     SealedRegistryLogin,
     login_key,

@@ -17,8 +17,8 @@ lazy from cryptography.hazmat.primitives.serialization import (
 
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
-from daemon.model.credentials import Identity
-from daemon.model.variable import RootKey
+from daemon.model.security.credentials import Identity
+from daemon.model.security.variable import RootKey
 
 _BITS, _EXPONENT = 2048, 65537
 

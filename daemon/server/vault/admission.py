@@ -14,8 +14,8 @@ from msgspec.structs import replace
 
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, Task, TaskGroup
-from daemon.model.variable import path_of_secret
-from daemon.model.vault import (
+from daemon.model.security.variable import path_of_secret
+from daemon.model.security.vault import (
     VaultSettings,
     grant_command,
     grants_for,

@@ -7,8 +7,15 @@ from ipaddress import ip_network
 from daemon.api.vault import VaultGrantRequest
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput
-from daemon.model.variable import check_path, path_of_secret
-from daemon.model.vault import ISSUE_ARGUMENTS, VaultGrant, is_address, is_host_name, listed, mount_of_issue
+from daemon.model.security.variable import check_path, path_of_secret
+from daemon.model.security.vault import (
+    ISSUE_ARGUMENTS,
+    VaultGrant,
+    is_address,
+    is_host_name,
+    listed,
+    mount_of_issue,
+)
 from plugins.durations import parse_duration
 lazy from daemon.server.authorities.signing import Names
 

@@ -4,10 +4,10 @@ import re
 from collections.abc import Mapping
 
 from daemon.model.alloc import Allocation
-from daemon.model.credentials import Identity
 from daemon.model.job import Job, Task
 from daemon.model.node import Node
-from daemon.model.vault import Vault, VaultSettings
+from daemon.model.security.credentials import Identity
+from daemon.model.security.vault import Vault, VaultSettings
 
 _REFERENCE = re.compile(r"\$\{([\w.]+)\}")
 

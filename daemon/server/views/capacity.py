@@ -7,7 +7,7 @@ import numpy as np
 from daemon.api.rights import Rights
 from daemon.api.views import Capacity
 from daemon.fleet.fleet import Fleet
-from daemon.model.fault import Isolate, Subject
+from daemon.model.monitoring.fault import Isolate, Subject
 from daemon.server.views.tables import TABLES, Row, alloc_row, node_row
 from daemon.state.state import State
 

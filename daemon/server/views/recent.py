@@ -5,8 +5,8 @@ from itertools import islice
 
 from daemon.api.rights import Rights
 from daemon.api.views import RecentEvent
-from daemon.model.deployment import TERMINAL
-from daemon.model.failure import JobFailures
+from daemon.model.monitoring.failure import JobFailures
+from daemon.model.releases.deployment import TERMINAL
 from daemon.server.views.tables import node_status
 from daemon.state.changes import Changes
 from daemon.state.state import State

@@ -19,15 +19,15 @@ from daemon.fleet.fleet import Fleet
 from daemon.health.index import HealthIndex
 from daemon.health.job_health import Assessment, totals_of
 from daemon.model.alloc import Allocation
-from daemon.model.deployment import Deployment
 from daemon.model.enums import ClientStatus
-from daemon.model.evaluation import Evaluation
-from daemon.model.fault import Isolate, Subject, unisolated
 from daemon.model.job import Job
+from daemon.model.monitoring.fault import Isolate, Subject, unisolated
+from daemon.model.networking.service import Health
 from daemon.model.node import Node
 from daemon.model.patterns import compile_re2
+from daemon.model.releases.deployment import Deployment
 from daemon.model.resources import Usage, usage_of
-from daemon.model.service import Health
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.model.summary import JobSummary
 from daemon.state.job_index import JobKey
 from daemon.state.state import State

@@ -28,12 +28,12 @@ from daemon.model.enums import (
     JobStatus,
     JobType,
 )
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, TaskGroup
-from daemon.model.job_kinds import is_parent, is_system
-from daemon.model.kept_data import choices
-from daemon.model.metrics import AllocMetric
-from daemon.model.migrations import was_stopped
+from daemon.model.releases.migrations import was_stopped
+from daemon.model.runs.job_kinds import is_parent, is_system
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.metrics import AllocMetric
+from daemon.model.storage.kept_data import choices
 from daemon.model.suggestions import in_namespace
 from daemon.model.tasks import REQUESTED, EventType, TaskState
 from daemon.model.wording import many

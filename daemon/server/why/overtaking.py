@@ -20,12 +20,12 @@ from daemon.health.deadlines import Deadlines
 from daemon.health.job_health import stuck_launch
 from daemon.model.alloc import Allocation
 from daemon.model.enums import EvalStatus
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, TaskGroup
-from daemon.model.job_kinds import is_parent
 from daemon.model.node import NodeDevice
-from daemon.model.plan import EvalInput
 from daemon.model.resources import AllocatedDevice
+from daemon.model.runs.job_kinds import is_parent
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.plan import EvalInput
 from daemon.model.scopes import RESTRICTED_PRIORITY_MAX
 from daemon.scheduler.explain.report import distinct_checks
 from daemon.scheduler.fit.feasible import conjunction

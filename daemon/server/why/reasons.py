@@ -11,15 +11,15 @@ from daemon.api.jobs import GroupWhy
 from daemon.fleet.deltas import DISK_FULL, STATE_WORDS, state_of
 from daemon.model.alloc import Allocation, AllocOutline
 from daemon.model.base import NS_PER_S
-from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, JobStatus
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, TaskGroup
-from daemon.model.job_kinds import is_system
-from daemon.model.metrics import AllocMetric
+from daemon.model.networking.service import Health
 from daemon.model.node import Node
+from daemon.model.releases.deployment import Deployment, GroupDeployment
+from daemon.model.runs.job_kinds import is_system
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.metrics import AllocMetric
 from daemon.model.scopes import ALL
-from daemon.model.service import Health
 from daemon.model.wording import many
 from daemon.scheduler.reconcile.run_limits import finished_and_active
 from daemon.server.controllers.deployments.fail_fast import cause_of

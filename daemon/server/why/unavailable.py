@@ -9,10 +9,10 @@ from daemon.health.doubts import why_in_doubt
 from daemon.health.job_health import Assessment
 from daemon.health.regressions import unavailable_allocs
 from daemon.model.alloc import Allocation
-from daemon.model.condition import Cause, Phase
 from daemon.model.enums import ClientStatus, JobType, TaskStateName
 from daemon.model.job import Job, TaskGroup
-from daemon.model.service import Health
+from daemon.model.monitoring.condition import Cause, Phase
+from daemon.model.networking.service import Health
 from daemon.model.tasks import WAITS
 from daemon.state.state import State
 

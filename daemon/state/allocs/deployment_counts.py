@@ -14,8 +14,8 @@ from dataclasses import dataclass, field
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocHealth
-from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import ClientStatus, DeploymentStatus
+from daemon.model.releases.deployment import Deployment, GroupDeployment
 
 
 @dataclass

@@ -8,8 +8,8 @@ part of a snapshot.
 from collections.abc import Collection
 
 from daemon.model.alloc import Allocation
-from daemon.model.condition import NEVER_NS, Condition
 from daemon.model.enums import ClientStatus
+from daemon.model.monitoring.condition import NEVER_NS, Condition
 from daemon.model.older.conditions import crash_of
 from daemon.state.allocs.task_packing import mentions_restart, unpack_states
 from daemon.state.job_index import JobKey

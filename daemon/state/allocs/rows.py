@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocBlock, AllocHealth, NetworkStatus
 from daemon.model.base import Strict
-from daemon.model.condition import Condition
 from daemon.model.enums import ClientStatus
+from daemon.model.monitoring.condition import Condition
 from daemon.state.allocs.task_packing import pack_states
 
 #: a slot is `block number << ROW_BITS | row`; -1 for an allocation that never was in a block.

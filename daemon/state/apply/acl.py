@@ -2,8 +2,8 @@
 
 from msgspec.structs import replace
 
-from daemon.model.acl import Bootstrapped, Sealed, already_bootstrapped
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, Unavailable
+from daemon.model.security.acl import Bootstrapped, Sealed, already_bootstrapped
 from daemon.state.acl import AclTables
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands.acl import (

@@ -2,7 +2,8 @@
 
 from msgspec.structs import replace
 
-from daemon.model.alert import (
+from daemon.model.errors import Conflict
+from daemon.model.monitoring.alert import (
     EVENT_NS,
     LOST_NODES_MAX,
     NOTIFIERS_MAX,
@@ -13,7 +14,6 @@ from daemon.model.alert import (
     StoredNotifier,
     Uptime,
 )
-from daemon.model.errors import Conflict
 from daemon.model.node import Node
 from daemon.model.older import texts as older_texts
 from daemon.state import since

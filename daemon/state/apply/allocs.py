@@ -12,8 +12,8 @@ from msgspec.structs import replace
 from daemon.model.alloc import Allocation, AllocHealth, DesiredTransition
 from daemon.model.enums import ClientStatus, EvalStatus
 from daemon.model.errors import NotFound
-from daemon.model.service import Health, ServiceInstance
-from daemon.model.stops import StopReason
+from daemon.model.networking.service import Health, ServiceInstance
+from daemon.model.scheduling.stops import StopReason
 from daemon.state import since
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.kept_work import keep_if_superseded

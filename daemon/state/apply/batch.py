@@ -2,8 +2,8 @@
 
 from msgspec.structs import replace
 
-from daemon.model.completion import counted_version, did_its_work
 from daemon.model.errors import Conflict, NotFound
+from daemon.model.runs.completion import counted_version, did_its_work
 from daemon.state.apply import kept_work
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.jobs import add_version, carry_source

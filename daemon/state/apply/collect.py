@@ -7,7 +7,7 @@ An id that no longer exists is not an error.
 from msgspec.structs import replace
 
 from daemon.model.enums import ClientStatus, JobStatus, NodeStatus
-from daemon.model.log_archive import RETENTION_NS
+from daemon.model.monitoring.log_archive import RETENTION_NS
 from daemon.state.apply.alerts import remember_lost
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.job_logs import purge_logs, remember_nodes

@@ -10,7 +10,10 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
-from daemon.model.csi import (
+from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.job import Job, TaskGroup, VolumeRequest
+from daemon.model.scheduling.plan import AllocStop
+from daemon.model.storage.csi import (
     CSIAttachment,
     CSIClaim,
     CSIVolume,
@@ -19,10 +22,7 @@ from daemon.model.csi import (
     reaches,
     requests_of,
 )
-from daemon.model.errors import Conflict, InvalidInput
-from daemon.model.job import Job, TaskGroup, VolumeRequest
-from daemon.model.plan import AllocStop
-from daemon.model.volume import READY
+from daemon.model.storage.volume import READY
 from daemon.state.apply.acl import key_fault
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands.csi import CSIUpdate

@@ -13,11 +13,17 @@ from msgspec.structs import replace
 
 from daemon.jobspec.updates import leaves_alone
 from daemon.model.alloc import Allocation, AllocHealth
-from daemon.model.deployment import Deployment, DeploymentChange, GroupDeployment, reverted_to, words_of
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
-from daemon.model.evaluation import Evaluation
-from daemon.model.seeds import hidden_data
+from daemon.model.releases.deployment import (
+    Deployment,
+    DeploymentChange,
+    GroupDeployment,
+    reverted_to,
+    words_of,
+)
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.storage.seeds import hidden_data
 from daemon.state import since
 from daemon.state.allocs.deployment_counts import restarted, stopped
 from daemon.state.apply.draft import Draft, applies

@@ -7,8 +7,8 @@ of the budget itself is not applied here, because it could then never change wit
 
 from collections.abc import Mapping
 
-from daemon.model.disruption import Grant, JobDisruptions
 from daemon.model.errors import Conflict
+from daemon.model.scheduling.disruption import Grant, JobDisruptions
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import DisruptionGrant
 from daemon.state.job_index import JobKey

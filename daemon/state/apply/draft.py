@@ -10,13 +10,13 @@ from typing import Any
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocBlock
-from daemon.model.deployment import Deployment
-from daemon.model.encrypted_env import value_keys
 from daemon.model.enums import ClientStatus, EvalStatus, JobStatus, JobType, NodeStatus
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
+from daemon.model.networking.service import Health, ServiceInstance
 from daemon.model.node import Node
-from daemon.model.service import Health, ServiceInstance
+from daemon.model.releases.deployment import Deployment
+from daemon.model.releases.encrypted_env import value_keys
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.state import since
 from daemon.state.allocs.deployment_counts import DeploymentDelta, counted
 from daemon.state.allocs.rows import without_states

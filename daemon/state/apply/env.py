@@ -1,8 +1,8 @@
 """Apply: the overrides that wait for their job. Pure."""
 
-from daemon.model.encrypted_env import value_key
-from daemon.model.env_overrides import WAITING_JOBS_MAX, WaitingEnv
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
+from daemon.model.releases.encrypted_env import value_key
+from daemon.model.releases.env_overrides import WAITING_JOBS_MAX, WaitingEnv
 from daemon.state.apply.acl import key_fault
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands.env import WaitingEnvPut

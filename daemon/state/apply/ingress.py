@@ -5,8 +5,8 @@ from typing import Any
 from msgspec.structs import replace
 
 from daemon.model.errors import Conflict
-from daemon.model.ingress import Attempts, HostCertificate
-from daemon.model.route import Claim
+from daemon.model.networking.ingress import Attempts, HostCertificate
+from daemon.model.networking.route import Claim
 from daemon.state import since
 from daemon.state.apply.acl import key_fault
 from daemon.state.apply.draft import Draft, applies

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
-from daemon.model.log_archive import RETENTION_NS, JobLogs
+from daemon.model.monitoring.log_archive import RETENTION_NS, JobLogs
 from daemon.state import since
 from daemon.state.apply.draft import Draft
 from daemon.state.job_logs import logs_of, unrecorded_logs

@@ -3,13 +3,13 @@
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
-from daemon.model.deployment import is_to_retry
-from daemon.model.encrypted_env import EncryptedValue, value_keys
 from daemon.model.enums import DesiredStatus, EvalStatus, JobStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, index_conflict
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, JobSource
-from daemon.model.rollout import Phase
+from daemon.model.releases.deployment import is_to_retry
+from daemon.model.releases.encrypted_env import EncryptedValue, value_keys
+from daemon.model.releases.rollout import Phase
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.state import since
 from daemon.state.allocs.table import JobKey
 from daemon.state.apply.acl import key_fault

@@ -5,8 +5,8 @@ from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
-from daemon.model.join_token import TOKENS_MAX, JoinToken
-from daemon.model.key import EnrolledKey, KeyRole
+from daemon.model.security.join_token import TOKENS_MAX, JoinToken
+from daemon.model.security.key import EnrolledKey, KeyRole
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.ingress import apply_approve
 from daemon.state.apply.keys import apply_enrol

@@ -9,9 +9,9 @@ from msgspec.structs import replace
 
 from daemon.model.enums import JobStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
-from daemon.model.launch import RUNS_KEPT, Launches, Run
+from daemon.model.runs.launch import RUNS_KEPT, Launches, Run
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.state import since
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.changes import Launched

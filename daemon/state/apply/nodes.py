@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from daemon.model.enums import Eligibility, NodeEventKind, NodeStatus
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
 from daemon.model.node import AgentRestart, DrainStrategy, Node, NodeEvent, NodeQuarantine, RemovedNode
-from daemon.model.node_class import computed_class
+from daemon.model.scheduling.node_class import computed_class
 from daemon.model.scopes import BUILT_IN_POOLS, NodePool
 from daemon.state import since
 from daemon.state.apply.addresses import follow_addresses

@@ -9,11 +9,11 @@ from typing import Any
 from msgspec.structs import replace
 
 from daemon.model.autopilot import AutopilotConfig
-from daemon.model.key import EnrolledKey
-from daemon.model.scheduler_config import SchedulerConfig
-from daemon.model.service import ServiceInstance
-from daemon.model.variable import RootKey, SealedVariable
-from daemon.model.volume import DynamicVolume, with_kind_and_owner
+from daemon.model.networking.service import ServiceInstance
+from daemon.model.scheduling.scheduler_config import SchedulerConfig
+from daemon.model.security.key import EnrolledKey
+from daemon.model.security.variable import RootKey, SealedVariable
+from daemon.model.storage.volume import DynamicVolume, with_kind_and_owner
 from daemon.state import since
 from daemon.state.changes import Changes
 from daemon.state.table import Table

@@ -11,12 +11,12 @@ import numpy as np
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocBlock, u32_column
-from daemon.model.budget import Budget
 from daemon.model.enums import ClientStatus, DesiredStatus, EvalStatus
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, TaskGroup
-from daemon.model.plan import AllocMark, AllocStop, InPlaceUpdate
 from daemon.model.resources import AllocatedResources
+from daemon.model.scheduling.budget import Budget
+from daemon.model.scheduling.plan import AllocMark, AllocStop, InPlaceUpdate
 from daemon.state import since
 from daemon.state.allocs.block_columns import column_faults, has_repeats, node_rows, only_rows
 from daemon.state.allocs.node_codes import GONE

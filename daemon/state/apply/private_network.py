@@ -6,7 +6,7 @@ Not here: a node stops being a member when it is removed or its key is revoked (
 from msgspec.structs import replace
 
 from daemon.model.errors import Conflict, EncampError, PermissionDenied
-from daemon.model.private_network import MEMBERS_MAX, SLOTS, EnabledNetwork, Member, Peer, Sighting
+from daemon.model.networking.private_network import MEMBERS_MAX, SLOTS, EnabledNetwork, Member, Peer, Sighting
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands.private_network import NetworkDisable, NetworkEnable, NetworkReport
 from daemon.state.private_network import PrivateNetworkView

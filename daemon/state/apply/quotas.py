@@ -1,9 +1,9 @@
 """Apply: quotas, and the quota of a namespace. Pure."""
 
-from daemon.model.acl import as_kind
 from daemon.model.errors import Conflict, InvalidInput, NotFound
-from daemon.model.quota import QuotaSpec, QuotaUsed, StoredQuota, enforced_in
+from daemon.model.scheduling.quota import QuotaSpec, QuotaUsed, StoredQuota, enforced_in
 from daemon.model.scopes import Namespace
+from daemon.model.security.acl import as_kind
 from daemon.state.allocs.holdings import holdings
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import QuotaDelete, QuotaRegionSet, QuotaUpsert

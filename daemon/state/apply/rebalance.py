@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from daemon.model.errors import Conflict
 from daemon.model.policies import HOUR
-from daemon.model.rebalance import CANCELED, COMPLETE, FAILED, RUNNING, AutoRebalance, Rebalance
+from daemon.model.scheduling.rebalance import CANCELED, COMPLETE, FAILED, RUNNING, AutoRebalance, Rebalance
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import RebalanceAutoSet, RebalanceCancel, RebalanceStart, RebalanceStep
 

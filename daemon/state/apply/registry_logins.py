@@ -3,8 +3,8 @@
 from msgspec.structs import replace
 
 from daemon.model.errors import InvalidInput, NotFound
-from daemon.model.registry_login import LOGINS_MAX, login_key
 from daemon.model.scopes import DEFAULT
+from daemon.model.security.registry_login import LOGINS_MAX, login_key
 from daemon.state.apply.acl import key_fault
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands.registry_logins import RegistryLoginDelete, RegistryLoginPut

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from daemon.model.errors import Conflict, EncampError
-from daemon.model.rehearsal import JobRehearsals, Result, last_verdict, trimmed
+from daemon.model.releases.rehearsal import JobRehearsals, Result, last_verdict, trimmed
 from daemon.state.apply.acl import key_fault
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.jobs import add_version

@@ -11,13 +11,13 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
-from daemon.model.csi import AttachmentState, ClaimState, CSIAttachment
 from daemon.model.enums import ClientStatus, DesiredStatus, JobStatus, JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node
 from daemon.model.resources import usage_of
-from daemon.model.stops import StopReason
-from daemon.model.volume import bindings_in_force
+from daemon.model.scheduling.stops import StopReason
+from daemon.model.storage.csi import AttachmentState, ClaimState, CSIAttachment
+from daemon.model.storage.volume import bindings_in_force
 from daemon.state import since
 from daemon.state.allocs.table import JobKey
 from daemon.state.apply import volumes

@@ -2,10 +2,10 @@
 
 from msgspec.structs import replace
 
-from daemon.model.deployment import DeploymentChange
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, EncampError
-from daemon.model.rollout import Phase, Rollout
+from daemon.model.releases.deployment import DeploymentChange
+from daemon.model.releases.rollout import Phase, Rollout
 from daemon.state.apply.deployments import apply_status
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.jobs import apply_register

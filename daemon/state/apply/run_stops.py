@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from daemon.model.enums import EvalStatus, JobStatus
 from daemon.model.job import Job
-from daemon.model.stops import StopReason
+from daemon.model.scheduling.stops import StopReason
 from daemon.state.apply.draft import Draft
 from daemon.state.apply.stops import stop_alloc
 from daemon.state.colocated_runs import node_of_newest

@@ -2,11 +2,11 @@
 
 from msgspec.structs import replace
 
-from daemon.model.encrypted_env import EncryptedValue, value_keys
 from daemon.model.enums import JobStatus
 from daemon.model.errors import Conflict, EncampError, NotFound
 from daemon.model.job import Job
-from daemon.model.launch import Run
+from daemon.model.releases.encrypted_env import EncryptedValue, value_keys
+from daemon.model.runs.launch import Run
 from daemon.state.apply.acl import key_fault
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.jobs import is_on_nodes, purge_with_evaluations

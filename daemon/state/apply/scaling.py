@@ -13,11 +13,11 @@ would block the next.
 
 from msgspec.structs import replace
 
-from daemon.model.deployment import Deployment
 from daemon.model.enums import DeploymentStatus, EvalStatus, JobType
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.job import Job, TaskGroup
-from daemon.model.scaling import EVENTS_KEPT, JobScaling, ScalingEvent
+from daemon.model.releases.deployment import Deployment
+from daemon.model.scheduling.scaling import EVENTS_KEPT, JobScaling, ScalingEvent
 from daemon.state import since
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.jobs import add_version, carry_source

@@ -7,10 +7,10 @@ from msgspec.structs import replace
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput
-from daemon.model.scheduler_config import ALGORITHMS, QUARANTINE_MODES, QuarantineConfig
+from daemon.model.monitoring.usage import DAY_S, HISTORY_S
+from daemon.model.scheduling.scheduler_config import ALGORITHMS, QUARANTINE_MODES, QuarantineConfig
 from daemon.model.scopes import BUILT_IN_POOLS, DEFAULT, DeletedNamespace
-from daemon.model.usage import DAY_S, HISTORY_S
-from daemon.model.vault import authority_name
+from daemon.model.security.vault import authority_name
 from daemon.state import since
 from daemon.state.apply.acl import detach_policies
 from daemon.state.apply.alerts import end_silences

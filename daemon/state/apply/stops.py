@@ -2,12 +2,12 @@
 
 from msgspec.structs import replace
 
-from daemon.model import absence
 from daemon.model.alloc import Allocation
 from daemon.model.enums import DesiredStatus
 from daemon.model.job import TaskGroup
+from daemon.model.monitoring import absence
 from daemon.model.older.conditions import rough_condition
-from daemon.model.stops import STOP_DESCRIPTIONS, StopReason, StopRecord
+from daemon.model.scheduling.stops import STOP_DESCRIPTIONS, StopReason, StopRecord
 from daemon.state import since
 from daemon.state.apply.draft import Draft
 from daemon.state.quotas import counts_stops

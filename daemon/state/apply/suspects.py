@@ -10,7 +10,7 @@ from collections import defaultdict
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job
-from daemon.model.stops import StopReason
+from daemon.model.scheduling.stops import StopReason
 from daemon.state import since
 from daemon.state.apply import volumes
 from daemon.state.apply.draft import Draft

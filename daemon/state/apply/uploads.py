@@ -8,10 +8,10 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from daemon.model.backup import BackupRepository
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job
-from daemon.model.upload import uploads_of
+from daemon.model.storage.backup import BackupRepository
+from daemon.model.storage.upload import uploads_of
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands.uploads import UploadDelete, UploadPut, UploadsCollect
 from daemon.state.uploads import Uploads

@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from daemon.model.errors import Conflict, EncampError, NotFound, Unavailable
 from daemon.model.scopes import DEFAULT
-from daemon.model.variable import SealedVariable, index_of
+from daemon.model.security.variable import SealedVariable, index_of
 from daemon.state.acl import AclTables
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.ingress import forget_certificates

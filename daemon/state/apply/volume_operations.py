@@ -15,9 +15,9 @@ from msgspec.structs import replace
 from daemon.model.alloc import Allocation
 from daemon.model.enums import JobType
 from daemon.model.errors import Conflict, EncampError
-from daemon.model.path_mounts import has_all_paths_in
-from daemon.model.stops import StopReason
-from daemon.model.volume import (
+from daemon.model.scheduling.stops import StopReason
+from daemon.model.storage.path_mounts import has_all_paths_in
+from daemon.model.storage.volume import (
     BACKUP,
     DELETING,
     MOVE,

@@ -15,7 +15,7 @@ from daemon.model.alloc import Allocation
 from daemon.model.enums import JobType
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.job import Job, TaskGroup
-from daemon.model.volume import (
+from daemon.model.storage.volume import (
     ACCESS_MODES,
     ATTACHMENT_MODES,
     READY,

@@ -1,7 +1,7 @@
 """Commands about policies, roles, tokens, auth methods and binding rules. Pure."""
 
-from daemon.model.acl import AclRole, ParsedPolicy, Sealed, SealedToken
-from daemon.model.login import BindingRule, SealedAuthMethod
+from daemon.model.security.acl import AclRole, ParsedPolicy, Sealed, SealedToken
+from daemon.model.security.login import BindingRule, SealedAuthMethod
 from daemon.state.commands.base import Command
 
 

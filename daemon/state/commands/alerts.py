@@ -1,13 +1,13 @@
 """Commands about notifiers, their queues, and silences. Pure."""
 
-from daemon.model.acl import Sealed
-from daemon.model.alert import (
+from daemon.model.monitoring.alert import (
     Message,
     Notifier,
     Reported,
     Silence,
 )
-from daemon.model.ingress import FailingRoutes
+from daemon.model.networking.ingress import FailingRoutes
+from daemon.model.security.acl import Sealed
 from daemon.state.commands.base import Command
 
 

@@ -2,11 +2,11 @@
 
 from daemon.model.alloc import AllocHealth, DesiredTransition, NetworkStatus
 from daemon.model.base import Strict
-from daemon.model.condition import Condition
-from daemon.model.disruption import Grant
 from daemon.model.enums import ClientStatus
-from daemon.model.evaluation import Evaluation
-from daemon.model.service import ServiceInstance
+from daemon.model.monitoring.condition import Condition
+from daemon.model.networking.service import ServiceInstance
+from daemon.model.scheduling.disruption import Grant
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.state.commands.base import Command
 
 

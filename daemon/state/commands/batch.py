@@ -1,8 +1,8 @@
 """Commands about batch work: retries, and results. Pure."""
 
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
-from daemon.model.upload import TaskResult
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.storage.upload import TaskResult
 from daemon.state.commands.base import Command
 
 

@@ -1,7 +1,7 @@
 """Commands about CSI volumes. Pure."""
 
-from daemon.model.csi import ControllerCall, CSIAttachment, CSIVolume
-from daemon.model.evaluation import Evaluation
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.storage.csi import ControllerCall, CSIAttachment, CSIVolume
 from daemon.state.commands.base import Command
 
 

@@ -1,8 +1,8 @@
 """Commands about deployments, and about this region's part in the rollout of a multiregion job. Pure."""
 
-from daemon.model.deployment import DeploymentChange, KeptData
-from daemon.model.evaluation import Evaluation
-from daemon.model.rollout import Phase, Rollout
+from daemon.model.releases.deployment import DeploymentChange, KeptData
+from daemon.model.releases.rollout import Phase, Rollout
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.state.commands.base import Command
 
 

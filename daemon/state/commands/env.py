@@ -1,7 +1,7 @@
 """The command about the overrides of a job that does not exist yet. Pure."""
 
-from daemon.model.encrypted_env import EncryptedValue
-from daemon.model.env_overrides import WaitingEnv
+from daemon.model.releases.encrypted_env import EncryptedValue
+from daemon.model.releases.env_overrides import WaitingEnv
 from daemon.state.commands.base import Command
 
 

@@ -1,8 +1,8 @@
 """Commands about ingress nodes and the certificates of routes. Pure."""
 
-from daemon.model.acl import Sealed
-from daemon.model.ingress import AcmeSettings, Attempts, HostCertificate
-from daemon.model.route import Route
+from daemon.model.networking.ingress import AcmeSettings, Attempts, HostCertificate
+from daemon.model.networking.route import Route
+from daemon.model.security.acl import Sealed
 from daemon.state.commands.base import Command
 
 

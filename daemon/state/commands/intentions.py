@@ -1,6 +1,6 @@
 """Commands about the intentions of the service mesh. Pure."""
 
-from daemon.model.intention import Intention
+from daemon.model.networking.intention import Intention
 from daemon.state.commands.base import Command
 
 

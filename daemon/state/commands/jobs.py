@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from daemon.model.encrypted_env import EncryptedValue
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, JobSource
+from daemon.model.releases.encrypted_env import EncryptedValue
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.state.commands.base import Command
 
 

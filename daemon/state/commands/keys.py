@@ -1,8 +1,8 @@
 """Commands about keys of nodes and operators, join tokens and certificate authorities. Pure."""
 
-from daemon.model.authority import Authority
-from daemon.model.join_token import JoinToken
-from daemon.model.key import EnrolledKey
+from daemon.model.security.authority import Authority
+from daemon.model.security.join_token import JoinToken
+from daemon.model.security.key import EnrolledKey
 from daemon.state.commands.base import Command
 
 

@@ -1,8 +1,8 @@
 """Commands about nodes. Pure."""
 
 from daemon.model.enums import Eligibility, NodeStatus
-from daemon.model.evaluation import Evaluation
 from daemon.model.node import DrainStrategy, Node, NodeEvent, NodeQuarantine, RemovedNode
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.state.commands.base import Command
 
 

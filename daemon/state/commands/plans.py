@@ -3,9 +3,9 @@
 from typing import ClassVar
 
 from daemon.model.alloc import Allocation, AllocBlock
-from daemon.model.deployment import Deployment, DeploymentChange
-from daemon.model.evaluation import Evaluation
-from daemon.model.plan import AllocMark, AllocStop, InPlaceUpdate, Plan
+from daemon.model.releases.deployment import Deployment, DeploymentChange
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.plan import AllocMark, AllocStop, InPlaceUpdate, Plan
 from daemon.state.commands.base import Command
 
 

@@ -1,6 +1,6 @@
 """Commands about the private network. Pure."""
 
-from daemon.model.private_network import Attachment, NetworkSettings, Peer, Sighting
+from daemon.model.networking.private_network import Attachment, NetworkSettings, Peer, Sighting
 from daemon.state.commands.base import Command
 
 

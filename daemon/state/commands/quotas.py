@@ -1,6 +1,6 @@
 """Commands about quotas. Pure."""
 
-from daemon.model.quota import QuotaSpec
+from daemon.model.scheduling.quota import QuotaSpec
 from daemon.state.commands.base import Command
 
 

@@ -1,7 +1,7 @@
 """Commands about rebalancing. Pure."""
 
-from daemon.model.evaluation import Evaluation
-from daemon.model.rebalance import Move
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.rebalance import Move
 from daemon.state.commands.base import Command
 
 

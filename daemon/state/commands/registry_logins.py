@@ -1,6 +1,6 @@
 """Commands about the credentials for image registries. Pure."""
 
-from daemon.model.registry_login import SealedRegistryLogin
+from daemon.model.security.registry_login import SealedRegistryLogin
 from daemon.state.commands.base import Command
 
 

@@ -1,10 +1,10 @@
 """Commands about rehearsals. Pure."""
 
-from daemon.model.encrypted_env import EncryptedValue
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
-from daemon.model.rehearsal import Rehearsal, Stage
-from daemon.model.volume import DynamicVolume
+from daemon.model.releases.encrypted_env import EncryptedValue
+from daemon.model.releases.rehearsal import Rehearsal, Stage
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.storage.volume import DynamicVolume
 from daemon.state.commands.base import Command
 
 

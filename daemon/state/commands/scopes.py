@@ -1,6 +1,6 @@
 """Commands about namespaces and node pools. Pure."""
 
-from daemon.model.scheduler_config import SchedulerConfig
+from daemon.model.scheduling.scheduler_config import SchedulerConfig
 from daemon.model.scopes import Namespace, NodePool
 from daemon.state.commands.base import Command
 

@@ -1,6 +1,6 @@
 """Commands about the manifests of uploads. Pure."""
 
-from daemon.model.upload import Upload
+from daemon.model.storage.upload import Upload
 from daemon.state.commands.base import Command
 
 

@@ -1,6 +1,6 @@
 """Commands about variables. Their items are encrypted before they are proposed. Pure."""
 
-from daemon.model.variable import RootKey, SealedVariable, VariableLock
+from daemon.model.security.variable import RootKey, SealedVariable, VariableLock
 from daemon.state.commands.base import Command
 
 

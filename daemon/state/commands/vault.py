@@ -1,6 +1,6 @@
 """Commands about the grants that stand for Vault's policies. Pure."""
 
-from daemon.model.vault import VaultGrant
+from daemon.model.security.vault import VaultGrant
 from daemon.state.commands.base import Command
 
 

@@ -1,9 +1,9 @@
 """Commands about dynamic host volumes. Pure."""
 
-from daemon.model.backup import BackupRepository
-from daemon.model.evaluation import Evaluation
-from daemon.model.snapshots import Snapshot
-from daemon.model.volume import (
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.storage.backup import BackupRepository
+from daemon.model.storage.snapshots import Snapshot
+from daemon.model.storage.volume import (
     DynamicVolume,
     ReservedRoom,
     Step,

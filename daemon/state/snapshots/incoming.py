@@ -10,10 +10,10 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from daemon.model.acl import SealedToken
-from daemon.model.authority import HTTPS
 from daemon.model.errors import EncampError, InvalidInput
-from daemon.model.variable import RootKey
+from daemon.model.security.acl import SealedToken
+from daemon.model.security.authority import HTTPS
+from daemon.model.security.variable import RootKey
 from daemon.state import since
 from daemon.state.apply.draft import Draft
 from daemon.state.commands.base import LEAP

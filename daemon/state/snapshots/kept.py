@@ -5,9 +5,9 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from daemon.model.acl import MANAGEMENT, Sealed
 from daemon.model.errors import InvalidInput, NotFound
-from daemon.model.snapshots import BackupWriter
+from daemon.model.security.acl import MANAGEMENT, Sealed
+from daemon.model.storage.snapshots import BackupWriter
 from daemon.state.commands.cluster import RestoreEnd
 from daemon.state.tables import Tables
 from daemon.state.uploads import Uploads

@@ -9,10 +9,10 @@ from types import GenericAlias
 from typing import Any
 from zlib import crc32
 
-from daemon.model.acl import SealedToken
 from daemon.model.base import decode
 from daemon.model.errors import InvalidInput
-from daemon.model.variable import RootKey
+from daemon.model.security.acl import SealedToken
+from daemon.model.security.variable import RootKey
 from daemon.state.allocs.task_packing import unpack_states
 from daemon.state.calendar import read_calendar
 from daemon.state.commands.base import SCHEMA

@@ -18,7 +18,7 @@ import msgspec
 
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.base import Strict, encode
-from daemon.model.scheduler_config import SchedulerConfig
+from daemon.model.scheduling.scheduler_config import SchedulerConfig
 from daemon.state.calendar import read_calendar
 from daemon.state.tables import Tables
 

@@ -6,8 +6,8 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.job import Job
-from daemon.model.scaling import ScalingPolicy, ScalingTarget
-from daemon.model.scheduler_config import SPREAD, SchedulerConfig
+from daemon.model.scheduling.scaling import ScalingPolicy, ScalingTarget
+from daemon.model.scheduling.scheduler_config import SPREAD, SchedulerConfig
 from tests.meta.bench.fleet_site import site
 from tests.meta.bench.list import make_job
 from tests.meta.bench.placing import register_jobs

@@ -10,7 +10,7 @@ from functools import partial
 
 from daemon.aio.scope import Scope
 from daemon.api import catalog as api
-from daemon.model.consul import CatalogMember, LocalAgent
+from daemon.model.networking.consul import CatalogMember, LocalAgent
 from daemon.node.consul.clients import Clients
 from daemon.node.consul.feed import changes
 from daemon.node.consul.listener import ApiListener

@@ -15,7 +15,7 @@ from daemon.api import catalog as api
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.policies import EphemeralDisk, LogRotation
 from daemon.model.resources import Resources
-from daemon.model.scheduler_config import SPREAD, SchedulerConfig
+from daemon.model.scheduling.scheduler_config import SPREAD, SchedulerConfig
 from daemon.rpc.client import Client
 from tests.meta.bench.fleet_gossip import gossip_cost
 from tests.meta.bench.fleet_losses import Losses

@@ -36,9 +36,9 @@ from daemon.model.enums import ClientStatus
 from daemon.model.errors import EncampError
 from daemon.model.job import Job
 from daemon.model.levels import ATTRIBUTE, LEVEL
+from daemon.model.networking.service import Health, ServiceInstance
 from daemon.model.resources import AllocatedResources
-from daemon.model.scaling import LOAD_INTERVAL_S, AllocLoad
-from daemon.model.service import Health, ServiceInstance
+from daemon.model.scheduling.scaling import LOAD_INTERVAL_S, AllocLoad
 from daemon.node.heartbeat import Heartbeat
 from daemon.node.identity import Identity
 from daemon.node.report import Reporter, Services

@@ -12,13 +12,13 @@ import time
 from daemon.fleet.fleet import Fleet
 from daemon.fleet.tracker import FleetTracker
 from daemon.model.enums import NodeStatus, Trigger
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.node import DriverInfo, Node, NodeReserved, NodeResources
-from daemon.model.plan import EvalInput
 from daemon.model.policies import Constraint, EphemeralDisk, Spread
 from daemon.model.resources import Resources
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.plan import EvalInput
 from daemon.scheduler.schedule import schedule
 from tests.meta.bench.report import Figure
 

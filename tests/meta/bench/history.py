@@ -16,8 +16,8 @@ from msgspec.msgpack import encode
 
 from daemon.api import catalog as api
 from daemon.model.enums import ClientStatus
+from daemon.model.monitoring.usage import HISTORY_S, KEPT_S, MINUTE_S, QUARTER_S, Bucket
 from daemon.model.tasks import TaskState
-from daemon.model.usage import HISTORY_S, KEPT_S, MINUTE_S, QUARTER_S, Bucket
 from daemon.node.runner import task_events
 from daemon.node.usage.core import Key, Unwritten
 from daemon.node.usage.file import UsageFile

@@ -12,9 +12,9 @@ from pathlib import Path
 from daemon.api import catalog as api
 from daemon.consensus.log import Log
 from daemon.model.alloc import Allocation
-from daemon.model.condition import Condition, Phase
 from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.monitoring.condition import Condition, Phase
 from daemon.model.node import Node
 from daemon.model.policies import EphemeralDisk, LogRotation
 from daemon.model.resources import Resources

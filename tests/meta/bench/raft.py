@@ -59,7 +59,7 @@ async def latency(writes: int, servers: int) -> Figure:
 
 
 def _config(number: int) -> object:
-    from daemon.model.scheduler_config import SchedulerConfig
+    from daemon.model.scheduling.scheduler_config import SchedulerConfig
 
     return SchedulerConfig(memory_oversubscription_enabled=bool(number % 2))
 

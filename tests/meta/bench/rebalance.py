@@ -7,9 +7,9 @@ from random import Random
 
 from daemon.model.enums import NodeStatus
 from daemon.model.policies import Constraint, Spread
-from daemon.model.rebalance import MOVES_MAX
 from daemon.model.resources import Resources
-from daemon.model.scheduler_config import SchedulerConfig
+from daemon.model.scheduling.rebalance import MOVES_MAX
+from daemon.model.scheduling.scheduler_config import SchedulerConfig
 from daemon.server.clock import Clock
 from daemon.server.context import Ids, ServerContext
 from daemon.server.controllers.rebalance.controller import RebalanceController

@@ -13,8 +13,8 @@ from daemon.agent.http_listener import HttpListener
 from daemon.api import catalog as api
 from daemon.config.settings import AgentConfig, Ports
 from daemon.model.job import Job
-from daemon.model.scheduler_config import SPREAD, SchedulerConfig
-from daemon.model.service import Check, Service
+from daemon.model.networking.service import Check, Service
+from daemon.model.scheduling.scheduler_config import SPREAD, SchedulerConfig
 from daemon.rpc.dispatch import Dispatcher
 from tests.meta.bench import consul
 from tests.meta.bench.fleet_site import Site, processor_s, site

@@ -6,7 +6,7 @@ import uuid
 from collections import Counter
 
 from daemon.api import catalog as api
-from daemon.model.volume import USUAL_CAPABILITIES, DynamicVolume
+from daemon.model.storage.volume import USUAL_CAPABILITIES, DynamicVolume
 from tests.sim.compose.checker import ReleaseChecker
 from tests.sim.compose.project import NAME, job_of, release_of
 from tests.sim.guarantees.writes import WriteChecker

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from daemon.compose.project import Options
 from daemon.compose.read import read_compose
-from daemon.model.pins import ImagePin
+from daemon.model.releases.pins import ImagePin
 from daemon.model.resources import Network, Port
 from tests.sim.tasks import VOLUMES_DIRECTORY
 

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.model.enums import ClientStatus, DesiredStatus, JobStatus, JobType
-from daemon.model.scheduler_config import PreemptionConfig, SchedulerConfig
+from daemon.model.scheduling.scheduler_config import PreemptionConfig, SchedulerConfig
 from daemon.model.tasks import EventType
 from daemon.state import commands as c
 from tests.support.fleetkit import SECOND, make_group, make_job, make_node

@@ -1,6 +1,6 @@
 """`job why` while the newest version has not reached all that runs."""
 
-from daemon.cli.text import render
+from daemon.cli.terminal.text import render
 from daemon.cli.views.why import why as lines
 from daemon.config.settings import ServerSettings
 from daemon.model.enums import ClientStatus, DeploymentStatus

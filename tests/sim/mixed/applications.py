@@ -4,9 +4,10 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from daemon.model.dependency import Dependency
 from daemon.model.enums import JobType
 from daemon.model.job import Job, Task, TaskGroup, VolumeMount, VolumeRequest
+from daemon.model.networking.route import NO_TLS, Route
+from daemon.model.networking.service import Check, Service
 from daemon.model.policies import (
     SECOND,
     STOP_FIRST,
@@ -18,10 +19,9 @@ from daemon.model.policies import (
     Spread,
     UpdateStrategy,
 )
+from daemon.model.releases.dependency import Dependency
 from daemon.model.resources import Network, Port, Resources
-from daemon.model.route import NO_TLS, Route
-from daemon.model.scaling import ScalingPolicy, ScalingTarget
-from daemon.model.service import Check, Service
+from daemon.model.scheduling.scaling import ScalingPolicy, ScalingTarget
 from daemon.model.template import Template
 from tests.sim.jobs import FOR_EVER
 from tests.sim.tasks import VOLUMES_DIRECTORY

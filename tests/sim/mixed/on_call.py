@@ -4,7 +4,7 @@ import asyncio
 import re
 
 from daemon.api import catalog as api
-from daemon.model.alert import Notifier
+from daemon.model.monitoring.alert import Notifier
 from tests.sim.receiver import URL, Receiver
 
 _TROUBLED = {"failed", "blocked", "unhealthy", "degraded", "restarting"}

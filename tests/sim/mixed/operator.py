@@ -7,9 +7,9 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 
 from daemon.api import catalog as api
-from daemon.model.backup import BackupTarget
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
-from daemon.model.volume import USUAL_CAPABILITIES, BackupPolicy, DynamicVolume, Step
+from daemon.model.storage.backup import BackupTarget
+from daemon.model.storage.volume import USUAL_CAPABILITIES, BackupPolicy, DynamicVolume, Step
 from daemon.rpc.write_ids import WriteIds
 from tests.sim.mixed.applications import service_job
 from tests.sim.rpc import sim_client

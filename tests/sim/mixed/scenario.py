@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 
 from daemon.api import catalog as api
-from daemon.model.alert import Notifier
+from daemon.model.monitoring.alert import Notifier
 from daemon.model.policies import SECOND
 from daemon.model.scopes import Namespace
 from tests.sim.faults import Chaos

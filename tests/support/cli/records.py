@@ -5,9 +5,9 @@ from typing import Any
 from daemon.api.job_list import JobStub
 from daemon.model.alloc import Allocation, AllocHealth
 from daemon.model.enums import TaskStateName
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.policies import UpdateStrategy
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.model.tasks import TaskEvent, TaskState
 
 S = 1_000_000_000

@@ -7,8 +7,8 @@ import pytest
 from daemon.cli.apply.changes import Prune
 from daemon.cli.apply.sets import ApplySet
 from daemon.cli.apply.watch import Watch
-from daemon.cli.console import Console
-from daemon.cli.settings import Settings
+from daemon.cli.connection.settings import Settings
+from daemon.cli.terminal.console import Console
 
 
 class Repository:

@@ -7,8 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.cli import connect
 from daemon.cli.apply import health, record
+from daemon.cli.connection import connect
 from daemon.model.alloc import AllocHealth
 from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.tasks import TaskEvent, TaskState

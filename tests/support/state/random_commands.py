@@ -6,13 +6,13 @@ import uuid
 from msgspec.structs import replace
 
 from daemon.model.alloc import AllocHealth, DesiredTransition, PortColumn
-from daemon.model.deployment import Deployment, DeploymentChange, GroupDeployment
 from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, JobType, NodeStatus, Trigger
-from daemon.model.evaluation import Evaluation
-from daemon.model.key import EnrolledKey, KeyRole
-from daemon.model.metrics import AllocMetric
 from daemon.model.node import DrainStrategy, NodeQuarantine
-from daemon.model.plan import InPlaceUpdate
+from daemon.model.releases.deployment import Deployment, DeploymentChange, GroupDeployment
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.metrics import AllocMetric
+from daemon.model.scheduling.plan import InPlaceUpdate
+from daemon.model.security.key import EnrolledKey, KeyRole
 from daemon.model.tasks import TaskState, TaskStateName
 from daemon.state import commands as c
 from daemon.state.allocs.task_packing import pack_states

@@ -3,9 +3,9 @@
 from msgspec.structs import replace
 
 from daemon.model.alloc import AllocHealth
-from daemon.model.deployment import GroupDeployment
 from daemon.model.enums import DeploymentStatus, JobStatus
 from daemon.model.job import VersionTag
+from daemon.model.releases.deployment import GroupDeployment
 
 ACTIVE = (DeploymentStatus.RUNNING, DeploymentStatus.PAUSED, DeploymentStatus.BLOCKED)
 

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from daemon.model.volume import Step
+from daemon.model.storage.volume import Step
 from tests.support.disks import disk
 from tests.support.loopback import reserve_subnet
 from tests.system.agents.test_database import running

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from daemon.model.alert import TEST_ID
+from daemon.model.monitoring.alert import TEST_ID
 from daemon.notify.outcome import Fate
 from daemon.server.controllers.alerts import sender
 from daemon.server.controllers.ingress.certificates import ask_acme

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from contrib.cluster.local import LocalCluster
-from daemon.cli.commands.keygen import CLUSTER, OPERATOR, key_files
+from daemon.cli.commands.operator.keygen import CLUSTER, OPERATOR, key_files
 from daemon.rpc.keys import write_private
 from tests.support.harness import wait_for
 from tests.support.loopback import reserve_subnet

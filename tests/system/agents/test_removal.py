@@ -10,8 +10,8 @@ import psutil
 import pytest
 
 from daemon.api.acl import TOKEN_PUT
-from daemon.model.acl import Token
 from daemon.model.errors import PermissionDenied
+from daemon.model.security.acl import Token
 from daemon.rpc.local_agents import answers
 from daemon.rpc.sync_client import Connection
 from tests.support.engine import api, docker_engine, private_engine

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from daemon.model.networking.service import Check, Health, Service
 from daemon.model.policies import SECOND, RestartPolicy
 from daemon.model.resources import (
     AllocatedPort,
@@ -22,7 +23,6 @@ from daemon.model.resources import (
     DNSConfig,
     Network,
 )
-from daemon.model.service import Check, Health, Service
 from daemon.model.template import Template
 from daemon.node.network import networks, programs
 from plugins.java_driver.driver import JavaDriver

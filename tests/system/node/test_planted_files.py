@@ -14,7 +14,7 @@ from daemon.fetch.order import OUT
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import EncampError
 from daemon.model.job import DispatchPayload
-from daemon.model.payload import pack_payload
+from daemon.model.runs.payload import pack_payload
 from daemon.model.template import Template
 from daemon.node.artifacts import staging
 from daemon.node.disk import transfer

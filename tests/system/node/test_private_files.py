@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from daemon.model.credentials import Identity
+from daemon.model.security.credentials import Identity
 from tests.support.nodekit import make_job
 from tests.support.templatekit import Sources, template
 from tests.system.node.test_bridge_networks import containers, isolated, node, script, wait_for_output

@@ -17,8 +17,8 @@ from daemon.api.base import IdQuery
 from daemon.model.base import decode, encode
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import DispatchPayload
-from daemon.model.payload import pack_payload
 from daemon.model.policies import LogRotation, RestartPolicy
+from daemon.model.runs.payload import pack_payload
 from daemon.model.tasks import EventType
 from daemon.node.runner import task_runner
 from plugins.mounts import unmount_below

@@ -8,8 +8,8 @@ import time
 
 import pytest
 
-from daemon.model.backup import RepositoryAccess
-from daemon.model.snapshots import OWN_SCHEDULE, BackupWriter
+from daemon.model.storage.backup import RepositoryAccess
+from daemon.model.storage.snapshots import OWN_SCHEDULE, BackupWriter
 from daemon.node.volumes import directories
 from daemon.restic import client
 from daemon.restic.client import Restic, ResticError, WrongPassword

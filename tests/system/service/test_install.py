@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from daemon.cli.commands.install_service import check_reachable, plan
+from daemon.cli.commands.operator.install_service import check_reachable, plan
 from daemon.cli.main import main
 from daemon.config.load import load_config
-from daemon.model.consul import ConsulSettings
 from daemon.model.errors import Conflict
+from daemon.model.networking.consul import ConsulSettings
 
 ROLES = ("server", "node", "both")
 PROGRAM = str(Path(sys.executable).with_name("encamp"))
@@ -93,7 +93,7 @@ def test_a_dry_run_shows_the_files_and_writes_none(
 def test_without_root_the_error_says_so(monkeypatch, capsys):
     monkeypatch.setattr("os.geteuid", lambda: 1000)
     # should the check be missing, the test must not change this machine
-    monkeypatch.setattr("daemon.cli.commands.install_service.plan", None)
+    monkeypatch.setattr("daemon.cli.commands.operator.install_service.plan", None)
     assert main(["operator", "install-service", "-role", "both"]) == 1
     assert "needs root" in capsys.readouterr().err
 

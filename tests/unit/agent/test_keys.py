@@ -6,7 +6,7 @@ import pytest
 
 from daemon.agent.advertise import advertised
 from daemon.agent.keys import OWN_KEY, load_keys
-from daemon.cli.commands.keygen import CLUSTER, NODE, OPERATOR, key_files
+from daemon.cli.commands.operator.keygen import CLUSTER, NODE, OPERATOR, key_files
 from daemon.config.settings import Advertise, AgentConfig, ClientSettings, ServerSettings
 from daemon.model.errors import InvalidInput
 from daemon.rpc.keys import write_private

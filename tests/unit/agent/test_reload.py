@@ -7,7 +7,7 @@ import msgspec
 from daemon.agent.keys import AgentKeys, load_keys
 from daemon.agent.redact import REDACTED, redact_plugins
 from daemon.agent.reload import accept, pending
-from daemon.cli.commands.keygen import CLUSTER, NODE, key_files
+from daemon.cli.commands.operator.keygen import CLUSTER, NODE, key_files
 from daemon.config.settings import AgentConfig, ClientSettings, LogSettings, ServerSettings
 from daemon.rpc.keys import write_private
 

@@ -10,10 +10,10 @@ from daemon.api.diagnosis import Diagnosis
 from daemon.cli.cluster.local_crashes import local_crashes
 from daemon.health.facts import Examined, Facts
 from daemon.health.findings import crash_finding, problems
-from daemon.model.alert import Alert
-from daemon.model.crashes import Crashes
 from daemon.model.errors import InvalidInput, check
-from daemon.model.internal_errors import without_secrets
+from daemon.model.monitoring.alert import Alert
+from daemon.model.monitoring.crashes import Crashes
+from daemon.model.monitoring.internal_errors import without_secrets
 
 S = 10**9
 

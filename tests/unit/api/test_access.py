@@ -11,8 +11,8 @@ from daemon.api.access import Caller, Principal, Role, Servers
 from daemon.api.catalog import OPERATIONS
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import encode
-from daemon.model.capabilities import ALL
 from daemon.model.errors import PermissionDenied
+from daemon.model.security.capabilities import ALL
 from daemon.rpc.dispatch import Call, Dispatcher
 from tests.support.requests import least_request
 

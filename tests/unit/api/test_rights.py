@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from daemon.api.rights import Rights, needed, variable_name
-from daemon.model.acl import ParsedPolicy, Rule, Workload
-from daemon.model.capabilities import ALL, KIND_OF, KINDS
+from daemon.model.security.acl import ParsedPolicy, Rule, Workload
+from daemon.model.security.capabilities import ALL, KIND_OF, KINDS
 from tests.support.aclkit import parsed
 
 READ = """host-volume-read list-jobs read-job read-job-scaling read-services csi-list-volume csi-read-volume

@@ -7,10 +7,10 @@ from pathlib import Path
 import click
 import pytest
 
+from daemon.cli.connection.settings import Settings, wants_color
 from daemon.cli.durations import seconds
 from daemon.cli.framework import LazyGroup, load
 from daemon.cli.registry import ALIASES, TABLE
-from daemon.cli.settings import Settings, wants_color
 from tests.support.cli.scripted_agent import Encamp
 
 COMMANDS = [entry for entry in TABLE if entry.target]
@@ -225,7 +225,7 @@ def test_queries_load_nothing_heavy(args: tuple[str, ...]) -> None:
 #: each of these would add 2-20% to the time of a short command.
 SLOW = set(
     "zmq inspect dataclasses typing_extensions hashlib ssl socket logging pathlib difflib ipaddress json platform "
-    "textwrap pluggy zoneinfo daemon.model.plan daemon.model.csi".split()
+    "textwrap pluggy zoneinfo daemon.model.scheduling.plan daemon.model.storage.csi".split()
 )
 
 
@@ -243,7 +243,9 @@ def test_frequent_commands_load_nothing_slow(
     )
     monkeypatch.setenv("ENCAMP_ADDR", f"ipc://{tmp_path}/none")
     # without an agent, `job status` would end before it imports this
-    modules = imported(*line.format(file=file).split(), also="daemon.cli.commands.one_job" * ("web" in line))
+    modules = imported(
+        *line.format(file=file).split(), also="daemon.cli.commands.job.details" * ("web" in line)
+    )
     assert ("plugins.docker_driver.config" in modules) == ("{file}" in line)
     assert modules & (HEAVY | SLOW) == set()
 

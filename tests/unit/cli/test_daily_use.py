@@ -6,14 +6,14 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.job_list import JobStub
 from daemon.cli.commands.agent import banner
-from daemon.cli.text import render
+from daemon.cli.terminal.text import render
 from daemon.cli.views.allocs import events
 from daemon.cli.views.jobs import alloc_table, job_list
 from daemon.config.settings import AgentConfig
 from daemon.jobspec.diff import diff_jobs
 from daemon.jobspec.render import render_diff
 from daemon.model.errors import InvalidInput
-from daemon.model.service import Check, Service
+from daemon.model.networking.service import Check, Service
 from daemon.model.tasks import EventType, TaskEvent
 from daemon.rpc.address import parse_address
 from tests.support.cli.records import make_alloc

@@ -8,8 +8,8 @@ import pytest
 
 from daemon.agent.logs import TextFormatter
 from daemon.api.jobs import JobPlanResponse
-from daemon.cli.console import Console
-from daemon.cli.text import paint, render
+from daemon.cli.terminal.console import Console
+from daemon.cli.terminal.text import paint, render
 from daemon.cli.views.plan import plan
 from daemon.jobspec.diff import diff_jobs
 from daemon.model.job import VolumeRequest

@@ -27,7 +27,7 @@ from daemon.model.node import (
     MESH_PROBLEM,
     MOVED_ADDRESSES,
 )
-from daemon.model.vault import version_attribute
+from daemon.model.security.vault import version_attribute
 from daemon.template.render import NAMES
 from plugins.manager import PluginManager
 from tests import ROOT
@@ -93,9 +93,11 @@ def test_every_built_in_plugin_is_listed_with_its_own_structs() -> None:
 
 
 def test_every_variable_that_the_node_sets_is_listed_and_no_other() -> None:
-    text = source("daemon/node/env/taskenv.py", "daemon/model/credentials.py", "plugins/nvidia/gpus.py")
+    text = source(
+        "daemon/node/env/taskenv.py", "daemon/model/security/credentials.py", "plugins/nvidia/gpus.py"
+    )
     text += source(
-        "daemon/node/runner/hooks/vault.py", "daemon/node/devices/cuda.py", "daemon/model/batch.py"
+        "daemon/node/runner/hooks/vault.py", "daemon/node/devices/cuda.py", "daemon/model/runs/batch.py"
     )
     found = {
         re.sub(r"\{[^}]*\}", "<>", each)
@@ -111,7 +113,7 @@ def test_every_attribute_that_the_node_sets_is_listed_and_no_other() -> None:
         *(f"plugins/fingerprint/{name}.py" for name in "cpu host network storage".split()),
         "plugins/*/facts.py", "plugins/*/driver.py", "plugins/*/jvm.py", "daemon/node/fingerprint.py",
         "daemon/node/network/networks.py", "daemon/node/env/interpolate.py", "daemon/model/levels.py",
-        "daemon/node/consul/front.py", "daemon/model/consul.py",
+        "daemon/node/consul/front.py", "daemon/model/networking/consul.py",
     )  # fmt: skip
     kinds = "consul|cpu|numa|memory|unique|kernel|os|network|driver|nomad|node"
     found = set(re.findall(rf'"((?:{kinds})\.[\w.-]+|encamp\.feature_level)"(?:: |\] = |\n)', text))

@@ -7,18 +7,18 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.allocs import CheckResult
-from daemon.cli import node_stream
+from daemon.cli.connection import node_stream
 from daemon.cli.following.checks import CheckWatch
 from daemon.cli.following.judge import HealthJudge
 from daemon.cli.following.watch import AllocWatch
-from daemon.cli.text import render
+from daemon.cli.terminal.text import render
 from daemon.cli.views import allocs, jobs
 from daemon.cli.views.plan import plan
 from daemon.jobspec.diff import diff_jobs
 from daemon.model.base import encode
 from daemon.model.errors import Unavailable
 from daemon.model.job import JobSource
-from daemon.model.service import Check, Service
+from daemon.model.networking.service import Check, Service
 from daemon.model.tasks import START_FAILURES, TaskEvent, TaskState
 from daemon.node.runner import task_events
 from tests.support.cli.records import ALLOC, ALLOC_3, NOW_NS, make_alloc, make_job, make_stub, running

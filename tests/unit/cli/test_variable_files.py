@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from daemon.cli import variable_file
 from daemon.model.errors import InvalidInput
-from daemon.model.variable import Variable
+from daemon.model.security.variable import Variable
 from tests.support.banks import examples
 
 

@@ -9,7 +9,7 @@ from daemon.cli.compose.provisions import needed
 from daemon.compose.facts import ClusterFacts, Registered
 from daemon.jobspec.diagnostics import render
 from daemon.jobspec.volume_file import read_volume
-from daemon.model.pins import ImagePin
+from daemon.model.releases.pins import ImagePin
 from tests.support.compose_projects import one, read
 
 BACKUP = "name: p\nx-encamp: {backup: {target: nas, cron: '0 3 * * *', keep: {daily: 7}}}"

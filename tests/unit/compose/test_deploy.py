@@ -6,10 +6,10 @@ from msgspec.structs import replace
 from daemon.compose.facts import ClusterFacts
 from daemon.jobspec.diagnostics import render
 from daemon.model.defaults import canonicalize
-from daemon.model.migrations import has_healthy_deadline
-from daemon.model.pins import ImagePin
 from daemon.model.policies import MINUTE
-from daemon.model.start_order import starts_first
+from daemon.model.releases.migrations import has_healthy_deadline
+from daemon.model.releases.pins import ImagePin
+from daemon.model.releases.start_order import starts_first
 from tests.support.compose_projects import one, read
 
 ROUTED = "expose: [80]\nx-encamp: {route: app.example.com}\n"

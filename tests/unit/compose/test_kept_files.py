@@ -2,12 +2,12 @@
 
 import pytest
 
-from daemon.cli.commands.job_source import write_files
+from daemon.cli.commands.job.source import write_files
 from daemon.compose.project import Options
 from daemon.compose.read import read_compose
 from daemon.jobspec.diagnostics import render
 from daemon.model.errors import Conflict, InvalidInput
-from daemon.model.project_files import FILES_BYTES_MAX, ProjectFile
+from daemon.model.releases.project_files import FILES_BYTES_MAX, ProjectFile
 from tests.support.compose_projects import ENVIRONMENT, PROJECTS, one, read
 
 FILES = (ProjectFile(path="compose.yaml", content=b"a"), ProjectFile(path="db/.env", content=b"b"))

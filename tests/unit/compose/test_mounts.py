@@ -8,7 +8,7 @@ from daemon.jobspec.diagnostics import render
 from daemon.jobspec.diff import diff_jobs
 from daemon.jobspec.updates import is_destructive
 from daemon.model.defaults import canonicalize
-from daemon.model.job_mounts import mounts_of
+from daemon.model.storage.job_mounts import mounts_of
 from daemon.state.job_versions import same_spec
 from tests.support.compose_projects import PROJECTS, one, read
 

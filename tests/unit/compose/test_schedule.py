@@ -2,7 +2,7 @@
 
 import pytest
 
-from daemon.model.one_off import Schedule
+from daemon.model.runs.one_off import Schedule
 from tests.support.compose_projects import one, read
 
 CRON = "x-encamp: {cron: '0 3 * * *'}"

@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.cli.apply.folder import Folder
-from daemon.cli.console import Console
-from daemon.cli.settings import Settings
+from daemon.cli.connection.settings import Settings
+from daemon.cli.terminal.console import Console
 from daemon.compose.facts import ClusterFacts, Registered
 from daemon.compose.project import Options
 from daemon.compose.read import read_compose

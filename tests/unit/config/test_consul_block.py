@@ -3,7 +3,7 @@
 import pytest
 
 from daemon.config.load import ConfigErrors, load_config
-from daemon.model.consul import ConsulSettings
+from daemon.model.networking.consul import ConsulSettings
 
 
 @pytest.fixture

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from daemon.api.consul import CatalogResponse, CatalogService, PublicKey
 from daemon.consul import app
-from daemon.model.consul import CatalogMember, LocalAgent
-from daemon.model.service import Health, ServiceInstance
+from daemon.model.networking.consul import CatalogMember, LocalAgent
+from daemon.model.networking.service import Health, ServiceInstance
 from daemon.node.consul.clients import Clients
 from tests.support.banks import examples
 

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from daemon.model.enums import EvalStatus, JobType, Trigger
-from daemon.model.plan import Attempt, EvalInput
+from daemon.model.scheduling.plan import Attempt, EvalInput
 from daemon.scheduler.schedule import schedule
 from daemon.state import commands as c
 from tests.support.evalkit import World, stale, world

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from daemon.evaluation.blocked import FORGET_NS, RETRY_NS, BlockedEvals
 from daemon.model.enums import EvalStatus, Trigger
-from daemon.model.evaluation import Evaluation
+from daemon.model.scheduling.evaluation import Evaluation
 from tests.support.banks import examples
 
 NOW = 1_000_000_000_000

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from daemon.evaluation.broker import Broker
 from daemon.model.enums import EvalStatus, Trigger
 from daemon.model.errors import Conflict, NotFound
-from daemon.model.evaluation import Evaluation
+from daemon.model.scheduling.evaluation import Evaluation
 from tests.support.banks import examples
 
 SECOND = 1_000_000_000

@@ -2,7 +2,7 @@
 
 from daemon.evaluation.contention import LEAST, PLANS, Contention
 from daemon.fleet.fleet import Fleet
-from daemon.model.plan import EvalInput
+from daemon.model.scheduling.plan import EvalInput
 from daemon.scheduler.schedule import schedule
 from tests.support.fleetkit import make_eval, make_fleet, make_group, make_job, make_node
 

@@ -4,7 +4,7 @@ import asyncio
 
 from daemon.evaluation.messages import Result
 from daemon.evaluation.service import DryRuns
-from daemon.model.plan import Attempt, EvalInput, Plan
+from daemon.model.scheduling.plan import Attempt, EvalInput, Plan
 from daemon.state.state import State
 from tests.support.fleetkit import make_eval, make_group, make_job
 

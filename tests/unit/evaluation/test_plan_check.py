@@ -13,8 +13,8 @@ from daemon.fleet.deltas import STATE_WORDS
 from daemon.model.enums import ClientStatus, Eligibility, NodeStatus
 from daemon.model.job import TaskGroup
 from daemon.model.node import DrainStrategy, Node, NodeQuarantine
-from daemon.model.plan import AllocMark, AllocStop, Plan
 from daemon.model.resources import AllocatedResources, Usage
+from daemon.model.scheduling.plan import AllocMark, AllocStop, Plan
 from daemon.scheduler.schedule import schedule
 from tests.support.banks import examples
 from tests.support.evalkit import DYNAMIC, STATIC, plan_of

@@ -13,9 +13,9 @@ from daemon.fleet.view import eval_input
 from daemon.model.enums import ClientStatus, Eligibility, JobType, NodeStatus
 from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node
-from daemon.model.plan import Plan
 from daemon.model.policies import ReschedulePolicy
 from daemon.model.resources import Network, Port
+from daemon.model.scheduling.plan import Plan
 from daemon.scheduler.schedule import schedule
 from daemon.state import commands as c
 from daemon.state.changes import PlanApplied

@@ -18,9 +18,9 @@ from daemon.fleet.view import eval_input
 from daemon.model.enums import EvalStatus
 from daemon.model.errors import Unavailable
 from daemon.model.job import TaskGroup
-from daemon.model.plan import AllocMark, AllocStop, Attempt, EvalInput, InPlaceUpdate
 from daemon.model.policies import Constraint
 from daemon.model.resources import AllocatedResources, Network
+from daemon.model.scheduling.plan import AllocMark, AllocStop, Attempt, EvalInput, InPlaceUpdate
 from daemon.scheduler.schedule import schedule
 from daemon.state import commands as c
 from daemon.state.changes import Changes

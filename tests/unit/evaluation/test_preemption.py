@@ -13,9 +13,9 @@ from daemon.fleet.units import units_of
 from daemon.model.alloc import Allocation
 from daemon.model.enums import DesiredStatus, Eligibility, EvalStatus, JobType, Trigger
 from daemon.model.node import DeviceInstance, NodeDevice
-from daemon.model.plan import Attempt, EvalInput
 from daemon.model.resources import DeviceRequest, Network, Port, Resources
-from daemon.model.scheduler_config import PreemptionConfig, SchedulerConfig
+from daemon.model.scheduling.plan import Attempt, EvalInput
+from daemon.model.scheduling.scheduler_config import PreemptionConfig, SchedulerConfig
 from daemon.scheduler.preempt import preempt
 from daemon.scheduler.schedule import schedule, schedule_seeing
 from daemon.state import commands as c

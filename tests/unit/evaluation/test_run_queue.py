@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from daemon.evaluation.run_queue import RunQueue
 from daemon.model.enums import Trigger
-from daemon.model.evaluation import Evaluation
+from daemon.model.scheduling.evaluation import Evaluation
 
 
 def evaluation(child: str, *, namespace: str = "default", priority: int = 50, index: int = 1) -> Evaluation:

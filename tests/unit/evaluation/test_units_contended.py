@@ -11,9 +11,9 @@ from daemon.fleet.units import units_of
 from daemon.model.enums import ClientStatus, DesiredStatus
 from daemon.model.job import Job
 from daemon.model.node import DeviceInstance, Node, NodeDevice
-from daemon.model.plan import AllocStop, EvalInput, Neighbour, Plan
 from daemon.model.resources import DeviceRequest, Resources, usage_of
-from daemon.model.scheduler_config import PreemptionConfig, SchedulerConfig
+from daemon.model.scheduling.plan import AllocStop, EvalInput, Neighbour, Plan
+from daemon.model.scheduling.scheduler_config import PreemptionConfig, SchedulerConfig
 from daemon.scheduler.schedule import schedule
 from tests.support.banks import examples
 from tests.support.fleetkit import MiniWorld, make_eval, make_group, make_job, make_node, make_task

@@ -15,8 +15,8 @@ from daemon.fleet.holders import listed
 from daemon.fleet.tracker import FleetTracker
 from daemon.model.base import decode, encode
 from daemon.model.enums import ClientStatus, DesiredStatus, NodeStatus
-from daemon.model.plan import Plan
 from daemon.model.resources import Network, Port
+from daemon.model.scheduling.plan import Plan
 from daemon.scheduler.schedule import schedule
 from tests.support.banks import examples
 from tests.support.fleetkit import FakeChanges, MiniWorld, make_group, make_job, make_node

@@ -5,13 +5,13 @@ from msgspec.structs import replace
 
 from daemon.health.availability import Purpose, group_availability
 from daemon.model.alloc import AllocHealth
-from daemon.model.disruption import Grant
 from daemon.model.enums import ClientStatus, NodeStatus, TaskStateName
 from daemon.model.errors import Conflict
 from daemon.model.levels import LEVEL
-from daemon.model.plan import AllocStop
+from daemon.model.networking.service import Check, Health, Service, ServiceInstance
 from daemon.model.policies import SECOND, MigrateStrategy, UpdateStrategy
-from daemon.model.service import Check, Health, Service, ServiceInstance
+from daemon.model.scheduling.disruption import Grant
+from daemon.model.scheduling.plan import AllocStop
 from daemon.model.tasks import TaskState
 from daemon.node.runner import task_events
 from daemon.state import commands as c

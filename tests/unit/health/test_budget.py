@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from daemon.health.budget import Budget
 from daemon.model.alloc import Allocation
-from daemon.model.disruption import Availability, GroupAvailability
+from daemon.model.scheduling.disruption import Availability, GroupAvailability
 
 LETTERS = {
     "A": Availability.AVAILABLE,

@@ -7,11 +7,11 @@ from daemon.api.node_list import NodeStub
 from daemon.api.private_network import NetworkNodeStatus, NetworkStatusResponse
 from daemon.health.facts import Examined, Facts
 from daemon.health.findings import findings
-from daemon.model.backup import BackupRepository, BackupTarget
+from daemon.model.networking.private_network import PairState, PairStatus
 from daemon.model.node import DriverInfo
-from daemon.model.private_network import PairState, PairStatus
 from daemon.model.server import ServerHealth
-from daemon.model.volume import BackupPolicy, DynamicVolume
+from daemon.model.storage.backup import BackupRepository, BackupTarget
+from daemon.model.storage.volume import BackupPolicy, DynamicVolume
 
 DAY = 86400 * 10**9
 NOW = 20_000 * DAY

@@ -3,7 +3,7 @@
 import pytest
 
 from daemon.api.access import Role
-from daemon.server.endpoints.acl_tokens import LIFETIME_S
+from daemon.server.endpoints.security.acl_tokens import LIFETIME_S
 from tests.support.aclkit import WITH_ACLS
 from tests.support.httpkit import HttpKit
 from tests.support.serverkit import Kit

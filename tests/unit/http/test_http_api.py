@@ -23,13 +23,13 @@ from daemon.agent.http_setup import HttpSetup, is_plain_host
 from daemon.agent.logs import MonitorHandler
 from daemon.agent.metrics import gather
 from daemon.api import catalog as api
-from daemon.cli import connect
-from daemon.cli.commands.operator_api import _of_agent
+from daemon.cli.commands.operator.api import _of_agent
+from daemon.cli.connection import connect
 from daemon.config.settings import AgentConfig, HttpSettings, Ports, TelemetrySettings
 from daemon.http.connections import Connection, Limits
-from daemon.model.credentials import Identity
 from daemon.model.errors import PermissionDenied
-from daemon.model.service import Health, Service
+from daemon.model.networking.service import Health, Service
+from daemon.model.security.credentials import Identity
 from daemon.rpc.address import Address
 from daemon.rpc.client import Client
 from tests.support.aclkit import WITH_ACLS, token_for

@@ -3,7 +3,7 @@
 import pytest
 
 from daemon.ingress.error_rates import ErrorWindow, Sample
-from daemon.model.ingress import keep_failing
+from daemon.model.networking.ingress import keep_failing
 
 
 def verdicts(traffic, seconds=600, error_percent=20, instances=lambda second: {"a"}):

@@ -6,7 +6,7 @@ import socket
 import pytest
 
 from daemon.ingress.probe import send_probe
-from daemon.model.ingress import IngressConfig, ProbeRequest, ProbeResult, Transport, Upstream
+from daemon.model.networking.ingress import IngressConfig, ProbeRequest, ProbeResult, Transport, Upstream
 
 pytestmark = pytest.mark.real_time
 REQUEST = ProbeRequest(method="OPTIONS", target="/", host="shop.test", scheme="http")

@@ -13,8 +13,8 @@ from daemon.ingress.access_log import AccessLog
 from daemon.ingress.certificates import CertificateServer
 from daemon.ingress.recent import RecentRequests
 from daemon.ingress.upstreams import Upstreams, eligible_instances
-from daemon.model.ingress import IngressConfig, KeyPair, Requests, Upstream
-from daemon.model.route import Route
+from daemon.model.networking.ingress import IngressConfig, KeyPair, Requests, Upstream
+from daemon.model.networking.route import Route
 from tests.support.banks import bank
 
 A, B, CANARY = Upstream("10.0.0.1", 1), Upstream("fd00::2", 2), Upstream("10.0.0.3", 3, is_canary=True)

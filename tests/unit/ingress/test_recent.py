@@ -7,10 +7,10 @@ from hypothesis import strategies as st
 
 from daemon.ingress.recent import RecentRequests
 from daemon.model.errors import InvalidInput
-from daemon.model.ingress import Frontend
-from daemon.model.route import Route
-from daemon.model.route_log import LogQuery
-from daemon.server.endpoints.route_logs import read_cursor
+from daemon.model.networking.ingress import Frontend
+from daemon.model.networking.route import Route
+from daemon.model.networking.route_log import LogQuery
+from daemon.server.endpoints.networking.route_logs import read_cursor
 from tests.support.banks import examples
 
 SHOP = Frontend(route=Route(host="a.com"), namespace="shop", job_id="web")

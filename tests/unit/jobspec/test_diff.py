@@ -10,9 +10,9 @@ from daemon.jobspec.difftypes import JobDiff
 from daemon.jobspec.parse import parse_job
 from daemon.jobspec.render import marked_lines, render_diff
 from daemon.jobspec.updates import deferred_changes, is_destructive
-from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import to_json
 from daemon.model.job import Job, Task, TaskGroup, VersionTag
+from daemon.model.scheduling.annotation import GroupAnnotation
 
 BASE = """
 job "web" {

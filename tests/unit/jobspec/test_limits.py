@@ -8,11 +8,11 @@ import pytest
 from daemon.jobspec.rules.limits import check_limits, pool_refusal
 from daemon.jobspec.rules.restricted import ALLOWED
 from daemon.model.artifact import Artifact
-from daemon.model.connect import Connect, Gateway, IngressGateway, TerminatingGateway
 from daemon.model.job import VolumeMount
+from daemon.model.networking.connect import Connect, Gateway, IngressGateway, TerminatingGateway
+from daemon.model.networking.service import Check, Service
 from daemon.model.resources import DeviceRequest, Network, Port, Resources
 from daemon.model.scopes import Capabilities, Namespace, PoolLimits
-from daemon.model.service import Check, Service
 from daemon.model.template import Template
 from plugins.manager import BUILT_IN
 from tests.support.serverkit import make_job

@@ -9,7 +9,7 @@ import pytest
 from daemon.jobspec.quota_file import read_quota
 from daemon.model.base import to_json
 from daemon.model.errors import InvalidInput
-from daemon.model.quota import limit_faults
+from daemon.model.scheduling.quota import limit_faults
 from tests.support.banks import bank
 from tests.support.quotakit import quota
 

@@ -7,10 +7,10 @@ from contextlib import suppress
 import msgspec
 import pytest
 
-from daemon.model.acl import Token
 from daemon.model.base import encode
 from daemon.model.errors import InvalidInput
 from daemon.model.scopes import Namespace, PoolLimits
+from daemon.model.security.acl import Token
 from daemon.nomad_json.job_input import read_job
 from daemon.nomad_json.read import from_nomad, read_json
 from daemon.nomad_json.write import to_nomad

@@ -3,7 +3,7 @@
 import pytest
 
 from daemon.api.jobs import JobResponse
-from daemon.cli import text
+from daemon.cli.terminal import text
 from daemon.cli.views.jobs import job_pairs
 from daemon.jobspec.diagnostics import render
 from daemon.jobspec.diff import diff_jobs

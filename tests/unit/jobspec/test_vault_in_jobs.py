@@ -9,7 +9,7 @@ from daemon.config.load import ConfigErrors, load_config
 from daemon.jobspec.diagnostics import render
 from daemon.jobspec.parse import parse_job
 from daemon.jobspec.updates import is_destructive
-from daemon.model.vault import DefaultIdentity, Vault, VaultSettings
+from daemon.model.security.vault import DefaultIdentity, Vault, VaultSettings
 from daemon.nomad_json import jobs  # noqa: F401
 from daemon.nomad_json.write import to_nomad
 from daemon.server.vault.admission import prepared

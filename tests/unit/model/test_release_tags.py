@@ -4,7 +4,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from daemon.model.base import decode, encode
-from daemon.model.snapshots import Release, Snapshot
+from daemon.model.storage.snapshots import Release, Snapshot
 from tests.support.banks import examples
 
 NAMES = st.text(min_size=1, max_size=40)

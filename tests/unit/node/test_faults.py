@@ -2,7 +2,7 @@
 
 import pytest
 
-from daemon.model.fault import Subject
+from daemon.model.monitoring.fault import Subject
 from tests.support.faults import plant
 from tests.support.nodekit import Server, make_job, running, until
 

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from daemon.model.log_archive import ArchivedLogs
+from daemon.model.monitoring.log_archive import ArchivedLogs
 from daemon.node.logs.archive import LogArchive
 
 DAY_NS = 24 * 3600 * 10**9

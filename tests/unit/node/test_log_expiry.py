@@ -7,7 +7,7 @@ import pytest
 
 from daemon.api.log_archive import LogOwnersResponse
 from daemon.config.settings import ClientSettings
-from daemon.model.log_archive import ArchivedLogs, JobLogs
+from daemon.model.monitoring.log_archive import ArchivedLogs, JobLogs
 from daemon.node.gc import DiskUse, must_give_up_logs
 from daemon.node.logs.archive import LogArchive
 from daemon.node.logs.retention import LogRetention

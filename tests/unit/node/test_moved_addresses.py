@@ -2,7 +2,7 @@
 
 import pytest
 
-from daemon.cli.commands.cluster_address import with_address
+from daemon.cli.commands.cluster.address import with_address
 from daemon.node.addresses import successor
 
 OWN, OTHER, NAMED = ["interface eth1"], ["interface eth0"], ["host_network db"]

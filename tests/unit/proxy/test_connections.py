@@ -10,8 +10,8 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api.templates import Found
-from daemon.model.intention import Intention
-from daemon.model.service import ServiceInstance
+from daemon.model.networking.intention import Intention
+from daemon.model.networking.service import ServiceInstance
 from daemon.node.connect.routing import absent
 from daemon.proxy import connections, members
 from daemon.proxy.members import Members

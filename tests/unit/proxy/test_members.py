@@ -1,6 +1,6 @@
 """Which of two tables counts."""
 
-from daemon.model.intention import Intention
+from daemon.model.networking.intention import Intention
 from daemon.proxy.members import Members
 from daemon.proxy.table import Table
 

@@ -8,7 +8,7 @@ import pytest
 from encamp_client import Client, InvalidInput, NotFound
 from encamp_client.settings import Settings
 
-from daemon.cli.settings import Settings as CommandSettings
+from daemon.cli.connection.settings import Settings as CommandSettings
 
 CONTEXTS = {
     "first": {

@@ -9,8 +9,8 @@ from types import SimpleNamespace
 import pytest
 
 from daemon.agent.socket_claim import WellKnownName
-from daemon.cli import connect
-from daemon.cli.settings import Settings
+from daemon.cli.connection import connect
+from daemon.cli.connection.settings import Settings
 from daemon.model.errors import Unavailable
 from daemon.rpc import sync_client
 from daemon.rpc.address import Address

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from daemon.model.errors import InvalidInput
-from daemon.model.upload import Blob, ImageVariant, check_config
+from daemon.model.storage.upload import Blob, ImageVariant, check_config
 from daemon.rpc.pieces import pack, unpack
 from tests.support.banks import examples
 

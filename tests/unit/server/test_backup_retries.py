@@ -2,7 +2,7 @@
 
 import pytest
 
-from daemon.model.volume import BACKUP, BackupPolicy, DynamicVolume, VolumeOperation
+from daemon.model.storage.volume import BACKUP, BackupPolicy, DynamicVolume, VolumeOperation
 from daemon.server.controllers.volumes.rules import backup_due_ns
 
 MINUTE = 60 * 10**9

@@ -12,11 +12,11 @@ import pytest
 from daemon.api import catalog as api
 from daemon.config.settings import ServerSettings, SnapshotSettings
 from daemon.consensus.snapshot_file import read_file
-from daemon.model.alert import Alert, Notifier, Reported
-from daemon.model.backup import BackupTarget
 from daemon.model.base import decode, encode
 from daemon.model.errors import EncampError, InvalidInput, Unavailable
-from daemon.model.volume import BackupPolicy, DynamicVolume
+from daemon.model.monitoring.alert import Alert, Notifier, Reported
+from daemon.model.storage.backup import BackupTarget
+from daemon.model.storage.volume import BackupPolicy, DynamicVolume
 from daemon.server.backups import due_in_s, name_of, newest_index, superfluous
 from daemon.server.variables.sealing import KEY_BYTES, WrappingKeys
 from daemon.state.commands import AlertsReport, IngressApprove, NotifierPut, VolumesPut

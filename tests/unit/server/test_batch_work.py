@@ -8,10 +8,10 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.model.dependency import Dependency
 from daemon.model.enums import ClientStatus, JobType, TaskStateName
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.policies import ParameterizedConfig, ReschedulePolicy
+from daemon.model.releases.dependency import Dependency
 from daemon.model.resources import Resources
 from daemon.model.tasks import EventType, TaskEvent, TaskState
 from tests.support.aclkit import add_node

@@ -8,16 +8,16 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.model.base import encode
-from daemon.model.dependency import Dependency
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import EnvOverride, VolumeRequest
+from daemon.model.releases.dependency import Dependency
 from daemon.model.scopes import Namespace
 from daemon.nomad_json.job_input import read_job
 from daemon.nomad_json.write import to_nomad
 from tests.support.aclkit import ask, token_for
 from tests.support.serverkit import make_job
-from tests.unit.server.test_env_steps import cluster, project
+from tests.unit.server.admission.test_env_steps import cluster, project
 
 __all__ = ["cluster"]
 

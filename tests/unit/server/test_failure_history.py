@@ -10,8 +10,8 @@ from daemon.health.index import HealthIndex
 from daemon.health.job_health import assess, failures_of
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import PermissionDenied
-from daemon.model.failure import FAILURES_KEPT, FAILURES_KEPT_NS
 from daemon.model.job import ReschedulePolicy
+from daemon.model.monitoring.failure import FAILURES_KEPT, FAILURES_KEPT_NS
 from daemon.model.tasks import TaskState
 from daemon.node.runner import task_events as e
 from daemon.server.controllers.gc.rules import Ages, collectable

@@ -10,18 +10,18 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.views import ViewFrame
 from daemon.config.settings import ServerSettings
-from daemon.model.backup import BackupTarget
 from daemon.model.base import NS_PER_S, decode
-from daemon.model.dependency import Dependency
-from daemon.model.disruption import Disruption
 from daemon.model.enums import ClientStatus, DeploymentStatus, NodeStatus
-from daemon.model.fault import Fault, Subject
-from daemon.model.multiregion import Multiregion, MultiregionRegion
-from daemon.model.one_off import Schedule
+from daemon.model.monitoring.fault import Fault, Subject
 from daemon.model.policies import UpdateStrategy
-from daemon.model.rehearsal import JobRehearsals
-from daemon.model.scaling import ScalingPolicy, ScalingTarget
-from daemon.model.volume import BackupPolicy, DynamicVolume
+from daemon.model.releases.dependency import Dependency
+from daemon.model.releases.multiregion import Multiregion, MultiregionRegion
+from daemon.model.releases.rehearsal import JobRehearsals
+from daemon.model.runs.one_off import Schedule
+from daemon.model.scheduling.disruption import Disruption
+from daemon.model.scheduling.scaling import ScalingPolicy, ScalingTarget
+from daemon.model.storage.backup import BackupTarget
+from daemon.model.storage.volume import BackupPolicy, DynamicVolume
 from daemon.rpc.dispatch import handles
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.deployments import controller as deployments

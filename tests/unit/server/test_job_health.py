@@ -11,15 +11,15 @@ from daemon.api.access import MANAGER
 from daemon.api.views import ViewSpec
 from daemon.health.job_health import assess
 from daemon.model.base import NS_PER_S
-from daemon.model.connect import Connect, SidecarProxy, SidecarService, Upstream
 from daemon.model.enums import ClientStatus, JobType, TaskStateName
 from daemon.model.errors import NotFound
 from daemon.model.job import JobSource
 from daemon.model.levels import ATTRIBUTE, LEVEL
+from daemon.model.networking.connect import Connect, SidecarProxy, SidecarService, Upstream
+from daemon.model.networking.service import Check, Health, Service, ServiceInstance
 from daemon.model.node import DriverInfo, NodeNetwork
 from daemon.model.policies import ParameterizedConfig, ReschedulePolicy, UpdateStrategy
 from daemon.model.resources import Network, Port, Resources
-from daemon.model.service import Check, Health, Service, ServiceInstance
 from daemon.model.tasks import EventType, TaskEvent, TaskState
 from daemon.node.runner import task_events
 from daemon.server.views.overview import Counts

@@ -13,8 +13,8 @@ from daemon.model.errors import Unavailable
 from daemon.model.job import Job
 from daemon.model.policies import ParameterizedConfig, ReschedulePolicy
 from daemon.model.resources import Resources
-from daemon.server.admission import Limits
 from daemon.server.config import ServerConfig
+from daemon.server.load_shedding import Limits
 from tests.support.banks import bank
 from tests.support.httpkit import HttpKit
 from tests.support.serverkit import Kit, make_job, make_node

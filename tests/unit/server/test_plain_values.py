@@ -9,12 +9,12 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.access import Capable
 from daemon.model.base import encode
-from daemon.model.enclosure import Enclosure, TaskValues
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput
 from daemon.model.job import JobSource
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.policies import UpdateStrategy
+from daemon.model.releases.enclosure import Enclosure, TaskValues
 from tests.support.aclkit import GUEST, ask, request_about, token_for
 from tests.support.serverkit import make_job
 

@@ -11,9 +11,9 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.levels import ATTRIBUTE, LEVEL
+from daemon.model.networking.private_network import Attachment, Directory, Roster
 from daemon.model.node import BROKEN_PEERS, PRIVATE_NETWORK_BLOCKED, NodeNetwork
 from daemon.model.policies import Constraint
-from daemon.model.private_network import Attachment, Directory, Roster
 from daemon.model.resources import Network, Segment
 from daemon.model.write import WriteId
 from daemon.node.network.private.core import MemberCore, Stored

@@ -7,10 +7,10 @@ from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.model.base import encode
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
-from daemon.model.project_files import FILES_BYTES_MAX, ProjectFile, ProjectFiles
+from daemon.model.releases.project_files import FILES_BYTES_MAX, ProjectFile, ProjectFiles
 from daemon.state.job_versions import VERSIONS_KEPT
 from tests.support.aclkit import ask, token_for
-from tests.unit.server.test_env_steps import cluster, project
+from tests.unit.server.admission.test_env_steps import cluster, project
 
 __all__ = ["cluster"]
 

@@ -8,27 +8,27 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.alloc import AllocHealth
-from daemon.model.backup import BackupTarget
-from daemon.model.condition import Cause, Condition, Phase
-from daemon.model.enclosure import Enclosure, TaskValues
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import COMPOSE_META, Action, VolumeRequest
+from daemon.model.monitoring.condition import Cause, Condition, Phase
+from daemon.model.networking.route import Route
+from daemon.model.networking.service import Service
 from daemon.model.node import DriverInfo, HostVolume, NodeNetwork
-from daemon.model.one_off import Schedule
-from daemon.model.rehearsal import REHEARSALS_KEPT, Result, Stage
+from daemon.model.releases.enclosure import Enclosure, TaskValues
+from daemon.model.releases.rehearsal import REHEARSALS_KEPT, Result, Stage
 from daemon.model.resources import DeviceRequest, Network, Port, Resources
-from daemon.model.route import Route
-from daemon.model.scheduler_config import PreemptionConfig, SchedulerConfig
-from daemon.model.service import Service
-from daemon.model.snapshots import Snapshot
-from daemon.model.volume import BackupPolicy, Step
+from daemon.model.runs.one_off import Schedule
+from daemon.model.scheduling.scheduler_config import PreemptionConfig, SchedulerConfig
+from daemon.model.storage.backup import BackupTarget
+from daemon.model.storage.snapshots import Snapshot
+from daemon.model.storage.volume import BackupPolicy, Step
 from daemon.server.controllers.rehearsals.obstacles import obstacles
 from daemon.server.controllers.rehearsals.plan import Wish, plan_rehearsal
 from daemon.state.commands import BackupRepositoryUpdate
 from tests.support.aclkit import WITH_ACLS, ask, token_for
 from tests.support.serverkit import Kit, cancelled, make_job, make_node
-from tests.unit.server.endpoints.test_volume_data import ATTRIBUTES, Site
+from tests.unit.server.endpoints.storage.test_volume_data import ATTRIBUTES, Site
 
 SNAPSHOT = "0123abcd"
 READY = Condition(phase=Phase.READY, since_ns=1)

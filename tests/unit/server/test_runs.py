@@ -7,22 +7,22 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.base import encode
-from daemon.model.dependency import Dependency
 from daemon.model.enums import ClientStatus, JobStatus, JobType, TaskStateName
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import VolumeMount, VolumeRequest
+from daemon.model.networking.service import Service
 from daemon.model.node import HostVolume
-from daemon.model.one_off import Schedule
 from daemon.model.policies import HOUR, Constraint, Lifecycle
+from daemon.model.releases.dependency import Dependency
 from daemon.model.resources import Network, Port
-from daemon.model.service import Service
+from daemon.model.runs.one_off import Schedule
 from daemon.model.tasks import TaskState
 from daemon.model.template import Template
 from daemon.server.controllers.alerts.conditions import of_jobs
 from daemon.state.job_versions import VERSIONS_KEPT
 from tests.support.aclkit import WITH_ACLS, ask, token_for
 from tests.support.serverkit import Kit, make_job
-from tests.unit.server.test_env_steps import CURRENT, cluster, project
+from tests.unit.server.admission.test_env_steps import CURRENT, cluster, project
 
 __all__ = ["cluster"]
 

@@ -18,9 +18,9 @@ from daemon.evaluation.workers import WorkerProcesses
 from daemon.model.base import decode
 from daemon.model.enums import ClientStatus, DesiredStatus, EvalStatus, JobType, NodeStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
-from daemon.model.plan import EvalInput
 from daemon.model.policies import ReschedulePolicy, UpdateStrategy
 from daemon.model.resources import Network, Port, Resources
+from daemon.model.scheduling.plan import EvalInput
 from daemon.server.config import ServerConfig
 from daemon.server.controllers.gc.rules import Ages
 from daemon.state.state import State

@@ -13,14 +13,20 @@ from daemon.cli.views.outlook import outlook
 from daemon.compose.facts import ClusterFacts, OwnNode
 from daemon.config.settings import ServerSettings
 from daemon.jobspec.diagnostics import render
-from daemon.model.backup import RESTIC_ATTRIBUTE, BackupTarget
 from daemon.model.enums import ClientStatus, NodeStatus, Trigger
 from daemon.model.errors import InvalidInput
 from daemon.model.levels import ATTRIBUTE, LEVEL
+from daemon.model.networking.private_network import NetworkSettings
 from daemon.model.node import BEHIND_NAT, BROKEN_PEERS, PRIVATE_NETWORK_PROBLEM, DriverInfo, NodeNetwork
-from daemon.model.pins import ImagePin
-from daemon.model.private_network import NetworkSettings
-from daemon.model.volume import USUAL_CAPABILITIES, DynamicVolume, Step, VolumeOutcome, plugin_attribute
+from daemon.model.releases.pins import ImagePin
+from daemon.model.storage.backup import RESTIC_ATTRIBUTE, BackupTarget
+from daemon.model.storage.volume import (
+    USUAL_CAPABILITIES,
+    DynamicVolume,
+    Step,
+    VolumeOutcome,
+    plugin_attribute,
+)
 from daemon.server.config import ServerConfig
 from daemon.state.commands import NetworkDisable, NetworkEnable, NodeStatusUpdate
 from tests.support.compose_projects import read

@@ -9,7 +9,7 @@ import pytest
 from daemon.api import catalog as api
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
-from daemon.model.scheduler_config import SchedulerConfig
+from daemon.model.scheduling.scheduler_config import SchedulerConfig
 from daemon.server.waiters import Waiters
 from daemon.state.changes import Changes
 from tests.support.serverkit import Kit, cancelled, make_job

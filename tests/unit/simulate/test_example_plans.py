@@ -13,7 +13,7 @@ import pytest
 
 from daemon.jobspec.parse import parse_job
 from daemon.model.job import Job
-from daemon.model.plan import Attempt
+from daemon.model.scheduling.plan import Attempt
 from daemon.scheduler.explain.explain import explain_metric
 from daemon.simulate.world import World
 from daemon.state.state import State

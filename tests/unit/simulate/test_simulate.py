@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from daemon.cli.text import render
+from daemon.cli.terminal.text import render
 from daemon.cli.views.simulation import report as shown
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus

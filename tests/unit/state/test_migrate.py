@@ -3,11 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
-from daemon.model.backup import BackupTarget
 from daemon.model.enums import JobType, NodeStatus
 from daemon.model.node import NodeEvent
 from daemon.model.policies import PeriodicConfig
-from daemon.model.volume import BACKUP, DynamicVolume, VolumeOperation
+from daemon.model.storage.backup import BackupTarget
+from daemon.model.storage.volume import BACKUP, DynamicVolume, VolumeOperation
 from daemon.state import commands as c
 from daemon.state.commands.resources import PLAIN_COMMANDS
 from daemon.state.state import State

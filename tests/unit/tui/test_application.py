@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from contrib.pictures.application import BATCH_RUN, PROJECT
 from daemon.api.batch import BATCH_STATUS
-from daemon.cli.settings import Settings
+from daemon.cli.connection.settings import Settings
 from tests.support.tuikit import seen, stage
 from tests.unit.tui.test_random_keys import burst, key
 from tui.commands import Caution, Runner

@@ -9,8 +9,8 @@ from rich.text import Text
 from textual.widgets import TextArea
 
 from contrib.pictures.answers import SECRET
-from daemon.cli import contexts
-from daemon.cli.settings import Settings, contexts_path
+from daemon.cli.connection import contexts
+from daemon.cli.connection.settings import Settings, contexts_path
 from daemon.model.policies import ParameterizedConfig
 from daemon.model.tasks import TaskEvent, TaskState
 from tests.support.tuikit import seen, stage

@@ -3,7 +3,7 @@
 import pytest
 from rich.text import Text
 
-from daemon.cli.text import Spans, Styled, pairs, render, section, table
+from daemon.cli.terminal.text import Spans, Styled, pairs, render, section, table
 from tui.layout import arranged, entries, paragraphs_in_columns, starting_at
 
 PAIRS = [(f"Key {number}", f"value-{number}") for number in range(12)]

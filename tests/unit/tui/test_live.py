@@ -11,9 +11,9 @@ from textual.widgets import TextArea
 
 from daemon.api import catalog as api
 from daemon.api.views import KnownServer
-from daemon.cli.settings import Settings
-from daemon.model.alert import Notifier
+from daemon.cli.connection.settings import Settings
 from daemon.model.job import UpdateStrategy
+from daemon.model.monitoring.alert import Notifier
 from daemon.model.scopes import Namespace
 from daemon.rpc.address import Address
 from daemon.rpc.transport.listener import Listener

@@ -9,8 +9,8 @@ import pytest
 from textual import events
 
 from contrib.pictures.stage import StageRunner
+from daemon.cli.connection.settings import Settings
 from daemon.cli.main import main
-from daemon.cli.settings import Settings
 from tests.support.tuikit import seen, stage
 from tui.app import Tui
 from tui.view_stream import ViewStream

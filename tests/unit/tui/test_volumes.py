@@ -7,10 +7,10 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.operation import Kind
-from daemon.model.backup import BackupRepository
 from daemon.model.errors import Conflict
-from daemon.model.snapshots import BackupWriter, Snapshot
-from daemon.model.volume import BackupPolicy, DynamicVolume, Step, VolumeOperation
+from daemon.model.storage.backup import BackupRepository
+from daemon.model.storage.snapshots import BackupWriter, Snapshot
+from daemon.model.storage.volume import BackupPolicy, DynamicVolume, Step, VolumeOperation
 from tests.support.tuikit import seen, stage
 from tui.actions import possible
 from tui.targets import target_of

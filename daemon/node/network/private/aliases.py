@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
 from daemon.model.job import Job, TaskGroup
-from daemon.model.private_network import DEFAULT_SEGMENT, Attachment, aliases_by_segment
+from daemon.model.networking.private_network import DEFAULT_SEGMENT, Attachment, aliases_by_segment
 
 
 class Nodes(NamedTuple):

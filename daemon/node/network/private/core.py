@@ -12,7 +12,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from daemon.model.base import Wire
-from daemon.model.private_network import (
+from daemon.model.networking.private_network import (
     Attachment,
     Directory,
     PairState,

@@ -15,7 +15,7 @@ from daemon.api.private_network import (
 )
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, EncampError, InvalidInput
-from daemon.model.private_network import Directory, Roster
+from daemon.model.networking.private_network import Directory, Roster
 from daemon.node.identity import Identity
 from daemon.node.network.private.core import Claims
 from daemon.node.ports import ServerPort

@@ -6,7 +6,7 @@ import shutil
 from daemon.aio.threads import in_thread
 from daemon.model.base import decode, encode
 from daemon.model.errors import InvalidInput
-from daemon.model.private_network import NetworkSettings
+from daemon.model.networking.private_network import NetworkSettings
 from daemon.node.config import NodeConfig
 from daemon.node.network import links
 from daemon.node.network.plan import Bridge

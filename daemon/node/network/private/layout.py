@@ -8,7 +8,7 @@ Source: ip-address(8), ip-route(8), ip-rule(8).
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from daemon.model.private_network import NetworkSettings
+from daemon.model.networking.private_network import NetworkSettings
 from daemon.node.network.plan import PORT_PREFIX, PRIVATE_INSIDE, port_name
 
 #: the router's end of its link to the node.

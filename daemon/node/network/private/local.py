@@ -4,8 +4,8 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Protocol
 
 from daemon.config.keys import split
-from daemon.model.addresses import CONTAINER_BRIDGES, host_port, parse_ip
-from daemon.model.private_network import ENDPOINTS_MAX, NetworkSettings, is_endpoint
+from daemon.model.networking.addresses import CONTAINER_BRIDGES, host_port, parse_ip
+from daemon.model.networking.private_network import ENDPOINTS_MAX, NetworkSettings, is_endpoint
 
 if TYPE_CHECKING:
     import asyncio

@@ -18,8 +18,8 @@ from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
 from daemon.aio.threads import in_thread
 from daemon.api.private_network import NodeNetworkResponse
+from daemon.model.networking.private_network import Attachment, Directory, NetworkSettings, Roster
 from daemon.model.node import Node
-from daemon.model.private_network import Attachment, Directory, NetworkSettings, Roster
 from daemon.node.config import NodeConfig
 from daemon.node.network.detours import Detours
 from daemon.node.network.networks import AllocNetwork

@@ -9,7 +9,7 @@ there again a few times.
 from collections.abc import Mapping
 
 from daemon.model.base import Wire
-from daemon.model.private_network import PairState, Peer, host_of
+from daemon.model.networking.private_network import PairState, Peer, host_of
 from daemon.node.network.private.layout import MTU_MAX
 
 SMALL = 64

@@ -6,7 +6,7 @@ from contextlib import suppress
 from itertools import islice
 
 from daemon.aio.threads import in_thread
-from daemon.model.private_network import PairState
+from daemon.model.networking.private_network import PairState
 from daemon.node.network.private.core import MemberCore
 from daemon.node.network.private.layout import Place
 from daemon.node.network.private.pairs import Pair

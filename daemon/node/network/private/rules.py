@@ -9,7 +9,7 @@ Source: nft(8).
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 
-from daemon.model.private_network import Attachment
+from daemon.model.networking.private_network import Attachment
 from daemon.node.network import plan
 from daemon.node.network.private.layout import MARK, TO_NODE, Names, Place, link_name
 from daemon.node.network.private.successors import Redirects

@@ -6,6 +6,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S
+from daemon.model.networking.private_network import PairState, PairStatus, host_of
 from daemon.model.node import (
     BEHIND_NAT,
     BROKEN_PEERS,
@@ -15,7 +16,6 @@ from daemon.model.node import (
     Node,
     NodeNetwork,
 )
-from daemon.model.private_network import PairState, PairStatus, host_of
 from daemon.model.resources import PRIVATE_MODE
 from daemon.model.wording import some_names
 from daemon.node.network.detours import Detour

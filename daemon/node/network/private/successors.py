@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping
 from itertools import islice
 from typing import NamedTuple
 
-from daemon.model.private_network import Attachment
+from daemon.model.networking.private_network import Attachment
 
 _OWNERS_MAX = 4096
 

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 import psutil
 
-from daemon.model.private_network import is_public_key
+from daemon.model.networking.private_network import is_public_key
 from daemon.node.network import programs
 from daemon.node.network.private.layout import MTU_MAX, Names
 from daemon.node.network.private.peers import Device, TunnelPeer, peer_changes, peer_sections, read_dump

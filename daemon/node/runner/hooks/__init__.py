@@ -7,9 +7,9 @@ whole allocation, `alloc_setup.py` and `services.py`, are called by the allocati
 from collections.abc import Callable
 from typing import NamedTuple
 
-from daemon.model.local_data import data_paths
-from daemon.model.registry_login import takes_login
-from daemon.model.seeds import lasting_copies
+from daemon.model.security.registry_login import takes_login
+from daemon.model.storage.local_data import data_paths
+from daemon.model.storage.seeds import lasting_copies
 from daemon.node.runner.hooks.base import TaskContext
 
 

@@ -4,7 +4,7 @@ Theory: only the driver knows whether an image declares a volume. It gets the pa
 needs it. The node then registers that directory as a dynamic volume, so a group without such data is bound to no node.
 """
 
-from daemon.model.volume import anonymous_name
+from daemon.model.storage.volume import anonymous_name
 from daemon.node.runner.hooks.base import Running, TaskHook
 from daemon.node.runner.taskconfig import Start
 

@@ -8,9 +8,9 @@ from functools import cached_property, partial
 from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S
-from daemon.model.csi import plugin_directory
 from daemon.model.job import CSIPluginConfig
 from daemon.model.node import CSIPluginInfo
+from daemon.model.storage.csi import plugin_directory
 from daemon.model.tasks import EventType
 from daemon.node.csi.plugin import Plugin
 from daemon.node.runner import inputs as i

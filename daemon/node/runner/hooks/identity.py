@@ -11,8 +11,8 @@ from itertools import count
 
 from daemon.aio.retry import backoff_s
 from daemon.model.base import NS_PER_S
-from daemon.model.credentials import Identity
 from daemon.model.errors import EncampError
+from daemon.model.security.credentials import Identity
 from daemon.model.template import Template
 from daemon.node.runner.delivered import Delivered
 from daemon.node.runner.hooks.base import HookError, Running, TaskHook

@@ -5,8 +5,8 @@ import stat
 from collections.abc import Iterator
 
 from daemon.aio.threads import in_thread
-from daemon.model.config_mounts import config_mounts
-from daemon.model.volume import source_of
+from daemon.model.storage.config_mounts import config_mounts
+from daemon.model.storage.volume import source_of
 from daemon.node.runner.hooks.base import TaskHook
 from daemon.node.runner.taskconfig import Start
 from plugins.driver import DriverError

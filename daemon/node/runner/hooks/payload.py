@@ -2,7 +2,7 @@
 
 import asyncio
 
-from daemon.model.payload import unpack_payload
+from daemon.model.runs.payload import unpack_payload
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.runner.hooks.base import TaskHook
 from daemon.node.runner.taskconfig import Start

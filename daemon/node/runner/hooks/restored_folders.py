@@ -6,7 +6,7 @@ The driver would create it, and an application starts well on an empty folder.
 import os
 
 from daemon.aio.threads import in_thread
-from daemon.model.volume import source_of
+from daemon.model.storage.volume import source_of
 from daemon.node.runner.hooks.base import TaskHook
 from daemon.node.runner.taskconfig import Start
 from plugins.driver import DriverError

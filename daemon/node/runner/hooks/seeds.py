@@ -8,9 +8,9 @@ from pathlib import Path
 
 from daemon.aio.threads import in_thread
 from daemon.model.job import Job, VolumeMount
-from daemon.model.seeds import DATA, lasting_copies
+from daemon.model.storage.seeds import DATA, lasting_copies
+from daemon.model.storage.volume import source_of
 from daemon.model.tasks import EventType
-from daemon.model.volume import source_of
 from daemon.node.runner.hooks.base import HookError, TaskContext, TaskHook
 from daemon.node.runner.taskconfig import Start
 from daemon.node.volumes import kept_copies, seeded

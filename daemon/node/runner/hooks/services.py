@@ -10,9 +10,9 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from daemon.model.condition import Cause
-from daemon.model.route import REQUEST_DRAIN_NS, ROUTE_DELAY_NS
-from daemon.model.service import ALLOC_MODES, Health, ServiceInstance
+from daemon.model.monitoring.condition import Cause
+from daemon.model.networking.route import REQUEST_DRAIN_NS, ROUTE_DELAY_NS
+from daemon.model.networking.service import ALLOC_MODES, Health, ServiceInstance
 from daemon.model.tasks import EventType, TaskState
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events

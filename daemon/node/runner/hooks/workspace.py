@@ -9,8 +9,8 @@ from pathlib import Path
 from daemon.aio.threads import in_thread
 from daemon.fetch.order import OUT
 from daemon.model.artifact import Artifact
-from daemon.model.batch import WORK_DIR, Workspace
 from daemon.model.errors import EncampError, InvalidInput
+from daemon.model.runs.batch import WORK_DIR, Workspace
 from daemon.model.tasks import EventType
 from daemon.node.artifacts.fetcher import DownloadFailed, downloader
 from daemon.node.artifacts.staging import Inspection

@@ -13,15 +13,15 @@ from msgspec.structs import replace
 
 from daemon.health.conditions import condition_of
 from daemon.health.job_health import Assessment
-from daemon.model.absence import start_limit_ns
-from daemon.model.alert import Alert
 from daemon.model.alloc import Allocation
-from daemon.model.condition import Phase
 from daemon.model.enums import ClientStatus, JobHealth, JobPhase
 from daemon.model.job import Job, TaskGroup
-from daemon.model.job_kinds import is_system
+from daemon.model.monitoring.absence import start_limit_ns
+from daemon.model.monitoring.alert import Alert
+from daemon.model.monitoring.condition import Phase
 from daemon.model.node import BEHIND_NAT, BRIDGE_BLOCKED, CUT_OFF, ENGINE_BLOCKED, VOLUME_PROBLEM, Node
-from daemon.model.volume import DynamicVolume, source_of
+from daemon.model.runs.job_kinds import is_system
+from daemon.model.storage.volume import DynamicVolume, source_of
 from daemon.server.controllers.alerts.broken_pairs import deepest_causes, network_alert_id
 from daemon.server.controllers.alerts.cluster_conditions import (
     backup_alert_id,

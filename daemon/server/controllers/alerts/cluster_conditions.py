@@ -9,15 +9,15 @@ from daemon.api.node_list import node_stub
 from daemon.health.crash_loops import FAILURES, PERIOD_MINUTES
 from daemon.health.facts import AGENT_LOG, LEVELS, Examined, Facts
 from daemon.health.findings import problems
-from daemon.model.acl import TokenStub
-from daemon.model.alert import Alert, LostNode
-from daemon.model.authority import HTTPS
-from daemon.model.backup import BackupRepository
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import NodeEventKind
+from daemon.model.monitoring.alert import Alert, LostNode
 from daemon.model.node import VOLUME_PROBLEM, Node
+from daemon.model.security.acl import TokenStub
+from daemon.model.security.authority import HTTPS
 from daemon.model.server import ServerHealth
-from daemon.model.volume import UNAVAILABLE, DynamicVolume, Role, Step
+from daemon.model.storage.backup import BackupRepository
+from daemon.model.storage.volume import UNAVAILABLE, DynamicVolume, Role, Step
 from daemon.model.wording import iso, span
 from daemon.state.state import State
 lazy from daemon.server.login.bindings import may_have_issued

@@ -10,19 +10,19 @@ from daemon.health.batch import START_NS, overdue_launch
 from daemon.health.deadlines import Deadlines
 from daemon.health.job_health import Assessment, reverted_deployment, stuck_launch
 from daemon.health.migrations import Migration, running_migrations
-from daemon.model.alert import Alert
-from daemon.model.deployment import Deployment
 from daemon.model.enums import DeploymentStatus, JobHealth, JobPhase
-from daemon.model.fault import Isolate, Subject, unisolated
 from daemon.model.job import Job
-from daemon.model.job_kinds import is_parent
-from daemon.model.kept_data import choices
-from daemon.model.launch import Launches
-from daemon.model.migrations import LONG_MIGRATION_NS
+from daemon.model.monitoring.alert import Alert
+from daemon.model.monitoring.fault import Isolate, Subject, unisolated
+from daemon.model.monitoring.severity import Severity
 from daemon.model.policies import MINUTE
-from daemon.model.rehearsal import Result, last_verdict
-from daemon.model.severity import Severity
-from daemon.model.variable import APPLY_RECORDS
+from daemon.model.releases.deployment import Deployment
+from daemon.model.releases.migrations import LONG_MIGRATION_NS
+from daemon.model.releases.rehearsal import Result, last_verdict
+from daemon.model.runs.job_kinds import is_parent
+from daemon.model.runs.launch import Launches
+from daemon.model.security.variable import APPLY_RECORDS
+from daemon.model.storage.kept_data import choices
 from daemon.server.controllers.disruptions.waits import Waits
 from daemon.server.why.reasons import current_deployment, is_behind
 from daemon.state.state import State

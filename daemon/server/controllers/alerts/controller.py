@@ -10,12 +10,12 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from daemon.model.alert import UPTIME_NS, Alert, Reported, StoredNotifier
 from daemon.model.enums import JobHealth
 from daemon.model.errors import EncampError
-from daemon.model.fault import Subject
+from daemon.model.monitoring.alert import UPTIME_NS, Alert, Reported, StoredNotifier
+from daemon.model.monitoring.fault import Subject
+from daemon.model.security.variable import APPLY_RECORDS
 from daemon.model.server import ServerHealth
-from daemon.model.variable import APPLY_RECORDS
 from daemon.server.cluster.member import MemberInfo
 from daemon.server.context import ServerContext
 from daemon.server.controllers.alerts import cluster_conditions, conditions

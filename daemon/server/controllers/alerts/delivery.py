@@ -15,7 +15,9 @@ from msgspec.structs import replace
 
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
-from daemon.model.alert import (
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import EncampError, InvalidInput
+from daemon.model.monitoring.alert import (
     UPTIME_NS,
     Alert,
     Message,
@@ -23,9 +25,7 @@ from daemon.model.alert import (
     StoredNotifier,
     check_secrets,
 )
-from daemon.model.base import NS_PER_S
-from daemon.model.errors import EncampError, InvalidInput
-from daemon.model.fault import CLUSTER
+from daemon.model.monitoring.fault import CLUSTER
 from daemon.model.scopes import DEFAULT
 from daemon.notify.outcome import Fate, Outcome
 from daemon.server.context import ServerContext

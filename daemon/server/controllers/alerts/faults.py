@@ -4,8 +4,8 @@ from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
-from daemon.model.alert import Alert
-from daemon.model.fault import Fault, Subject
+from daemon.model.monitoring.alert import Alert
+from daemon.model.monitoring.fault import Fault, Subject
 from daemon.state.state import State
 
 _REPORT = "This is a bug in encamp; please report it, with the traceback from `journalctl -u encamp`."

@@ -9,10 +9,10 @@ from urllib.parse import quote, urlsplit
 
 from msgspec.structs import replace
 
-from daemon.model.addresses import host_port
-from daemon.model.alert import Alert, Message, StoredNotifier
-from daemon.model.fault import Isolate, Subject, unisolated
 from daemon.model.job import Job
+from daemon.model.monitoring.alert import Alert, Message, StoredNotifier
+from daemon.model.monitoring.fault import Isolate, Subject, unisolated
+from daemon.model.networking.addresses import host_port
 from daemon.model.wording import iso, many
 from daemon.state.state import State
 lazy from daemon.server.why.job import why

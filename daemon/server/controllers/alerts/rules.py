@@ -11,8 +11,8 @@ from itertools import islice
 
 from msgspec.structs import replace
 
-from daemon.model.alert import EVENT_NS, Alert, Notifier, Reported, Silence, StoredNotifier, Uptime
 from daemon.model.base import NS_PER_S
+from daemon.model.monitoring.alert import EVENT_NS, Alert, Notifier, Reported, Silence, StoredNotifier, Uptime
 from daemon.server.controllers.alerts.causes import as_listed, chain_of
 
 #: a condition has ended when it has been absent for this long. Each relapse quadruples that, up to CLEAR_MAX_NS.

@@ -15,10 +15,10 @@ from typing import NamedTuple
 
 from daemon.api.diagnosis import Diagnosis
 from daemon.health.facts import Examined
-from daemon.model.alert import Alert
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import EncampError, Unavailable
-from daemon.model.fault import Fault
+from daemon.model.monitoring.alert import Alert
+from daemon.model.monitoring.fault import Fault
 from daemon.model.node import Node
 from daemon.model.server import ServerHealth
 from daemon.server.context import ServerContext

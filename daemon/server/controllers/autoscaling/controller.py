@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from msgspec.structs import replace
 
-from daemon.model.budget import Budget
 from daemon.model.enums import Trigger
 from daemon.model.errors import EncampError, InvariantBroken
-from daemon.model.fault import Subject
 from daemon.model.job import Job, TaskGroup
+from daemon.model.monitoring.fault import Subject
 from daemon.model.node import Node
 from daemon.model.policies import MINUTE
-from daemon.model.scaling import LOAD_INTERVAL_S, AllocLoad
+from daemon.model.scheduling.budget import Budget
+from daemon.model.scheduling.scaling import LOAD_INTERVAL_S, AllocLoad
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.ingress.routes import RouteController

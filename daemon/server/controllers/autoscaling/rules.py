@@ -18,12 +18,12 @@ from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
-from daemon.model.budget import Budget
 from daemon.model.enums import ClientStatus, EvalStatus
 from daemon.model.job import Job, TaskGroup
-from daemon.model.quota import Amounts, charge_of
-from daemon.model.scaling import AllocLoad, ScalingTarget
-from daemon.model.service import Health
+from daemon.model.networking.service import Health
+from daemon.model.scheduling.budget import Budget
+from daemon.model.scheduling.quota import Amounts, charge_of
+from daemon.model.scheduling.scaling import AllocLoad, ScalingTarget
 from daemon.scheduler.usage import group_resources
 from daemon.server.why.reasons import current_deployment
 from daemon.state.job_versions import newest_stable

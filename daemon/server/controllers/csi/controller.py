@@ -13,13 +13,13 @@ from functools import cache, partial
 
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
-from daemon.model.csi import CSIVolume, VolumeKey, VolumeRecords, requests_of
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, NotFound
-from daemon.model.evaluation import Evaluation
-from daemon.model.fault import Subject
+from daemon.model.monitoring.fault import Subject
 from daemon.model.node import Node
-from daemon.model.volume import READY
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.storage.csi import CSIVolume, VolumeKey, VolumeRecords, requests_of
+from daemon.model.storage.volume import READY
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.csi import rules

@@ -3,8 +3,8 @@
 from msgspec.structs import replace
 
 from daemon.api.rights import Rights
-from daemon.model.csi import sources_of
 from daemon.model.job import Job
+from daemon.model.storage.csi import sources_of
 from daemon.server.submission import Submission
 from daemon.state.state import State
 

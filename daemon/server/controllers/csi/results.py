@@ -7,7 +7,8 @@ from msgspec.structs import replace
 
 from daemon.api.csi import UnmountReport
 from daemon.model.base import NS_PER_S
-from daemon.model.csi import (
+from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.storage.csi import (
     RETRYABLE,
     AttachmentState,
     CallResult,
@@ -17,8 +18,7 @@ from daemon.model.csi import (
     CSIVolume,
     VolumeRecords,
 )
-from daemon.model.errors import Conflict, InvalidInput
-from daemon.model.volume import DELETING, PENDING, READY, UNAVAILABLE
+from daemon.model.storage.volume import DELETING, PENDING, READY, UNAVAILABLE
 from daemon.server.controllers.csi.rules import closed, entering
 
 _RETRY_MAX_S = 30

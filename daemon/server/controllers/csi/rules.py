@@ -13,7 +13,8 @@ from collections.abc import Callable, Sequence
 from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S
-from daemon.model.csi import (
+from daemon.model.enums import ClientStatus, NodeStatus
+from daemon.model.storage.csi import (
     CALL_LEASE_S,
     MULTI_WRITER,
     AttachmentState,
@@ -28,8 +29,7 @@ from daemon.model.csi import (
     is_single_node,
     plugin_on,
 )
-from daemon.model.enums import ClientStatus, NodeStatus
-from daemon.model.volume import DELETING, PENDING
+from daemon.model.storage.volume import DELETING, PENDING
 from daemon.state.state import State
 
 #: the nodes with a healthy controller of the volume's plugin. Finding them reads all nodes, so it is done on demand.

@@ -17,11 +17,11 @@ from typing import NamedTuple
 
 from daemon.health.regressions import regressions
 from daemon.model.alloc import Allocation, DesiredTransition
-from daemon.model.deployment import Deployment
 from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, Trigger
 from daemon.model.errors import EncampError, InvariantBroken
-from daemon.model.evaluation import Evaluation
-from daemon.model.fault import Subject
+from daemon.model.monitoring.fault import Subject
+from daemon.model.releases.deployment import Deployment
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.deployments.lost_nodes import with_deadlines_after_outages

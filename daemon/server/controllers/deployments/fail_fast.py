@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator
 
 from daemon.health.conditions import condition_in
 from daemon.model.alloc import Allocation
-from daemon.model.condition import Cause
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job
+from daemon.model.monitoring.condition import Cause
 
 #: how many allocations of an instance must fail in the same way: with a version to revert to, and without one.
 SAME_BEFORE_REVERT, SAME = 2, 3

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from daemon.model.deployment import Deployment
+from daemon.model.releases.deployment import Deployment
 from daemon.state.state import State
 
 

@@ -6,9 +6,9 @@ from msgspec.structs import replace
 
 from daemon.health.migrations import running_migrations
 from daemon.model.alloc import Allocation
-from daemon.model.deployment import Deployment
 from daemon.model.job import Job
-from daemon.model.migrations import has_progress_deadline, was_stopped
+from daemon.model.releases.deployment import Deployment
+from daemon.model.releases.migrations import has_progress_deadline, was_stopped
 from daemon.state.state import State
 
 

@@ -16,11 +16,11 @@ from daemon.health.deadlines import Deadlines
 from daemon.health.doubts import why_in_doubt
 from daemon.jobspec.updates import leaves_alone
 from daemon.model.alloc import Allocation, AllocOutline
-from daemon.model.condition import Phase
-from daemon.model.deployment import Deployment
 from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus
 from daemon.model.job import Job, TaskGroup
-from daemon.model.start_order import starts_first
+from daemon.model.monitoring.condition import Phase
+from daemon.model.releases.deployment import Deployment
+from daemon.model.releases.start_order import starts_first
 from daemon.scheduler.explain.explain import explain_metric
 from daemon.scheduler.reconcile.reschedule import due_at_ns
 from daemon.server.controllers.deployments.rules import Fail

@@ -6,8 +6,8 @@ evaluations. The end of a probation needs no log entry: the deployment has its t
 
 import logging
 
-from daemon.model.deployment import Deployment
-from daemon.model.fault import Subject
+from daemon.model.monitoring.fault import Subject
+from daemon.model.releases.deployment import Deployment
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.deployments.probation import Release

@@ -8,13 +8,13 @@ from collections.abc import Iterable, Iterator
 
 from daemon.health.migrations import running_migrations
 from daemon.jobspec.updates import changes_pin
-from daemon.model.deployment import Deployment, DeploymentChange, KeptData
 from daemon.model.enums import DeploymentStatus
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, Task, TaskGroup
-from daemon.model.kept_data import why_not_reverted
-from daemon.model.local_data import anonymous_paths, written_host_paths, written_volumes
-from daemon.model.volume import anonymous_name
+from daemon.model.releases.deployment import Deployment, DeploymentChange, KeptData
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.storage.kept_data import why_not_reverted
+from daemon.model.storage.local_data import anonymous_paths, written_host_paths, written_volumes
+from daemon.model.storage.volume import anonymous_name
 from daemon.server.controllers.deployments.probation import Release
 from daemon.server.controllers.deployments.rules import Fail
 from daemon.state.commands import Command, DeploymentStatusUpdate, ReleaseFail

@@ -21,11 +21,11 @@ from daemon.health.conditions import condition_in
 from daemon.health.regressions import Regression
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
-from daemon.model.condition import CRASH_SETTLE_NS, Cause
-from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import ClientStatus, DeploymentStatus, JobType
 from daemon.model.job import Job
-from daemon.model.route_changes import successor_groups
+from daemon.model.monitoring.condition import CRASH_SETTLE_NS, Cause
+from daemon.model.networking.route_changes import successor_groups
+from daemon.model.releases.deployment import Deployment, GroupDeployment
 from daemon.scheduler.reconcile.reschedule import due_at_ns
 from daemon.server.controllers.deployments.fail_fast import hopeless_allocs, why_unhealthy
 from daemon.server.controllers.deployments.migrations import stopped_migration

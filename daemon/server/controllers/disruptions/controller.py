@@ -9,12 +9,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from daemon.health.availability import Purpose, group_availability
-from daemon.model.disruption import Disruption, GroupAvailability
 from daemon.model.enums import EvalStatus, Trigger
-from daemon.model.evaluation import Evaluation
-from daemon.model.fault import Subject
 from daemon.model.job import Job
+from daemon.model.monitoring.fault import Subject
 from daemon.model.policies import MINUTE
+from daemon.model.scheduling.disruption import Disruption, GroupAvailability
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.disruptions.waits import Waits

@@ -10,10 +10,10 @@ from daemon.health.availability import Purpose, governing_version, group_availab
 from daemon.health.budget import Budget
 from daemon.jobspec.updates import relies_on_surge
 from daemon.model.alloc import Allocation
-from daemon.model.disruption import Disruption, Grant
 from daemon.model.errors import Conflict
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import UpdateStrategy
+from daemon.model.scheduling.disruption import Disruption, Grant
 from daemon.server.context import ServerContext
 from daemon.server.controllers.disruptions.waits import Waits
 from daemon.state.commands import DisruptionGrant

@@ -5,12 +5,12 @@ from collections.abc import Callable, Iterator
 
 from daemon.jobspec.updates import is_destructive
 from daemon.model.enums import JobType
-from daemon.model.health import migrate_rules
 from daemon.model.job import Job, TaskGroup
-from daemon.model.local_data import has_local_data
+from daemon.model.monitoring.health import migrate_rules
+from daemon.model.networking.route_changes import handover_obstacle, successor_groups
 from daemon.model.policies import START_FIRST, UpdateStrategy
-from daemon.model.route_changes import handover_obstacle, successor_groups
-from daemon.model.start_order import overlap_obstacle, starts_first
+from daemon.model.releases.start_order import overlap_obstacle, starts_first
+from daemon.model.storage.local_data import has_local_data
 from daemon.server.submission import Submission
 from daemon.state.state import State
 

@@ -16,12 +16,12 @@ from daemon.health.availability import Assessor, Purpose, group_availability
 from daemon.health.budget import Budget
 from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.base import Wire, decode, encode
-from daemon.model.disruption import Availability, Grant
 from daemon.model.enums import ClientStatus, EvalStatus, JobType
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, TaskGroup
-from daemon.model.job_kinds import is_system
 from daemon.model.restart import ALL_AT_ONCE, has_restarted, read_batch_size, to_restart
+from daemon.model.runs.job_kinds import is_system
+from daemon.model.scheduling.disruption import Availability, Grant
 from daemon.scheduler.reconcile import reschedule
 from daemon.server.controllers.disruptions.waits import restarting_agent
 from daemon.state.state import State

@@ -11,11 +11,11 @@ from daemon.health.availability import Purpose, group_availability
 from daemon.health.budget import Budget
 from daemon.health.regressions import regressions
 from daemon.model.alloc import AllocOutline
-from daemon.model.disruption import Disruption
 from daemon.model.enums import DeploymentStatus
 from daemon.model.job import Job
 from daemon.model.policies import SECOND, UpdateStrategy
-from daemon.model.volume import MOVE
+from daemon.model.scheduling.disruption import Disruption
+from daemon.model.storage.volume import MOVE
 from daemon.state.job_index import JobKey
 from daemon.state.state import State
 

@@ -10,11 +10,11 @@ from collections.abc import Iterable
 
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
-from daemon.model.disruption import Disruption
 from daemon.model.enums import Trigger
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
+from daemon.model.scheduling.disruption import Disruption
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.disruptions.waits import Waits

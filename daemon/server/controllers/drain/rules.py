@@ -25,13 +25,13 @@ from daemon.health.availability import Purpose, governing_version, group_availab
 from daemon.health.budget import Budget
 from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.base import NS_PER_S
-from daemon.model.disruption import Availability
 from daemon.model.enums import ClientStatus, JobType
-from daemon.model.fault import Isolate, Subject, unisolated
-from daemon.model.health import migrate_rules
 from daemon.model.job import Job, TaskGroup
+from daemon.model.monitoring.fault import Isolate, Subject, unisolated
+from daemon.model.monitoring.health import migrate_rules
 from daemon.model.node import LEAVE_MARK, Node
 from daemon.model.policies import START_FIRST
+from daemon.model.scheduling.disruption import Availability
 from daemon.scheduler.reconcile.reschedule import has_attempt
 from daemon.state.state import State
 

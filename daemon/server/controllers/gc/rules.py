@@ -14,9 +14,6 @@ import msgspec
 from daemon.config.settings import ServerSettings
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
-from daemon.model.batch import RESULTS_KEPT_NS
-from daemon.model.completion import counted_version
-from daemon.model.deployment import Deployment
 from daemon.model.enums import (
     ClientStatus,
     DeploymentStatus,
@@ -26,12 +23,15 @@ from daemon.model.enums import (
     JobType,
     NodeStatus,
 )
-from daemon.model.evaluation import Evaluation
-from daemon.model.failure import FAILURES_KEPT_NS
-from daemon.model.fault import Isolate, Subject, unisolated
 from daemon.model.job import Job
-from daemon.model.log_archive import RETENTION_NS
+from daemon.model.monitoring.failure import FAILURES_KEPT_NS
+from daemon.model.monitoring.fault import Isolate, Subject, unisolated
+from daemon.model.monitoring.log_archive import RETENTION_NS
 from daemon.model.policies import ReschedulePolicy
+from daemon.model.releases.deployment import Deployment
+from daemon.model.runs.batch import RESULTS_KEPT_NS
+from daemon.model.runs.completion import counted_version
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.state.commands import Collect
 from daemon.state.job_versions import VERSIONS_KEPT
 from daemon.state.state import State

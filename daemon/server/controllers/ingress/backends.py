@@ -4,7 +4,7 @@ Theory: an allocation serves the routes of its own job version, so a service or 
 Its node reports only its health. The address comes from the scheduler, so a route cannot reach somebody else's port.
 
 Traffic follows the instances. An edited route is retained while allocations of its version exist, and until a new route
-has an instance, the old ones serve it. `daemon/model/route_changes.py` says which routes belong together.
+has an instance, the old ones serve it. `daemon/model/networking/route_changes.py` says which routes belong together.
 """
 
 import hashlib
@@ -15,16 +15,16 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from daemon.health.conditions import condition_of
-from daemon.model.addresses import host_port, parse_ip_without_zone
 from daemon.model.alloc import Allocation
-from daemon.model.condition import Cause, Condition, Phase
-from daemon.model.connect import AUTHORITY as MESH
-from daemon.model.ingress import IngressReport, Transport, Upstream
 from daemon.model.job import Job, TaskGroup
+from daemon.model.monitoring.condition import Cause, Condition, Phase
+from daemon.model.networking.addresses import host_port, parse_ip_without_zone
+from daemon.model.networking.connect import AUTHORITY as MESH
+from daemon.model.networking.ingress import IngressReport, Transport, Upstream
+from daemon.model.networking.route import PORT_PREFIX, Claim, Route, backend_name
+from daemon.model.networking.route_changes import RouteChanges, covering_claim, with_former_protection
+from daemon.model.networking.service import Service
 from daemon.model.node import Node
-from daemon.model.route import PORT_PREFIX, Claim, Route, backend_name
-from daemon.model.route_changes import RouteChanges, covering_claim, with_former_protection
-from daemon.model.service import Service
 from daemon.state.state import State
 
 

@@ -17,12 +17,12 @@ from msgspec.structs import asdict, replace
 from daemon.aio.helper import run_helper
 from daemon.aio.scope import Scope
 from daemon.model.base import NS_PER_S
-from daemon.model.connect import AUTHORITY as MESH
 from daemon.model.errors import EncampError, InvalidInput
-from daemon.model.fault import Subject
-from daemon.model.ingress import AcmeSettings, Attempts, HostCertificate
-from daemon.model.intention import parts, spiffe_id
-from daemon.model.route import ACME, CLUSTER, INGRESS_IDENTITY
+from daemon.model.monitoring.fault import Subject
+from daemon.model.networking.connect import AUTHORITY as MESH
+from daemon.model.networking.ingress import AcmeSettings, Attempts, HostCertificate
+from daemon.model.networking.intention import parts, spiffe_id
+from daemon.model.networking.route import ACME, CLUSTER, INGRESS_IDENTITY
 from daemon.server.auth.tokens import TokenStore
 from daemon.server.authorities.store import Authorities
 from daemon.server.context import ServerContext

@@ -4,8 +4,8 @@ import logging
 from collections import defaultdict
 from collections.abc import Iterator
 
-from daemon.model.fault import Subject
-from daemon.model.ingress import FailingRoutes, RouteFailure
+from daemon.model.monitoring.fault import Subject
+from daemon.model.networking.ingress import FailingRoutes, RouteFailure
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.ingress.backends import Backend, allocs_at, hanging_addresses

@@ -7,10 +7,10 @@ are written to the log, so that every server knows of it.
 
 from collections.abc import Sequence
 
-from daemon.model.addresses import host_port
 from daemon.model.base import NS_PER_S
-from daemon.model.ingress import ErrorRate, IngressReport, ProbeResult, RouteFailure, keep_failing
-from daemon.model.route import Route
+from daemon.model.networking.addresses import host_port
+from daemon.model.networking.ingress import ErrorRate, IngressReport, ProbeResult, RouteFailure, keep_failing
+from daemon.model.networking.route import Route
 from daemon.server.controllers.ingress.backends import Backend
 
 #: a route with this share of errors is unavailable.

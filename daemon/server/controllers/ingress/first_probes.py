@@ -8,10 +8,10 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from daemon.model.alloc import Allocation
-from daemon.model.condition import Phase
 from daemon.model.enums import ClientStatus
-from daemon.model.ingress import FirstProbe, IngressReport, ProbeResult, probe_request
 from daemon.model.job import Job
+from daemon.model.monitoring.condition import Phase
+from daemon.model.networking.ingress import FirstProbe, IngressReport, ProbeResult, probe_request
 from daemon.server.controllers.ingress.backends import transport_of, upstream_of
 from daemon.state.state import State
 

@@ -14,7 +14,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from daemon import pki
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput
-from daemon.model.ingress import KeyPair
+from daemon.model.networking.ingress import KeyPair
 
 _PEM = forms.Encoding.PEM
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from daemon.model.base import NS_PER_S
-from daemon.model.ingress import HostCertificate
+from daemon.model.networking.ingress import HostCertificate
 
 #: the shortest wait also follows the issuance, so that a faulty authority cannot cause a flood of orders.
 _WAIT_MIN_NS, _WAIT_MAX_NS = 3600 * NS_PER_S, 12 * 3600 * NS_PER_S

@@ -16,14 +16,13 @@ from daemon.aio.signal import Signal
 from daemon.api.https import SERVER_NAME
 from daemon.api.rights import Rights
 from daemon.config.settings import Ports
-from daemon.model.acl import Workload
-from daemon.model.addresses import parse_ip
-from daemon.model.authority import HTTPS
 from daemon.model.base import encode
-from daemon.model.connect import AUTHORITY as MESH
 from daemon.model.errors import InvalidInput
-from daemon.model.fault import Subject
-from daemon.model.ingress import (
+from daemon.model.job import Job
+from daemon.model.monitoring.fault import Subject
+from daemon.model.networking.addresses import parse_ip
+from daemon.model.networking.connect import AUTHORITY as MESH
+from daemon.model.networking.ingress import (
     DEFAULT_HOST,
     FirstProbe,
     Frontend,
@@ -36,9 +35,10 @@ from daemon.model.ingress import (
     Upstream,
     probe_request,
 )
-from daemon.model.job import Job
+from daemon.model.networking.route import ACME, CLUSTER, NO_TLS, TLS_MODES, Claim
 from daemon.model.node import Node
-from daemon.model.route import ACME, CLUSTER, NO_TLS, TLS_MODES, Claim
+from daemon.model.security.acl import Workload
+from daemon.model.security.authority import HTTPS
 from daemon.rpc.address import parse_address
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext

@@ -6,14 +6,14 @@ from typing import NamedTuple
 
 from daemon.api.ingress import CertificateStatus, IngressNode, RouteStatus
 from daemon.health.job_health import Assessment
-from daemon.model.addresses import host_port, is_loopback
-from daemon.model.alert import Alert
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobPhase
-from daemon.model.ingress import CHALLENGE_PATH, HostCertificate, IngressReport, ProbeResult
 from daemon.model.job import Job
+from daemon.model.monitoring.alert import Alert
+from daemon.model.networking.addresses import host_port, is_loopback
+from daemon.model.networking.ingress import CHALLENGE_PATH, HostCertificate, IngressReport, ProbeResult
+from daemon.model.networking.route import ACME, NO_TLS, TLS_MODES, Claim, Route
 from daemon.model.node import Node
-from daemon.model.route import ACME, NO_TLS, TLS_MODES, Claim, Route
 from daemon.model.suggestions import in_namespace
 from daemon.model.wording import some_names
 from daemon.server.controllers.ingress.backends import Backend, address_of

@@ -12,8 +12,8 @@ import logging
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, EncampError, InvariantBroken, NotFound
-from daemon.model.fault import Subject
 from daemon.model.job import Job
+from daemon.model.monitoring.fault import Subject
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.launches.periodic import (

@@ -6,9 +6,9 @@ has ended, and a run that no node has got, because its client was gone before it
 
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobStatus
-from daemon.model.fault import Subject
 from daemon.model.job import Job
-from daemon.model.one_off import CLIENT_GRACE_NS
+from daemon.model.monitoring.fault import Subject
+from daemon.model.runs.one_off import CLIENT_GRACE_NS
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.subscriptions import Changed, Subscription, on_jobs

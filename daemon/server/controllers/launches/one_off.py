@@ -3,14 +3,18 @@
 from msgspec.structs import replace
 
 from daemon.api.runs import RunOnceRequest
-from daemon.model.enclosure import Enclosure, TaskValues
-from daemon.model.encrypted_env import value_problems
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job, Task, TaskGroup, VolumeRequest
-from daemon.model.local_data import config_without_writing, leaves_anonymous_volume_unused, written_host_paths
-from daemon.model.one_off import DEFAULT_TIMEOUT_NS, RunSpec
 from daemon.model.policies import HOUR, SECOND
-from daemon.model.volume import anonymous_name
+from daemon.model.releases.enclosure import Enclosure, TaskValues
+from daemon.model.releases.encrypted_env import value_problems
+from daemon.model.runs.one_off import DEFAULT_TIMEOUT_NS, RunSpec
+from daemon.model.storage.local_data import (
+    config_without_writing,
+    leaves_anonymous_volume_unused,
+    written_host_paths,
+)
+from daemon.model.storage.volume import anonymous_name
 from daemon.server.controllers.launches.runs import derive_run, without_keys
 from daemon.server.controllers.launches.sole_writers import (
     Storage,

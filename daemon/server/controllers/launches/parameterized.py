@@ -8,7 +8,7 @@ from daemon.api import catalog as api
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job
-from daemon.model.payload import PAYLOAD_BYTES_MAX, pack_payload
+from daemon.model.runs.payload import PAYLOAD_BYTES_MAX, pack_payload
 from daemon.server.controllers.launches.periodic import fresh
 
 PRIORITY_MAX = 100

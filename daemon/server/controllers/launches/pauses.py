@@ -11,7 +11,7 @@ from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobStatus
 from daemon.model.job import Job
-from daemon.model.volume import DynamicVolume, Step, VolumeOperation
+from daemon.model.storage.volume import DynamicVolume, Step, VolumeOperation
 from daemon.state.state import State
 
 #: a backup matters more than a run that hangs.

@@ -15,7 +15,7 @@ from daemon.jobspec.cron import next_launch_ns
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobStatus
 from daemon.model.job import Job
-from daemon.model.launch import Launches
+from daemon.model.runs.launch import Launches
 
 #: a launch this late is still on time: servers restart, loops stall.
 LATE_NS = 60 * NS_PER_S

@@ -10,17 +10,17 @@ from typing import Any
 from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S
-from daemon.model.connect import Connect, SidecarProxy, SidecarService
 from daemon.model.defaults import canonicalize
-from daemon.model.dependency import Dependency
 from daemon.model.enums import DeploymentStatus, JobType
 from daemon.model.job import Job, Task, TaskGroup, VolumeRequest
-from daemon.model.one_off import RunSpec
+from daemon.model.networking.connect import Connect, SidecarProxy, SidecarService
+from daemon.model.networking.route import PORT_PREFIX
+from daemon.model.networking.service import Service
 from daemon.model.policies import EphemeralDisk, ReschedulePolicy, RestartPolicy
-from daemon.model.registry_login import CONTAINER_DRIVERS
+from daemon.model.releases.dependency import Dependency
 from daemon.model.resources import Network, Port
-from daemon.model.route import PORT_PREFIX
-from daemon.model.service import Service
+from daemon.model.runs.one_off import RunSpec
+from daemon.model.security.registry_login import CONTAINER_DRIVERS
 from daemon.model.template import Template
 from daemon.server.controllers.launches.periodic import fresh
 from daemon.state.state import State

@@ -8,8 +8,8 @@ from collections import Counter
 from typing import NamedTuple
 
 from daemon.model.job import Job, Task, TaskGroup, VolumeMount, VolumeRequest
-from daemon.model.local_data import written_host_paths
-from daemon.model.volume import VolumeKind, anonymous_name, source_of
+from daemon.model.storage.local_data import written_host_paths
+from daemon.model.storage.volume import VolumeKind, anonymous_name, source_of
 from daemon.state.state import State
 
 

@@ -1,10 +1,10 @@
 """The controller that evaluates a run without a node again when its colocated job has moved."""
 
 from daemon.model.enums import EvalStatus, JobStatus, Trigger
-from daemon.model.evaluation import Evaluation
-from daemon.model.fault import Subject
 from daemon.model.job import Job
-from daemon.model.one_off import Home
+from daemon.model.monitoring.fault import Subject
+from daemon.model.runs.one_off import Home
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.subscriptions import Changed, Subscription, on_evals

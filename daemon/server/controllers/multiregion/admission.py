@@ -2,7 +2,7 @@
 
 from daemon.api.jobs import JobRequest
 from daemon.model.job import Job
-from daemon.model.rollout import for_all_regions, for_region
+from daemon.model.releases.rollout import for_all_regions, for_region
 from daemon.server.queries import namespace_of
 from daemon.server.submission import Submission
 from daemon.state.state import State

@@ -7,9 +7,9 @@ from contextlib import suppress
 from daemon.api.rollouts import ROLLOUT_PHASES, RolloutPhasesRequest
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, EncampError
-from daemon.model.fault import Subject
-from daemon.model.job_kinds import is_parent
-from daemon.model.rollout import Phase, Rollout
+from daemon.model.monitoring.fault import Subject
+from daemon.model.releases.rollout import Phase, Rollout
+from daemon.model.runs.job_kinds import is_parent
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.launches.periodic import next_ns

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from daemon.model.enums import DeploymentStatus, EvalStatus
-from daemon.model.rollout import Phase, Rollout
+from daemon.model.releases.rollout import Phase, Rollout
 from daemon.state.state import State
 
 #: what is known of a region whose phase is not.

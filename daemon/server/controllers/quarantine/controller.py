@@ -11,10 +11,10 @@ import logging
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, DesiredStatus
 from daemon.model.errors import EncampError
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
-from daemon.model.scheduler_config import OFF, QuarantineConfig
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.scheduler_config import OFF, QuarantineConfig
 from daemon.scheduler.reconcile.reschedule import fail_time_ns
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller

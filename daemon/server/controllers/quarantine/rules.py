@@ -15,7 +15,7 @@ from itertools import chain
 
 from daemon.model.base import NS_PER_S
 from daemon.model.node import Node, NodeQuarantine
-from daemon.model.scheduler_config import OBSERVE, OFF, QuarantineConfig
+from daemon.model.scheduling.scheduler_config import OBSERVE, OFF, QuarantineConfig
 from daemon.model.wording import many
 from daemon.server.controllers.quarantine.scores import Blame, FailureScores
 

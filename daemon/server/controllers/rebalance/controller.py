@@ -8,7 +8,7 @@ from daemon.fleet.fleet import Fleet
 from daemon.model.enums import Trigger
 from daemon.model.errors import Unavailable
 from daemon.model.job import Job
-from daemon.model.rebalance import EVEN, REPAIR, Move, Rebalance, RebalancePlan
+from daemon.model.scheduling.rebalance import EVEN, REPAIR, Move, Rebalance, RebalancePlan
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.subscriptions import Subscription, on_keys

@@ -11,11 +11,11 @@ from enum import Enum
 
 from daemon.health.availability import Assessor, Purpose
 from daemon.model.alloc import Allocation
-from daemon.model.disruption import Availability
 from daemon.model.enums import EvalStatus, NodeStatus
-from daemon.model.health import health_rules
+from daemon.model.monitoring.health import health_rules
 from daemon.model.policies import HOUR, MINUTE
-from daemon.model.rebalance import CANCELED, FAILED, RUNNING, AutoRebalance, Move, Rebalance
+from daemon.model.scheduling.disruption import Availability
+from daemon.model.scheduling.rebalance import CANCELED, FAILED, RUNNING, AutoRebalance, Move, Rebalance
 from daemon.scheduler.rebalance.movable import (
     Movable,
     live_by_group,

@@ -14,14 +14,14 @@ from msgspec.structs import replace
 from daemon.api.rehearsals import ActionProgress
 from daemon.api.volume_data import VolumeRestoreRequest
 from daemon.model.base import NS_PER_S
-from daemon.model.enclosure import Enclosure
-from daemon.model.encrypted_env import EncryptedValue
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, DeadlineExceeded, InvalidInput, NotFound, Unavailable
-from daemon.model.fault import Subject
 from daemon.model.job import Job
-from daemon.model.rehearsal import JobRehearsals, Rehearsal, Result, Stage
-from daemon.model.volume import DELETING, PENDING, READY
+from daemon.model.monitoring.fault import Subject
+from daemon.model.releases.enclosure import Enclosure
+from daemon.model.releases.encrypted_env import EncryptedValue
+from daemon.model.releases.rehearsal import JobRehearsals, Rehearsal, Result, Stage
+from daemon.model.storage.volume import DELETING, PENDING, READY
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.rehearsals import progress

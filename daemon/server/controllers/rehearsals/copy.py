@@ -11,9 +11,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from daemon.model.config_mounts import MOUNT_KEYS, config_mounts, listed
-from daemon.model.dependency import Dependency
 from daemon.model.job import Job, Task, TaskGroup, VolumeMount, VolumeRequest
+from daemon.model.networking.route import PORT_PREFIX
+from daemon.model.networking.service import Check, Service
 from daemon.model.policies import (
     HOUR,
     SECOND,
@@ -23,11 +23,11 @@ from daemon.model.policies import (
     RestartPolicy,
     UpdateStrategy,
 )
-from daemon.model.rehearsal import CopyOf
+from daemon.model.releases.dependency import Dependency
+from daemon.model.releases.rehearsal import CopyOf
 from daemon.model.resources import Network, Port, Segment
-from daemon.model.route import PORT_PREFIX
-from daemon.model.service import Check, Service
-from daemon.model.volume import source_of
+from daemon.model.storage.config_mounts import MOUNT_KEYS, config_mounts, listed
+from daemon.model.storage.volume import source_of
 from daemon.server.controllers.launches.periodic import fresh
 from daemon.server.controllers.launches.runs import without_keys
 

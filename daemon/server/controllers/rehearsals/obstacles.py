@@ -11,9 +11,9 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from daemon.model.config_mounts import ConfigMount, config_mounts, listed
 from daemon.model.job import Task, TaskGroup
-from daemon.model.registry_login import CONTAINER_DRIVERS
+from daemon.model.security.registry_login import CONTAINER_DRIVERS
+from daemon.model.storage.config_mounts import ConfigMount, config_mounts, listed
 
 #: those that every container has by default, and some that only affect its own processes.
 _HARMLESS_CAPABILITIES = frozenset(

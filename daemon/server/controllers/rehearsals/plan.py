@@ -5,16 +5,16 @@ from fnmatch import fnmatchcase
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
-from daemon.model.backup import RESTIC_ATTRIBUTE, BackupRepository
-from daemon.model.config_mounts import config_mounts
 from daemon.model.enums import JobType
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job, Task, TaskGroup
-from daemon.model.local_data import leaves_anonymous_volume_unused
 from daemon.model.node import Node
-from daemon.model.rehearsal import DEFAULT_TIMEOUT_NS, CopyOf, Rehearsal, RehearsedVolume
-from daemon.model.snapshots import taken_together
-from daemon.model.volume import (
+from daemon.model.releases.rehearsal import DEFAULT_TIMEOUT_NS, CopyOf, Rehearsal, RehearsedVolume
+from daemon.model.storage.backup import RESTIC_ATTRIBUTE, BackupRepository
+from daemon.model.storage.config_mounts import config_mounts
+from daemon.model.storage.local_data import leaves_anonymous_volume_unused
+from daemon.model.storage.snapshots import taken_together
+from daemon.model.storage.volume import (
     DELETING,
     MKDIR,
     USUAL_CAPABILITIES,

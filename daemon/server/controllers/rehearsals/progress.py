@@ -6,14 +6,14 @@ from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
-from daemon.model.completion import did_its_work
-from daemon.model.condition import CHECK_CAUSES, Cause, Phase
 from daemon.model.enums import DeploymentStatus, NodeStatus
 from daemon.model.job import Job, TaskGroup
+from daemon.model.monitoring.condition import CHECK_CAUSES, Cause, Phase
 from daemon.model.policies import HOUR
-from daemon.model.rehearsal import Rehearsal, RehearsedVolume, Result, Stage
+from daemon.model.releases.rehearsal import Rehearsal, RehearsedVolume, Result, Stage
+from daemon.model.runs.completion import did_its_work
+from daemon.model.storage.volume import DynamicVolume, anonymous_name
 from daemon.model.tasks import EventType
-from daemon.model.volume import DynamicVolume, anonymous_name
 from daemon.model.wording import span
 from daemon.state.state import State
 lazy from daemon.server.why.job import explanations

@@ -2,7 +2,7 @@
 
 from daemon.jobspec.cron import next_launch_ns
 from daemon.model.policies import PeriodicConfig
-from daemon.model.rehearsal import JobRehearsals
+from daemon.model.releases.rehearsal import JobRehearsals
 from daemon.server.controllers.rehearsals.plan import can_be_rehearsed, uses_of
 from daemon.state.job_index import JobKey
 from daemon.state.state import State

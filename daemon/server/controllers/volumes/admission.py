@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from daemon.api.rights import needed
 from daemon.model.errors import InvalidInput
-from daemon.model.seeds import hidden_data, switched_volume
+from daemon.model.storage.seeds import hidden_data, switched_volume
 from daemon.server.auth.authorize import require_volumes, volume_capabilities
 from daemon.server.submission import Submission
 

@@ -7,14 +7,14 @@ from msgspec.structs import replace
 
 from daemon.fleet.fleet import Fleet
 from daemon.model.base import NS_PER_S
-from daemon.model.disruption import Disruption
 from daemon.model.enums import JobStatus, Trigger
 from daemon.model.errors import Conflict, InvalidInput
-from daemon.model.evaluation import Evaluation
-from daemon.model.fault import Subject
 from daemon.model.job import Job
+from daemon.model.monitoring.fault import Subject
 from daemon.model.node import Node
-from daemon.model.volume import (
+from daemon.model.scheduling.disruption import Disruption
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.storage.volume import (
     BACKUP,
     LISTING,
     MOVE,

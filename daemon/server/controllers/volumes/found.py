@@ -10,7 +10,7 @@ from daemon.jobspec.rules.volumes import VOLUME_ID, check_volume
 from daemon.jobspec.validate import errors
 from daemon.model.errors import Conflict, InvalidInput, Unavailable
 from daemon.model.node import Node
-from daemon.model.volume import READY, UNAVAILABLE, DynamicVolume, Role, outdated
+from daemon.model.storage.volume import READY, UNAVAILABLE, DynamicVolume, Role, outdated
 from daemon.server.controllers.volumes.moves import require_idle, together
 from daemon.server.controllers.volumes.placement import find_volume, out_of_reach
 from daemon.state.state import State

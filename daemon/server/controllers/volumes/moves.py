@@ -13,15 +13,15 @@ from daemon.fleet.deltas import amounts
 from daemon.fleet.fleet import Fleet
 from daemon.fleet.view import eval_input
 from daemon.jobspec.rules.limits import pool_refusal
-from daemon.model.backup import RESTIC_ATTRIBUTE
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, TaskGroup
-from daemon.model.job_kinds import is_system
 from daemon.model.node import Node
-from daemon.model.quota import charge_of
-from daemon.model.volume import (
+from daemon.model.runs.job_kinds import is_system
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.quota import charge_of
+from daemon.model.storage.backup import RESTIC_ATTRIBUTE
+from daemon.model.storage.volume import (
     DELETING,
     MKDIR,
     MOVE,

@@ -8,18 +8,18 @@ from functools import cached_property
 from msgspec.structs import replace
 
 from daemon.api.volume_data import RepositoryOrder
-from daemon.model.backup import DAY_NS, BackupRepository, RepositoryAccess
 from daemon.model.errors import Conflict, NotFound
-from daemon.model.local_data import data_paths, leaves_anonymous_volume_unused
-from daemon.model.path_mounts import is_reached_by_path, subpath_in
-from daemon.model.snapshots import (
+from daemon.model.storage.backup import DAY_NS, BackupRepository, RepositoryAccess
+from daemon.model.storage.local_data import data_paths, leaves_anonymous_volume_unused
+from daemon.model.storage.path_mounts import is_reached_by_path, subpath_in
+from daemon.model.storage.snapshots import (
     OWN_SCHEDULE,
     Release,
     Snapshot,
     of_one_cluster,
     taken_together,
 )
-from daemon.model.volume import BACKUP, RESTORE, DynamicVolume, VolumeOperation, anonymous_name
+from daemon.model.storage.volume import BACKUP, RESTORE, DynamicVolume, VolumeOperation, anonymous_name
 from daemon.model.wording import iso
 from daemon.server.controllers.volumes.repositories import find_target
 from daemon.state.state import State

@@ -6,7 +6,7 @@ interrupted purge can be repeated.
 
 from daemon.api.volumes import JobVolume
 from daemon.model.job import Job
-from daemon.model.volume import DELETING, DynamicVolume
+from daemon.model.storage.volume import DELETING, DynamicVolume
 from daemon.server.controllers.volumes.placement import out_of_reach
 from daemon.state.state import State
 

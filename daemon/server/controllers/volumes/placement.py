@@ -11,7 +11,7 @@ from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.node import BEHIND_NAT, PRIVATE_NETWORK_PROBLEM, Node
 from daemon.model.resources import PRIVATE_MODE
 from daemon.model.scopes import DEFAULT
-from daemon.model.volume import (
+from daemon.model.storage.volume import (
     DELETING,
     MKDIR,
     PENDING,

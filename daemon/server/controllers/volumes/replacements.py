@@ -6,7 +6,7 @@ from daemon.api.volume_data import ArrivingTask
 from daemon.dependencies.gates import Gates
 from daemon.model.enums import JobType
 from daemon.model.job import Job, Task, TaskGroup
-from daemon.model.volume import DynamicVolume
+from daemon.model.storage.volume import DynamicVolume
 from daemon.server.controllers.volumes.moves import together
 from daemon.server.variables.registry_logins import RegistryLogins
 from daemon.state.state import State

@@ -5,16 +5,16 @@ import re
 
 from msgspec.structs import replace
 
-from daemon.model.backup import (
+from daemon.model.errors import InvalidInput, NotFound
+from daemon.model.scopes import DEFAULT
+from daemon.model.storage.backup import (
     BackupRepository,
     BackupTarget,
     RepositoryAccess,
     check_credentials,
     location_of,
 )
-from daemon.model.errors import InvalidInput, NotFound
-from daemon.model.scopes import DEFAULT
-from daemon.model.volume import DynamicVolume
+from daemon.model.storage.volume import DynamicVolume
 from daemon.rpc.dispatch import Call
 from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext

@@ -11,13 +11,13 @@ from daemon.health.vacancies import SETTLE_NS, waits_for_volume
 from daemon.jobspec.cron import next_launch_ns
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
-from daemon.model.disruption import Availability
 from daemon.model.enums import JobType, NodeStatus, TaskStateName
-from daemon.model.health import migrate_rules
 from daemon.model.job import Job, TaskGroup
+from daemon.model.monitoring.health import migrate_rules
 from daemon.model.policies import PeriodicConfig
-from daemon.model.stops import StopReason
-from daemon.model.volume import BACKUP, MOVE, DynamicVolume, Step
+from daemon.model.scheduling.disruption import Availability
+from daemon.model.scheduling.stops import StopReason
+from daemon.model.storage.volume import BACKUP, MOVE, DynamicVolume, Step
 from daemon.state.job_index import JobKey
 from daemon.state.state import State
 

@@ -16,10 +16,10 @@ from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
 from daemon.consensus.snapshot_file import FileWriter
-from daemon.model.backup import DAY_NS, BackupRepository, BackupTarget, not_removed, state_folder
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, EncampError
-from daemon.model.snapshots import OWN_SCHEDULE
+from daemon.model.storage.backup import DAY_NS, BackupRepository, BackupTarget, not_removed, state_folder
+from daemon.model.storage.snapshots import OWN_SCHEDULE
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.subscriptions import Subscription, on_topic

@@ -13,8 +13,14 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
-from daemon.model.backup import BackupRepository, BackupTarget, location_of, state_folder, uploads_folder
 from daemon.model.errors import EncampError
+from daemon.model.storage.backup import (
+    BackupRepository,
+    BackupTarget,
+    location_of,
+    state_folder,
+    uploads_folder,
+)
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.subscriptions import Subscription, on_topic

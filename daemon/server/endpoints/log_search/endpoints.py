@@ -23,8 +23,8 @@ from daemon.api.log_search import (
 )
 from daemon.model.base import NS_PER_S, encode
 from daemon.model.errors import EncampError, InvalidInput, NotFound, Unavailable
-from daemon.model.log_archive import RETENTION_NS
-from daemon.model.log_lines import Matcher
+from daemon.model.monitoring.log_archive import RETENTION_NS
+from daemon.model.monitoring.log_lines import Matcher
 from daemon.model.node import Node
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext

@@ -12,7 +12,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 
 from daemon.api.log_search import LogLine
-from daemon.model.log_lines import TimedLine
+from daemon.model.monitoring.log_lines import TimedLine
 from daemon.server.endpoints.log_search.choice import Log
 
 _PAGES_AT_ONCE = 16

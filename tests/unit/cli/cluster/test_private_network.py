@@ -7,10 +7,10 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.cli.cluster import configure, private_network
-from daemon.cli.console import Console
+from daemon.cli.terminal.console import Console
 from daemon.model.errors import InvalidInput
+from daemon.model.networking.private_network import NetworkSettings
 from daemon.model.node import BEHIND_NAT, PRIVATE_NETWORK_PROBLEM, NodeNetwork
-from daemon.model.private_network import NetworkSettings
 from tests.support.serverkit import make_node
 
 

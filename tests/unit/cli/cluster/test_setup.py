@@ -8,14 +8,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from daemon.api.joining import JoinOffer, ServerPortList
-from daemon.cli import contexts
 from daemon.cli.cluster import configure
 from daemon.cli.cluster.joiner import address_warning, join_obstacles, read_ticket
 from daemon.cli.cluster.machine import Machine
+from daemon.cli.connection import contexts
 from daemon.config.generated import SECURE, inherited
-from daemon.model.armor import armor
 from daemon.model.errors import Conflict, InvalidInput
-from daemon.model.join_token import PREFIX, JoinTicket
+from daemon.model.security.armor import armor
+from daemon.model.security.join_token import PREFIX, JoinTicket
 from daemon.model.server import ServerRecord
 from tests.support.banks import examples
 

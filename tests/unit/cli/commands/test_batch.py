@@ -10,9 +10,9 @@ from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.cli import outage
 from daemon.cli.batch import follow
-from daemon.model.condition import Cause, Condition, Phase
 from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.errors import InvalidInput, PermissionDenied
+from daemon.model.monitoring.condition import Cause, Condition, Phase
 from daemon.model.node import DriverInfo
 from daemon.model.scopes import Namespace
 from daemon.model.tasks import EventType, TaskEvent, TaskState

@@ -8,10 +8,10 @@ import msgspec
 import pytest
 
 from daemon.api import catalog as api
-from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.job import VersionTag
+from daemon.model.releases.deployment import Deployment, GroupDeployment
 from tests.support.cli.records import (
     ALLOC_2,
     ALLOC_3,

@@ -9,14 +9,14 @@ import msgspec
 import pytest
 
 from daemon.api import catalog as api
-from daemon.model.annotation import GroupAnnotation
-from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, InvalidInput, Unavailable
 from daemon.model.job import JobSource, Task
-from daemon.model.launch import Launches, Run
-from daemon.model.metrics import AllocMetric
 from daemon.model.policies import PeriodicConfig
+from daemon.model.releases.deployment import Deployment, GroupDeployment
+from daemon.model.runs.launch import Launches, Run
+from daemon.model.scheduling.annotation import GroupAnnotation
+from daemon.model.scheduling.metrics import AllocMetric
 from daemon.model.summary import LaunchCounts
 from daemon.model.tasks import TaskState
 from tests.support.cli.records import (
@@ -628,7 +628,7 @@ def test_a_busy_leader_is_asked_again_and_other_refusals_are_not(
     assert done.code == 0 and "busy: too much" in done.err
     answers = iter([Unavailable("the connection was lost", retry_after_s=0.01)])
     assert encamp("job", "eval", "-detach", "web").code == 1
-    monkeypatch.setattr("daemon.cli.session.BUSY_S", 0.0)
+    monkeypatch.setattr("daemon.cli.connection.session.BUSY_S", 0.0)
     answers = iter([Unavailable("busy: too much", retry_after_s=0.01, busy=True)])
     assert encamp("job", "eval", "-detach", "web").code == 1
 

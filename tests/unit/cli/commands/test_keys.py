@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from daemon.api import catalog as api
-from daemon.model.key import EnrolledKey, KeyRole
+from daemon.model.security.key import EnrolledKey, KeyRole
 from daemon.rpc.cluster_key import derive
 from daemon.rpc.keys import parse_keys, read_keys
 from daemon.rpc.transport.curve import operator_credentials, public_key

@@ -8,9 +8,9 @@ from contextlib import closing
 import pytest
 
 from daemon.api import catalog as api
-from daemon.cli.commands import operator_audit
-from daemon.model.acl import Token
-from daemon.model.login import AuthConfig, AuthMethod, AuthMethodStub, BindingRule
+from daemon.cli.commands.operator import audit as operator_audit
+from daemon.model.security.acl import Token
+from daemon.model.security.login import AuthConfig, AuthMethod, AuthMethodStub, BindingRule
 from daemon.server.audit.entries import line
 
 METHODS = (AuthMethodStub(name="ci"), AuthMethodStub(name="sso", type="OIDC", default=True))

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from daemon.api import catalog as api
-from daemon.model.variable import VariableStub
+from daemon.model.security.variable import VariableStub
 from tests.support.cli.records import make_stub
 from tests.support.requests import least_answer
 

@@ -5,8 +5,8 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.cli import job_file
-from daemon.cli.console import Console
-from daemon.cli.settings import Settings
+from daemon.cli.connection.settings import Settings
+from daemon.cli.terminal.console import Console
 from daemon.jobspec.parse import parse_job
 from daemon.model.base import to_json
 from daemon.model.scopes import Namespace

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.cli.views.metrics import failures
 from daemon.model.errors import Unavailable
-from daemon.model.metrics import AllocMetric
-from daemon.model.quota import QuotaUsage
+from daemon.model.scheduling.metrics import AllocMetric
+from daemon.model.scheduling.quota import QuotaUsage
 from tests.support.quotakit import quota
 
 TEAM = quota(cpu=2500, cores=-1, devices={"gpu": 2})

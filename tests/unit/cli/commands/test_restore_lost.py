@@ -6,9 +6,9 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.private_network import NETWORK_STATUS, NetworkNodeStatus, NetworkStatusResponse
 from daemon.model.errors import NotFound
-from daemon.model.private_network import PairState, PairStatus
-from daemon.model.snapshots import BackupWriter
-from daemon.model.volume import RESTORE, BackupPolicy, DynamicVolume, VolumeOperation
+from daemon.model.networking.private_network import PairState, PairStatus
+from daemon.model.storage.snapshots import BackupWriter
+from daemon.model.storage.volume import RESTORE, BackupPolicy, DynamicVolume, VolumeOperation
 
 VOLUME = DynamicVolume(id="a" * 36, name="pg", node_id="n", backup=BackupPolicy(target="offsite"))
 LOST = api.VolumeSummary(volume=VOLUME, node_name="m1", is_lost=True)

@@ -8,7 +8,7 @@ import pytest
 from daemon.api import catalog as api
 from daemon.model.errors import NotFound
 from daemon.model.job import TaskGroup
-from daemon.model.service import Check, Health, Service, ServiceInstance
+from daemon.model.networking.service import Check, Health, Service, ServiceInstance
 from tests.support.cli.records import ALLOC, NODE, make_job, running
 from tests.support.cli.scripted_agent import Encamp, ScriptedAgent
 

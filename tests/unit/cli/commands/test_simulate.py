@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from daemon.cli.text import render
+from daemon.cli.terminal.text import render
 from daemon.cli.views.simulation import occupancy
 from daemon.simulate.report import NodeUse
 from tests.support.cli.scripted_agent import Encamp

@@ -6,8 +6,8 @@ import pytest
 
 from daemon.cli.following.deployment_watch import DeploymentWatch
 from daemon.cli.following.judge import Outcome
-from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import DeploymentStatus
+from daemon.model.releases.deployment import Deployment, GroupDeployment
 from tests.support.cli.records import ALLOC_2, failed
 
 WAITING = GroupDeployment(desired_canaries=2, healthy_allocs=2, desired_total=5)

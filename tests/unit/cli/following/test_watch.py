@@ -6,11 +6,11 @@ import msgspec
 import pytest
 
 from daemon.api.allocs import ALLOC_LIST, AllocListResponse, EvalResponse
-from daemon.cli import console
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.settings import Settings
 from daemon.cli.following.watch import LINES_MAX, AllocWatch, EvalWatch
-from daemon.cli.session import Session
-from daemon.cli.settings import Settings
-from daemon.model.metrics import AllocMetric, NearestMiss
+from daemon.cli.terminal import console
+from daemon.model.scheduling.metrics import AllocMetric, NearestMiss
 from daemon.model.tasks import TaskEvent
 from tests.support.cli.records import EVAL, NOW_NS, S, crashing, make_alloc, make_eval, running
 

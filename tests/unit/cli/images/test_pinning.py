@@ -11,7 +11,7 @@ from daemon.cli.images.pinning import Pinner
 from daemon.model.base import encode
 from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.job import Job, Task, TaskGroup
-from daemon.model.pins import ImagePin
+from daemon.model.releases.pins import ImagePin
 
 RUN, PULL = {}, {"pulls": True}
 

@@ -7,18 +7,16 @@ from daemon.api.devices import DeviceFigure, DeviceUsage
 from daemon.api.jobs import GroupWhy, JobPlanResponse, JobResponse, JobWhyResponse
 from daemon.api.node_list import NodeStub
 from daemon.api.nodes import HostStatsResponse, NodeResponse
-from daemon.cli.text import render
+from daemon.cli.terminal.text import render
 from daemon.cli.views import allocs, devices, evals, jobs, nodes
 from daemon.cli.views.metrics import score_lines
 from daemon.cli.views.plan import changes, group_words, plan
 from daemon.cli.views.why import why
 from daemon.jobspec.diff import annotate, diff_jobs
-from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import decode, encode
-from daemon.model.condition import Cause, Condition, Phase
 from daemon.model.enums import TaskStateName
 from daemon.model.errors import InvalidInput
-from daemon.model.metrics import AllocMetric, NodeScore
+from daemon.model.monitoring.condition import Cause, Condition, Phase
 from daemon.model.node import DeviceInstance, DriverInfo, Node, NodeDevice, NodeEvent, NodeResources
 from daemon.model.resources import (
     AllocatedDevice,
@@ -28,6 +26,8 @@ from daemon.model.resources import (
     AllocatedTask,
 )
 from daemon.model.restart import read_batch_size
+from daemon.model.scheduling.annotation import GroupAnnotation
+from daemon.model.scheduling.metrics import AllocMetric, NodeScore
 from daemon.model.summary import GroupSummary
 from daemon.model.tasks import TaskEvent, TaskState
 from tests.support.cli.records import (

@@ -2,7 +2,7 @@
 
 import pytest
 
-from daemon.model.connect import Traffic
+from daemon.model.networking.connect import Traffic
 from daemon.node.connect.failures import FailingUpstreams
 from daemon.proxy.table import Endpoint, Member, Outbound, Table
 

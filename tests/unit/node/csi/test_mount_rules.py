@@ -6,7 +6,7 @@ import sys
 import pytest
 from msgspec.structs import replace
 
-from daemon.model.csi import CSIAttachment, CSIClaim, NodeMounts
+from daemon.model.storage.csi import CSIAttachment, CSIClaim, NodeMounts
 from daemon.node.csi.mount_rules import Step, next_steps, report_of
 
 

@@ -7,7 +7,7 @@ from contextlib import nullcontext
 
 import pytest
 
-from daemon.model.volume import DynamicVolume
+from daemon.model.storage.volume import DynamicVolume
 from daemon.node.config import NodeConfig
 from daemon.node.disk.probe import DiskProbe
 from daemon.node.volumes.plugins import VolumePlugins

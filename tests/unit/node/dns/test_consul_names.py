@@ -8,8 +8,8 @@ import dns.rrset
 
 from daemon.api.templates import Found, SourceKind, SourcesResponse
 from daemon.config.vault import VaultSettings
-from daemon.model.consul import CatalogMember, ConsulSettings
-from daemon.model.service import Health
+from daemon.model.networking.consul import CatalogMember, ConsulSettings
+from daemon.model.networking.service import Health
 from daemon.node.dns import lookup, upstream
 from daemon.node.dns.responder import RecentAnswers, Rotation
 from tests.support.dnskit import instance, told

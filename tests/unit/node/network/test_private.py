@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from daemon.model.private_network import (
+from daemon.model.networking.private_network import (
     Attachment,
     Directory,
     NetworkSettings,

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from daemon.api.log_search import LogScanRequest
 from daemon.model.errors import InvalidInput
-from daemon.model.log_lines import LineFilter, Matcher
+from daemon.model.monitoring.log_lines import LineFilter, Matcher
 from daemon.node.serve import log_scan
 from daemon.node.serve.log_scan import LogScanner
 from plugins.logs.times import RECORD, index_name

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
+from daemon.model.networking.service import Check, CheckRestart, Health
 from daemon.model.policies import SECOND
-from daemon.model.service import Check, CheckRestart, Health
 from daemon.node.services import probe, prober
 from daemon.node.services.checks import Checks
 from daemon.node.services.probes import Probe, Result

@@ -12,8 +12,8 @@ from grpclib.server import Server
 from msgspec.structs import replace
 
 from daemon.cli import certificates
+from daemon.model.networking.service import Check, Service
 from daemon.model.policies import SECOND
-from daemon.model.service import Check, Service
 from daemon.node.services import probe
 from daemon.node.services.probes import Probe
 from plugins.tls import client_context

@@ -7,9 +7,9 @@ from types import SimpleNamespace as Stub
 
 import pytest
 
-from daemon.model.credentials import Identity, Secret, SecretConfig
+from daemon.model.networking.service import Service, ServiceInstance
 from daemon.model.policies import SECOND
-from daemon.model.service import Service, ServiceInstance
+from daemon.model.security.credentials import Identity, Secret, SecretConfig
 from daemon.model.tasks import STDERR
 from daemon.node.disk import memory
 from daemon.node.disk.layout import AllocLayout

@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api.templates import Found, SourceKind
-from daemon.model.variable import Variable
-from daemon.model.vault import Vault, VaultSettings, placement
+from daemon.model.security.variable import Variable
+from daemon.model.security.vault import Vault, VaultSettings, placement
 from daemon.node.templates.data import Data
 from daemon.node.templates.secrets import VaultView
 from daemon.template.faults import TemplateFault, Waits

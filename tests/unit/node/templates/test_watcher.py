@@ -7,7 +7,7 @@ import pytest
 from daemon.aio.signal import Signal
 from daemon.api.templates import Found, SourceKind, SourcesResponse
 from daemon.model.errors import Unavailable
-from daemon.model.variable import Variable
+from daemon.model.security.variable import Variable
 from daemon.node.identity import Identity
 from daemon.node.templates import watcher
 from daemon.node.templates.watcher import Key, Reader, Watcher

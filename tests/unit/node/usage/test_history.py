@@ -13,8 +13,8 @@ from daemon.aio.scope import Scope
 from daemon.api.usage import ReadUsageRequest
 from daemon.model.alloc import Allocation
 from daemon.model.errors import Unavailable
+from daemon.model.monitoring.usage import DAY_S, HISTORY_S, Bucket
 from daemon.model.node import NodeResources
-from daemon.model.usage import DAY_S, HISTORY_S, Bucket
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.usage.core import Key, Run, Unwritten
 from daemon.node.usage.file import UsageFile

@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from daemon.cli.certificates import new_ca, new_certificate
-from daemon.model.vault import VaultSettings
+from daemon.model.security.vault import VaultSettings
 from daemon.node.templates.secrets import _fields
 from daemon.node.vault import answers, client
 from daemon.node.vault.certificates import found_in

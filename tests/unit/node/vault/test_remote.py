@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from daemon.model.consul import CatalogMember, LocalAgent
-from daemon.model.vault import Vault, VaultSettings
+from daemon.model.networking.consul import CatalogMember, LocalAgent
+from daemon.model.security.vault import Vault, VaultSettings
 from daemon.node.templates.data import Data
 from daemon.node.templates.secrets import VaultView
 from daemon.node.vault import vaults

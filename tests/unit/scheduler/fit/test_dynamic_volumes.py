@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from daemon.model.enums import JobType, NodeStatus
 from daemon.model.job import VolumeRequest
 from daemon.model.node import HostVolume
-from daemon.model.plan import Attempt
-from daemon.model.volume import DynamicVolume, VolumeClaim, VolumeWriter
+from daemon.model.scheduling.plan import Attempt
+from daemon.model.storage.volume import DynamicVolume, VolumeClaim, VolumeWriter
 from tests.support.fleetkit import MiniWorld, make_group, make_job, make_node
 
 SINGLE = ("single-node-single-writer", "file-system")

@@ -8,9 +8,9 @@ from hypothesis import strategies as st
 from daemon.model.enums import NodeStatus
 from daemon.model.job import VolumeRequest
 from daemon.model.node import DriverInfo, HostVolume
-from daemon.model.plan import Attempt
 from daemon.model.policies import Constraint, Lifecycle
 from daemon.model.resources import Network, Port, Resources
+from daemon.model.scheduling.plan import Attempt
 from daemon.scheduler.fit import targets
 from daemon.scheduler.fit.operators import holds
 from daemon.scheduler.fit.ports import PortAsk, choose_ports

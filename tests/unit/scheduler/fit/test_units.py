@@ -13,10 +13,10 @@ from daemon.fleet.units import units_of
 from daemon.model.enums import JobType
 from daemon.model.job import Job
 from daemon.model.node import DeviceInstance, Node, NodeDevice, NodeReserved
-from daemon.model.node_class import computed_class
-from daemon.model.plan import Attempt, EvalInput
 from daemon.model.policies import Affinity, Constraint, Spread
 from daemon.model.resources import DeviceRequest, Resources
+from daemon.model.scheduling.node_class import computed_class
+from daemon.model.scheduling.plan import Attempt, EvalInput
 from daemon.scheduler.fit.unit_ask import device_holds
 from daemon.scheduler.schedule import schedule
 from tests.support.fleetkit import (

@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from daemon.model.plan import Neighbour
 from daemon.model.resources import Usage
+from daemon.model.scheduling.plan import Neighbour
 from daemon.scheduler.preempt.victims import choose_victims, fits, preemption_score
 from tests.support.banks import examples
 

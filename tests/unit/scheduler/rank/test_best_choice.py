@@ -8,10 +8,10 @@ from hypothesis import strategies as st
 
 from daemon.model.job import Job
 from daemon.model.node import Node
-from daemon.model.plan import EvalInput
 from daemon.model.policies import Affinity, Constraint, Spread, SpreadTarget
 from daemon.model.resources import Network, Port
-from daemon.model.scheduler_config import SchedulerConfig
+from daemon.model.scheduling.plan import EvalInput
+from daemon.model.scheduling.scheduler_config import SchedulerConfig
 from daemon.scheduler.ids import Ids
 from daemon.scheduler.place import Placer
 from daemon.scheduler.rank.parts import parts_of

@@ -9,10 +9,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from daemon.model.enums import ClientStatus
-from daemon.model.plan import EvalInput
 from daemon.model.policies import Constraint, ReschedulePolicy
 from daemon.model.resources import Network, Port
-from daemon.model.scheduler_config import SchedulerConfig
+from daemon.model.scheduling.plan import EvalInput
+from daemon.model.scheduling.scheduler_config import SchedulerConfig
 from daemon.scheduler.fit.ports import choose_ports
 from daemon.scheduler.ids import Ids
 from daemon.scheduler.place import Placer

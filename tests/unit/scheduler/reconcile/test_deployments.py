@@ -6,11 +6,11 @@ import msgspec
 import pytest
 
 from daemon.model.alloc import Allocation, AllocHealth, DesiredTransition
-from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import ClientStatus, DeploymentStatus, JobType, NodeStatus, TaskStateName
 from daemon.model.job import Job
-from daemon.model.plan import Attempt, EvalInput
 from daemon.model.policies import ReschedulePolicy, UpdateStrategy
+from daemon.model.releases.deployment import Deployment, GroupDeployment
+from daemon.model.scheduling.plan import Attempt, EvalInput
 from daemon.model.tasks import TaskState
 from daemon.scheduler.reconcile.deployments import DeploymentLimits
 from daemon.scheduler.reconcile.group_pass import GroupPass

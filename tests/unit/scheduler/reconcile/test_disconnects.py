@@ -8,8 +8,8 @@ import pytest
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobType, NodeStatus, TaskStateName, Trigger
 from daemon.model.job import Job
-from daemon.model.metrics import AllocMetric, NodeScore
 from daemon.model.policies import DisconnectStrategy, ReschedulePolicy
+from daemon.model.scheduling.metrics import AllocMetric, NodeScore
 from daemon.model.tasks import TaskState
 from tests.support.fleetkit import SECOND, MiniWorld, make_group, make_job, make_node
 

@@ -9,12 +9,12 @@ from daemon.model.enums import (
     EvalStatus,
     JobType,
 )
-from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
-from daemon.model.plan import Attempt
 from daemon.model.policies import (
     ReschedulePolicy,
 )
+from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.scheduling.plan import Attempt
 from daemon.scheduler.reconcile.reschedule import next_delay_ns
 from tests.support.fleetkit import (
     NOW,

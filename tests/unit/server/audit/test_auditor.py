@@ -14,10 +14,10 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Capable, Role
 from daemon.config.settings import AuditFilter, AuditSettings
-from daemon.model.acl import Token
 from daemon.model.errors import EncampError, PermissionDenied, Unavailable
-from daemon.model.intention import Intention
+from daemon.model.networking.intention import Intention
 from daemon.model.scopes import Namespace
+from daemon.model.security.acl import Token
 from daemon.rpc.timeouts import LOST_S
 from daemon.server.audit import auditor, subjects
 from daemon.server.audit.files import AuditFile

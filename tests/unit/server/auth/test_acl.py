@@ -9,13 +9,13 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Principal, Role
-from daemon.model.acl import AclRole, Link, Token, Workload
-from daemon.model.credentials import Identity
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.model.job import VolumeRequest
 from daemon.model.scopes import Capabilities, Namespace
-from daemon.model.volume import DynamicVolume
+from daemon.model.security.acl import AclRole, Link, Token, Workload
+from daemon.model.security.credentials import Identity
+from daemon.model.storage.volume import DynamicVolume
 from daemon.state.state import State
 from tests.support.aclkit import (
     WITH_ACLS,

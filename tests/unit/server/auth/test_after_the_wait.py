@@ -9,10 +9,10 @@ from daemon.api import catalog as api
 from daemon.api.access import Capable
 from daemon.api.templates import NODE_TOKENS, TokensRequest
 from daemon.model.base import encode
-from daemon.model.credentials import Identity
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import EncampError, PermissionDenied
 from daemon.model.scopes import Namespace
+from daemon.model.security.credentials import Identity
 from daemon.model.tasks import STDERR, EventType, TaskEvent
 from tests.support.aclkit import GUEST, add_node, ask, populate, put_policy, request_about, token_for
 from tests.support.nodekit import MemoryStream
@@ -56,7 +56,7 @@ async def test_a_slow_read_is_refused_if_its_token_was_deleted_meanwhile(guarded
     async def deleting(*_):
         await asyncio.ensure_future(guarded.call(api.TOKEN_DELETE, api.IdWrite(id=token.accessor_id)))
 
-    monkeypatch.setattr("daemon.server.endpoints.jobs.in_thread", deleting)
+    monkeypatch.setattr("daemon.server.endpoints.jobs.lifecycle.in_thread", deleting)
     with pytest.raises(PermissionDenied):
         await ask(guarded, api.JOB_PLAN, token, job=make_job(), only_diff=True)
 

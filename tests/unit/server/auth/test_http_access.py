@@ -7,8 +7,8 @@ import pytest
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Capable, Entry, Principal, Role
 from daemon.config.settings import AclSettings
-from daemon.model.credentials import Identity
 from daemon.model.errors import PermissionDenied
+from daemon.model.security.credentials import Identity
 from tests.support.aclkit import add_node, ask, populate, request_about, token_for
 from tests.support.clusterkit import MemoryConnection, Network, until
 from tests.support.serverkit import make_job

@@ -11,11 +11,11 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Capable, Entry, Principal, Role
 from daemon.config.settings import AclSettings
-from daemon.model.armor import unarmor
 from daemon.model.base import encode
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, PermissionDenied
-from daemon.model.join_token import PREFIX, JoinTicket
 from daemon.model.scopes import NodePool
+from daemon.model.security.armor import unarmor
+from daemon.model.security.join_token import PREFIX, JoinTicket
 from daemon.rpc.cluster_key import derive
 from daemon.rpc.keys import Keys, parse_keys
 from daemon.server.config import ServerConfig

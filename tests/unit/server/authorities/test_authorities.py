@@ -11,9 +11,9 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from cryptography.x509.verification import PolicyBuilder, Store, VerificationError
 
 from daemon.api import catalog as api
-from daemon.model.authority import ROOTS_MAX
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, InvalidInput, NotFound
+from daemon.model.security.authority import ROOTS_MAX
 from daemon.server.authorities.signing import Names
 from daemon.server.authorities.store import ROOT_TTL_NS, Authorities
 from daemon.state.state import State

@@ -14,7 +14,7 @@ from daemon.consensus.membership import Membership
 from daemon.evaluation.workers import WorkerProcesses
 from daemon.model.base import encode
 from daemon.model.errors import EncampError, Unavailable
-from daemon.model.key import EnrolledKey, KeyRole
+from daemon.model.security.key import EnrolledKey, KeyRole
 from daemon.state.commands.base import SCHEMA
 from daemon.state.commands.keys import KeyEnrol
 from tests.support.clusterkit import Host, Network, until

@@ -8,12 +8,12 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.config.settings import ServerSettings
 from daemon.jobspec.parse import parse_job
-from daemon.model.dependency import Dependency
 from daemon.model.enums import ClientStatus, DeploymentStatus, JobStatus, JobType
 from daemon.model.errors import InvalidInput
 from daemon.model.levels import ATTRIBUTE, LEVEL
+from daemon.model.networking.service import Check, Health, Service
 from daemon.model.policies import SECOND, ReschedulePolicy, UpdateStrategy
-from daemon.model.service import Check, Health, Service
+from daemon.model.releases.dependency import Dependency
 from daemon.server.config import ServerConfig
 from tests.support.serverkit import Kit, make_job
 from tests.support.servicekit import instance, offer

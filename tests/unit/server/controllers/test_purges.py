@@ -6,7 +6,7 @@ import pytest
 
 from daemon.api import catalog as api
 from daemon.model.enums import ClientStatus
-from daemon.server.endpoints.jobs import PURGE_WAIT_S
+from daemon.server.endpoints.jobs.lifecycle import PURGE_WAIT_S
 from tests.support.serverkit import make_job
 from tests.support.virtual_time import monotonic
 

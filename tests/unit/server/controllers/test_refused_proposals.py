@@ -9,7 +9,7 @@ from daemon.model.enums import JobType, NodeStatus
 from daemon.model.errors import Unavailable
 from daemon.model.policies import PeriodicConfig
 from tests.support.serverkit import make_job
-from tests.unit.server.test_env_steps import cluster
+from tests.unit.server.admission.test_env_steps import cluster
 from tests.unit.server.test_runs import scheduled, wait_with_heartbeats
 
 __all__ = ["cluster"]

@@ -7,9 +7,9 @@ from unittest.mock import create_autospec
 import pytest
 
 from daemon.api import catalog as api
-from daemon.model.backup import BackupRepository, BackupTarget
 from daemon.model.base import NS_PER_S
-from daemon.model.snapshots import Release, Snapshot
+from daemon.model.storage.backup import BackupRepository, BackupTarget
+from daemon.model.storage.snapshots import Release, Snapshot
 from daemon.restic import client
 from daemon.server.controllers.volumes.repositories import Repositories
 from daemon.state.commands import BackupRepositoryUpdate

@@ -7,14 +7,14 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.model.consul import NAMESPACES_ATTRIBUTE
 from daemon.model.errors import PermissionDenied
-from daemon.model.service import Health, Service
+from daemon.model.networking.consul import NAMESPACES_ATTRIBUTE
+from daemon.model.networking.service import Health, Service
 from daemon.node.consul.feed import changes
 from daemon.node.identity import Identity
+from daemon.server.admission.consul_advice import consul_warnings
 from daemon.server.config import ServerConfig
-from daemon.server.consul_advice import consul_warnings
-from daemon.server.endpoints import consul
+from daemon.server.endpoints.networking import consul
 from tests.support.serverkit import Kit, make_job, make_node
 from tests.support.servicekit import instance, new_node, offer
 

@@ -8,15 +8,15 @@ import pytest
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.api.templates import NODE_SOURCES, SourceKind, SourcesRequest, Want
-from daemon.model.acl import Workload
-from daemon.model.alert import Silence
-from daemon.model.credentials import Secret, SecretConfig
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import VolumeRequest
 from daemon.model.levels import ATTRIBUTE, LEVEL
+from daemon.model.monitoring.alert import Silence
 from daemon.model.policies import ParameterizedConfig, PeriodicConfig
 from daemon.model.scopes import Capabilities, Namespace, NodePool, PoolLimits, PoolSchedulerConfig
-from daemon.model.volume import MKDIR, DynamicVolume
+from daemon.model.security.acl import Workload
+from daemon.model.security.credentials import Secret, SecretConfig
+from daemon.model.storage.volume import MKDIR, DynamicVolume
 from daemon.server.controllers.volumes.placement import plugin_attribute
 from daemon.state.commands import JobRegister
 from daemon.state.commands.alerts import SilencePut

@@ -6,7 +6,7 @@ from daemon.api import catalog as api
 from daemon.model.enums import EvalStatus, JobType
 from daemon.model.errors import Conflict, EncampError, InvalidInput, PermissionDenied
 from daemon.model.resources import Resources
-from daemon.model.scheduler_config import SPREAD, SchedulerConfig
+from daemon.model.scheduling.scheduler_config import SPREAD, SchedulerConfig
 from daemon.model.scopes import Namespace, NodePool, PoolSchedulerConfig
 from daemon.state import commands as c
 from daemon.state.state import State

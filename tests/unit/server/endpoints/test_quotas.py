@@ -12,7 +12,7 @@ from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDeni
 from daemon.model.node import DeviceInstance, NodeDevice
 from daemon.model.policies import Affinity, UpdateStrategy
 from daemon.model.resources import DeviceRequest, Resources
-from daemon.model.scheduler_config import PreemptionConfig
+from daemon.model.scheduling.scheduler_config import PreemptionConfig
 from daemon.state.commands import QuotaUpsert, SchedulerConfigSet
 from tests.support.aclkit import WITH_ACLS, ask, token_for
 from tests.support.clusterkit import until

@@ -7,12 +7,12 @@ from daemon.api import catalog as api
 from daemon.config.settings import ServerSettings
 from daemon.model.enums import JobType
 from daemon.model.errors import InvalidInput
+from daemon.model.networking.service import Service
 from daemon.model.node import DriverInfo
 from daemon.model.policies import ParameterizedConfig
-from daemon.model.quota import QuotaLimit, QuotaResources, QuotaSpec
 from daemon.model.resources import DeviceRequest, Network, Resources
+from daemon.model.scheduling.quota import QuotaLimit, QuotaResources, QuotaSpec
 from daemon.model.scopes import Namespace
-from daemon.model.service import Service
 from daemon.rpc.dispatch import handles
 from daemon.server.config import ServerConfig
 from daemon.state.commands import JobRegister

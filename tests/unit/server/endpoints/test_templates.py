@@ -8,11 +8,11 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.templates import NODE_SOURCES, SourceKind, SourcesRequest, Want
 from daemon.config.settings import ServerSettings
-from daemon.model.credentials import Secret
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import InvalidInput, PermissionDenied
 from daemon.model.levels import ATTRIBUTE, LEVEL
-from daemon.model.service import Service, ServiceInstance
+from daemon.model.networking.service import Service, ServiceInstance
+from daemon.model.security.credentials import Secret
 from daemon.model.template import Template
 from daemon.server.config import ServerConfig
 from tests.support.serverkit import Kit, make_job, make_node

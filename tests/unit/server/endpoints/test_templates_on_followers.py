@@ -14,11 +14,11 @@ from daemon.api.templates import (
     Want,
 )
 from daemon.api.variables import VARIABLE_PUT, VariablePutRequest
-from daemon.model.credentials import Identity
-from daemon.model.enclosure import Enclosure, TaskValues
 from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.errors import Unavailable
 from daemon.model.levels import ATTRIBUTE, LEVEL
+from daemon.model.releases.enclosure import Enclosure, TaskValues
+from daemon.model.security.credentials import Identity
 from daemon.model.tasks import TaskState
 from tests.support.clusterkit import Network, until
 from tests.support.serverkit import make_job, make_node

@@ -9,8 +9,8 @@ from daemon.api import catalog as api
 from daemon.api.access import Role
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Unavailable
+from daemon.model.networking.service import Health, Service
 from daemon.model.scopes import Namespace, NodePool
-from daemon.model.service import Health, Service
 from daemon.server.events.catalog import TOPICS
 from tests.support.aclkit import add_node, everything_in, new_token, populate, put_policy, token_for
 from tests.support.clusterkit import Network, until

@@ -17,7 +17,7 @@ from daemon.config.settings import ServerSettings
 from daemon.http.exchange import own_fields
 from daemon.http.route import PARAMETER
 from daemon.http.routes import all_routes
-from daemon.model.login import BindingRule
+from daemon.model.security.login import BindingRule
 from daemon.model.server import ServerHealth
 from daemon.nomad_json.write import to_nomad
 from tests.support.aclkit import WITH_ACLS, add_node, populate, token_for

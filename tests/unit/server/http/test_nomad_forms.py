@@ -6,9 +6,9 @@ import pytest
 
 from daemon.api import catalog as api
 from daemon.api.access import Role
-from daemon.model.scaling import TaskScaling
+from daemon.model.scheduling.scaling import TaskScaling
 from daemon.server.cluster.gossip_pool import JoinOutcome
-from daemon.server.endpoints.gossip import GossipEndpoints
+from daemon.server.endpoints.machines.gossip import GossipEndpoints
 from tests.support.aclkit import WITH_ACLS, add_node, populate, token_for
 from tests.support.httpkit import HttpKit
 from tests.support.serverkit import Kit, make_job

@@ -3,8 +3,8 @@
 import asyncio
 
 from daemon.api.access import Role
-from daemon.model.scaling import ScalingPolicy, TaskScaling
-from daemon.model.service import Service
+from daemon.model.networking.service import Service
+from daemon.model.scheduling.scaling import ScalingPolicy, TaskScaling
 from tests.support.aclkit import add_node, everything_in, new_token, populate, token_for
 from tests.support.httpkit import HttpKit
 from tests.support.serverkit import make_job

@@ -10,10 +10,10 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.config.settings import AclSettings, ServerSettings
-from daemon.model.acl import AclRole, Link
 from daemon.model.base import encode
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied, Unavailable
-from daemon.server.endpoints.login import AT_ONCE
+from daemon.model.security.acl import AclRole, Link
+from daemon.server.endpoints.security.login import AT_ONCE
 from daemon.server.login import oidc, providers
 from tests.support.aclkit import WITH_ACLS, ask, put_policy
 from tests.support.clusterkit import Gossip, Network, until

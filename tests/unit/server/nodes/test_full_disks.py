@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.node_list import node_stub
-from daemon.cli.text import render
+from daemon.cli.terminal.text import render
 from daemon.cli.views.nodes import node_list, node_pairs
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.node import DISK_PROBLEM

@@ -11,7 +11,7 @@ from tests.support.movekit import sized
 
 @pytest.mark.parametrize("seed", sample([0], range(1, 3)))
 async def test_partial_lists_add_up_even_if_responses_are_lost(kit, monkeypatch, seed):
-    monkeypatch.setattr("daemon.server.endpoints.nodes.JOURNAL_FROM", 2)
+    monkeypatch.setattr("daemon.server.endpoints.machines.nodes.JOURNAL_FROM", 2)
     monkeypatch.setattr("daemon.server.nodes.watch.JOURNAL_MAX", 12)
     dice, node, state = random.Random(seed), await kit.node(), kit.server.context.state
     known, index, kinds = {}, 0, set()

@@ -12,8 +12,8 @@ from daemon.consensus.logstore import StoreFull
 from daemon.model.enums import ClientStatus, JobType, NodeStatus
 from daemon.model.errors import Unavailable
 from daemon.model.node import DriverInfo
-from daemon.model.plan import AllocStop
 from daemon.model.policies import SECOND, Constraint, DisconnectStrategy
+from daemon.model.scheduling.plan import AllocStop
 from daemon.rpc.timeouts import BEAT_S, START_MAX_S
 from daemon.server.config import ServerConfig
 from daemon.server.controllers.gc.rules import Ages, collectable

@@ -10,8 +10,8 @@ from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.job import COMPOSE_META
 from daemon.model.node import DriverInfo
-from daemon.model.pins import ImagePin
 from daemon.model.policies import Constraint, UpdateStrategy
+from daemon.model.releases.pins import ImagePin
 from plugins.images import KeptImage
 from tests.support.serverkit import make_job
 

@@ -11,19 +11,19 @@ from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.api.operation import Kind
 from daemon.jobspec.volume_file import read_volume
-from daemon.model.acl import AclRole, Link, Policy
 from daemon.model.autopilot import AutopilotConfig
-from daemon.model.deployment import Deployment
 from daemon.model.errors import Unavailable
-from daemon.model.intention import Intention
 from daemon.model.job import ParameterizedConfig, VolumeRequest
+from daemon.model.networking.intention import Intention
+from daemon.model.networking.service import ServiceInstance
 from daemon.model.policies import PeriodicConfig, UpdateStrategy
-from daemon.model.rebalance import Move
-from daemon.model.scheduler_config import SchedulerConfig
+from daemon.model.releases.deployment import Deployment
+from daemon.model.scheduling.rebalance import Move
+from daemon.model.scheduling.scheduler_config import SchedulerConfig
 from daemon.model.scopes import Namespace, NodePool
-from daemon.model.service import ServiceInstance
-from daemon.model.variable import VariableLock
-from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume, plugin_attribute
+from daemon.model.security.acl import AclRole, Link, Policy
+from daemon.model.security.variable import VariableLock
+from daemon.model.storage.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume, plugin_attribute
 from daemon.model.write import WriteId
 from daemon.rpc.timeouts import NODE_BEAT_CALL_S
 from daemon.state.commands import VolumesPut
@@ -33,7 +33,7 @@ from tests.support.clusterkit import Host, Network, until
 from tests.support.loginkit import put_method, put_rule
 from tests.support.quotakit import quota
 from tests.support.serverkit import Kit, make_job, make_node
-from tests.unit.server.test_env_steps import CURRENT
+from tests.unit.server.admission.test_env_steps import CURRENT
 
 
 @pytest.fixture
@@ -291,11 +291,11 @@ async def test_each_write_gets_its_first_answer_when_it_comes_twice() -> None:
             "Node.UpdateStatus",
             "Operator.SnapshotRestore",
             "Region.AcceptAuthority",
-            # tests/unit/server/endpoints/test_volume_data.py sends each of these twice
+            # tests/unit/server/endpoints/storage/test_volume_data.py sends each of these twice
             *(f"HostVolume.{each}" for each in ("Move", "Backup", "Restore", "Cancel", "Release")),
             *("HostVolume.Accept", "HostVolume.Confirm"),
             *("BackupTarget.Upsert", "BackupTarget.Delete", "BackupTarget.TakeOver"),
-            # tests/unit/server/endpoints/test_data_rollback.py this one
+            # tests/unit/server/endpoints/storage/test_data_rollback.py this one
             "Job.RevertWithData",
             # and tests/unit/server/controllers/alerts/test_alerts.py these
             *(

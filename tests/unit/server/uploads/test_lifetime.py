@@ -9,7 +9,7 @@ from daemon.api import catalog as api
 from daemon.cli.uploads import transfer
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import VolumeRequest
-from daemon.model.volume import DynamicVolume
+from daemon.model.storage.volume import DynamicVolume
 from daemon.model.write import WriteId
 from daemon.server.controllers.volumes.repositories import Repositories, repository_of
 from daemon.state.commands import BackupRepositoryUpdate, JobRegister, UploadsCollect

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.cli.uploads import transfer
 from daemon.model.errors import InvalidInput, NotFound, Unavailable
-from daemon.model.upload import Blob
+from daemon.model.storage.upload import Blob
 from daemon.rpc.pieces import pack
 from tests.support.uploadkit import blob_of, fill_disks, image_of, noise, push
 

@@ -5,14 +5,14 @@ import asyncio
 import pytest
 
 from daemon.api import catalog as api
-from daemon.cli.text import render
+from daemon.cli.terminal.text import render
 from daemon.cli.views import usage as view
 from daemon.model.enums import JobType
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied, Unavailable
-from daemon.model.failure import Failure, JobFailures
 from daemon.model.job import ParameterizedConfig
+from daemon.model.monitoring.failure import Failure, JobFailures
+from daemon.model.monitoring.usage import Bucket, route_series
 from daemon.model.scopes import Namespace
-from daemon.model.usage import Bucket, route_series
 from daemon.node.usage.core import Key, Unwritten
 from daemon.node.usage.file import UsageFile
 from tests.support.aclkit import add_node, ask, everything_in, populate, token_for

@@ -5,10 +5,10 @@ from itertools import product
 import pytest
 
 from daemon.api.usage import TaskHistory
-from daemon.model.failure import Failure
 from daemon.model.job import Task
+from daemon.model.monitoring.failure import Failure
+from daemon.model.monitoring.usage import Bucket
 from daemon.model.resources import Resources
-from daemon.model.usage import Bucket
 from daemon.server.usage.sizing import recommend
 
 

@@ -11,10 +11,10 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.templates import NODE_TOKENS, TokensRequest
-from daemon.model.credentials import Identity
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
 from daemon.model.levels import ATTRIBUTE, LEVEL
+from daemon.model.security.credentials import Identity
 from daemon.server.config import ServerConfig
 from daemon.server.controllers.key_rotation import AGE_NS, PUBLISH_NS
 from daemon.server.variables.tokens import jwks

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.model.base import NS_PER_S, encode
 from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
-from daemon.model.variable import VariableLock
+from daemon.model.security.variable import VariableLock
 from daemon.server.config import ServerConfig
 from daemon.server.controllers import locks
 from daemon.server.variables import sealing

@@ -12,15 +12,15 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.config.settings import AclSettings
-from daemon.model.acl import Policy, Workload
-from daemon.model.credentials import Identity
 from daemon.model.enums import JobType
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.policies import ParameterizedConfig
 from daemon.model.scopes import Namespace
+from daemon.model.security.acl import Policy, Workload
+from daemon.model.security.credentials import Identity
+from daemon.model.security.vault import DefaultIdentity, Vault, VaultSettings, covers
 from daemon.model.template import Template
-from daemon.model.vault import DefaultIdentity, Vault, VaultSettings, covers
 from daemon.server.config import ServerConfig
 from tests.support.serverkit import Kit, make_job, make_node
 

@@ -9,7 +9,7 @@ from daemon.model.job import VolumeRequest
 from daemon.model.node import DeviceInstance, HostVolume, NodeDevice
 from daemon.model.policies import Constraint, ParameterizedConfig
 from daemon.model.resources import DeviceRequest, Resources
-from daemon.model.scheduler_config import PreemptionConfig, SchedulerConfig
+from daemon.model.scheduling.scheduler_config import PreemptionConfig, SchedulerConfig
 from daemon.model.scopes import Namespace
 from tests.support.aclkit import ask, token_for
 from tests.support.serverkit import make_job, make_node

@@ -6,10 +6,10 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.model.alloc import AllocHealth
-from daemon.model.deployment import Deployment, DeploymentChange, GroupDeployment
 from daemon.model.enums import ClientStatus, DeploymentStatus, JobStatus, Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound
-from daemon.model.plan import InPlaceUpdate
+from daemon.model.releases.deployment import Deployment, DeploymentChange, GroupDeployment
+from daemon.model.scheduling.plan import InPlaceUpdate
 from daemon.state.changes import DeploymentChanged
 from daemon.state.commands import (
     AllocClientUpdate,

@@ -6,8 +6,8 @@ from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, EvalStatus, NodeStatus, Trigger
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.node import Node
-from daemon.model.plan import AllocMark
 from daemon.model.policies import DisconnectStrategy
+from daemon.model.scheduling.plan import AllocMark
 from daemon.node.client_stop import must_stop
 from daemon.server.controllers.heartbeats.liveness import status_of_returning, status_of_silent
 from daemon.state.commands import AllocClientUpdate, ClientUpdate, EvalsUpsert, NodeStatusUpdate

@@ -4,7 +4,7 @@ import pytest
 
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
-from daemon.model.key import EnrolledKey, KeyRole
+from daemon.model.security.key import EnrolledKey, KeyRole
 from daemon.state.changes import Changes
 from daemon.state.commands import Collect, NodeRegister, NodeStatusUpdate
 from daemon.state.commands.keys import KeyEnrol, KeysRevoke

@@ -14,9 +14,9 @@ from daemon.model.enums import (
     NodeStatus,
 )
 from daemon.model.errors import Conflict, InvariantBroken, NotFound
-from daemon.model.metrics import AllocMetric
 from daemon.model.node import DrainStrategy, DriverInfo, NodeEvent, NodeResources
-from daemon.model.node_class import computed_class
+from daemon.model.scheduling.metrics import AllocMetric
+from daemon.model.scheduling.node_class import computed_class
 from daemon.model.tasks import TaskState, TaskStateName
 from daemon.state.allocs.task_packing import pack_states
 from daemon.state.commands import (

@@ -6,8 +6,8 @@ from msgspec.structs import replace
 from daemon.model.alloc import PortColumn, RescheduleTracker
 from daemon.model.enums import ClientStatus, DesiredStatus, EvalStatus, NodeStatus
 from daemon.model.errors import InvalidInput
-from daemon.model.plan import AllocMark, InPlaceUpdate
 from daemon.model.resources import AllocatedResources, AllocatedShared, AllocatedTask
+from daemon.model.scheduling.plan import AllocMark, InPlaceUpdate
 from daemon.model.tasks import TaskState, TaskStateName
 from daemon.state.allocs.task_packing import pack_states
 from daemon.state.commands import (

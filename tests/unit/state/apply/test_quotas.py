@@ -4,9 +4,9 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.model.enums import ClientStatus, DesiredStatus, NodeStatus
-from daemon.model.plan import AllocMark, InPlaceUpdate
-from daemon.model.quota import charge_of
 from daemon.model.resources import AllocatedResources, Usage
+from daemon.model.scheduling.plan import AllocMark, InPlaceUpdate
+from daemon.model.scheduling.quota import charge_of
 from daemon.model.scopes import Namespace
 from daemon.state import commands as c
 from daemon.state.state import State

@@ -7,11 +7,11 @@ import pytest
 
 from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.errors import Conflict, InvalidInput
-from daemon.model.join_token import JoinToken
-from daemon.model.key import EnrolledKey, KeyRole
-from daemon.model.log_archive import ArchivedLogs
+from daemon.model.monitoring.log_archive import ArchivedLogs
 from daemon.model.node import RemovedNode
 from daemon.model.scopes import Namespace
+from daemon.model.security.join_token import JoinToken
+from daemon.model.security.key import EnrolledKey, KeyRole
 from daemon.model.server import ServerRecord
 from daemon.model.tasks import TaskState
 from daemon.state.allocs.task_packing import pack_states

@@ -9,8 +9,8 @@ from daemon.model.enums import ClientStatus
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, Task, TaskGroup, VolumeRequest
 from daemon.model.node import Node
-from daemon.model.plan import EvalInput
-from daemon.model.volume import DynamicVolume, VolumeClaim
+from daemon.model.scheduling.plan import EvalInput
+from daemon.model.storage.volume import DynamicVolume, VolumeClaim
 from daemon.state import commands as c
 from daemon.state.changes import PlanApplied
 from daemon.state.state import State

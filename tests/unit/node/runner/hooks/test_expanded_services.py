@@ -6,9 +6,9 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.jobspec.validate import errors, validate_job
-from daemon.model.connect import Connect, SidecarProxy, SidecarService, Upstream
+from daemon.model.networking.connect import Connect, SidecarProxy, SidecarService, Upstream
+from daemon.model.networking.service import Check, Health, Service
 from daemon.model.resources import Network, Port
-from daemon.model.service import Check, Health, Service
 from daemon.node.connect.routing import member_of
 from daemon.node.drivers.remote import RemoteDriver
 from daemon.node.env.interpolate import Interpolator, NodeFacts

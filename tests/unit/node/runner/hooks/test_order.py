@@ -6,9 +6,9 @@ from msgspec.structs import replace
 from daemon.config.settings import ArtifactSettings
 from daemon.jobspec.validate import validate_job
 from daemon.model.artifact import Artifact
-from daemon.model.credentials import Identity
 from daemon.model.job import DispatchPayload, VolumeMount
-from daemon.model.payload import pack_payload
+from daemon.model.runs.payload import pack_payload
+from daemon.model.security.credentials import Identity
 from daemon.model.template import Template
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.templates.files import parts_of

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from daemon.api.registry_logins import RegistryCredentialsResponse
 from daemon.model.errors import Unavailable
 from daemon.model.job import Task
-from daemon.model.registry_login import RegistryCredentials
+from daemon.model.security.registry_login import RegistryCredentials
 from daemon.node.runner.hooks import registry_login
 from plugins.mock_driver.driver import MockDriver
 from tests.support.nodekit import Server, make_job, running

@@ -7,9 +7,9 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.model.alloc import AllocHealth
+from daemon.model.networking.service import Check, CheckRestart, Health, Service
 from daemon.model.policies import SECOND, Lifecycle, UpdateStrategy
 from daemon.model.resources import AllocatedPort, AllocatedResources, AllocatedShared, AllocatedTask
-from daemon.model.service import Check, CheckRestart, Health, Service
 from daemon.node.services import probe
 from daemon.node.services.probes import Probe
 from tests.support.nodekit import Server, make_job, make_task, running, until

@@ -6,10 +6,10 @@ from contextlib import asynccontextmanager
 import pytest
 from msgspec.structs import replace
 
-from daemon.model.credentials import Identity
 from daemon.model.errors import InvalidInput
+from daemon.model.networking.service import Health, ServiceInstance
 from daemon.model.policies import SECOND, RestartPolicy
-from daemon.model.service import Health, ServiceInstance
+from daemon.model.security.credentials import Identity
 from daemon.model.template import ChangeScript, Template
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.templates.files import parts_of

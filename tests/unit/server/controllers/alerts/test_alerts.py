@@ -9,18 +9,18 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.config.settings import ServerSettings
-from daemon.model.acl import Token
-from daemon.model.alert import LostNode, Notifier
-from daemon.model.backup import BackupRepository
 from daemon.model.base import encode
-from daemon.model.crashes import Crashes
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied, Unavailable
+from daemon.model.monitoring.alert import LostNode, Notifier
+from daemon.model.monitoring.crashes import Crashes
 from daemon.model.node import DISK_PROBLEM
 from daemon.model.policies import PeriodicConfig, ReschedulePolicy, UpdateStrategy
 from daemon.model.scopes import Namespace
+from daemon.model.security.acl import Token
+from daemon.model.storage.backup import BackupRepository
+from daemon.model.storage.volume import BackupPolicy, DynamicVolume
 from daemon.model.tasks import STDERR, EventType, TaskEvent
-from daemon.model.volume import BackupPolicy, DynamicVolume
 from daemon.model.write import WriteId
 from daemon.notify.outcome import Fate, Outcome
 from daemon.rpc.dispatch import handles

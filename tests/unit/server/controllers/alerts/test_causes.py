@@ -6,19 +6,19 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.cli.text import render
+from daemon.cli.terminal.text import render
 from daemon.cli.views import alerts as views
 from daemon.config.settings import ServerSettings
 from daemon.health.job_health import Assessment
-from daemon.model.alert import Alert
 from daemon.model.enums import ClientStatus, JobHealth, NodeStatus
 from daemon.model.errors import Conflict
+from daemon.model.monitoring.alert import Alert
+from daemon.model.networking.private_network import Peer, Sighting
+from daemon.model.networking.route import NO_TLS, Route
+from daemon.model.networking.service import Service
 from daemon.model.node import BRIDGE_BLOCKED, PRIVATE_NETWORK_BLOCKED, UNREACHABLE_PEERS, DriverInfo
 from daemon.model.policies import Constraint, ReschedulePolicy
-from daemon.model.private_network import Peer, Sighting
 from daemon.model.resources import Network, Port
-from daemon.model.route import NO_TLS, Route
-from daemon.model.service import Service
 from daemon.server.controllers.alerts.causes import with_causes
 from daemon.server.nodes import evals
 from daemon.state.commands import NetworkReport, NodeStatusUpdate

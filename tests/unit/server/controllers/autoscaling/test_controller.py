@@ -9,10 +9,10 @@ from daemon.api import catalog as api
 from daemon.jobspec.parse import parse_job
 from daemon.model.enums import ClientStatus, NodeStatus
 from daemon.model.errors import PermissionDenied
-from daemon.model.ingress import IngressReport
 from daemon.model.levels import ATTRIBUTE, LEVEL
-from daemon.model.scaling import AllocLoad
-from daemon.model.service import Health
+from daemon.model.networking.ingress import IngressReport
+from daemon.model.networking.service import Health
+from daemon.model.scheduling.scaling import AllocLoad
 from daemon.server.controllers.ingress.routes import RouteController
 from tests.support.quotakit import attach, put_quota
 from tests.support.servicekit import instance, offer

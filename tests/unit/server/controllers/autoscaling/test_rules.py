@@ -6,7 +6,7 @@ from itertools import groupby
 import pytest
 
 from daemon.model.job import TaskGroup
-from daemon.model.scaling import ScalingPolicy, ScalingTarget
+from daemon.model.scheduling.scaling import ScalingPolicy, ScalingTarget
 from daemon.server.controllers.autoscaling.rules import Facts, Metric, Scaler
 
 LIMITS = ScalingPolicy(min=2, max=30, encamp_target=ScalingTarget(cpu=50))

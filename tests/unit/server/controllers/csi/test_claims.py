@@ -7,12 +7,12 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.config.settings import ServerSettings
-from daemon.model.csi import CALL_LEASE_S, CSI_MODES, CallResult, ClaimState, CSISecrets
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import CSIPluginConfig
 from daemon.model.node import HostVolume
-from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume
+from daemon.model.storage.csi import CALL_LEASE_S, CSI_MODES, CallResult, ClaimState, CSISecrets
+from daemon.model.storage.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume
 from daemon.state.commands import PlanApply, VolumesPut
 from tests.support.aclkit import WITH_ACLS, ask, token_for
 from tests.support.claimkit import (

@@ -9,11 +9,11 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
-from daemon.model.deployment import Deployment
 from daemon.model.enums import ClientStatus, DeploymentStatus, TaskStateName, Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
 from daemon.model.job import Job
 from daemon.model.policies import ReschedulePolicy, RestartPolicy, UpdateStrategy
+from daemon.model.releases.deployment import Deployment
 from daemon.model.resources import Resources
 from daemon.model.tasks import EventType, TaskEvent, TaskState
 from daemon.server.controllers.deployments.controller import RESYNC_S, DeploymentController

@@ -9,7 +9,10 @@ from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocHealth, DesiredTransition
 from daemon.model.base import NS_PER_S
-from daemon.model.deployment import (
+from daemon.model.enums import ClientStatus, DeploymentStatus, DesiredStatus
+from daemon.model.job import Job, TaskGroup
+from daemon.model.policies import ReschedulePolicy, RestartPolicy
+from daemon.model.releases.deployment import (
     IN_PROGRESS,
     NEEDS_PROMOTION,
     PROMOTES_ITSELF,
@@ -17,9 +20,6 @@ from daemon.model.deployment import (
     GroupDeployment,
     words_of,
 )
-from daemon.model.enums import ClientStatus, DeploymentStatus, DesiredStatus
-from daemon.model.job import Job, TaskGroup
-from daemon.model.policies import ReschedulePolicy, RestartPolicy
 from daemon.model.tasks import EventType, TaskEvent, TaskState
 from daemon.server.controllers.deployments.rules import (
     Fail,

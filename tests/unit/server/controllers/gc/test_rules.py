@@ -7,8 +7,8 @@ from daemon.config.settings import ServerSettings
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, DesiredStatus, EvalStatus, JobStatus, JobType
 from daemon.model.job import COMPOSE_META
-from daemon.model.pins import ImagePin
 from daemon.model.policies import PeriodicConfig
+from daemon.model.releases.pins import ImagePin
 from daemon.server.controllers.gc.rules import Ages, collectable
 from daemon.state import commands as c
 from tests.support.state_factory import World, alloc, done, evaluation, plan, stop

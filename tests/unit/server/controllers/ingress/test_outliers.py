@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from daemon.aio.scope import Scope
 from daemon.ingress.outliers import Outliers
 from daemon.ingress.table import Table
-from daemon.model.ingress import (
+from daemon.model.networking.ingress import (
     FirstProbe,
     Frontend,
     IngressConfig,
@@ -17,7 +17,7 @@ from daemon.model.ingress import (
     Transport,
     Upstream,
 )
-from daemon.model.route import Route
+from daemon.model.networking.route import Route
 
 A, B = Upstream("10.0.0.1", 1), Upstream("10.0.0.2", 2)
 NAMES = {A: "0a000001.route.encamp.:1", B: "0a000002.route.encamp.:2"}

@@ -15,12 +15,12 @@ from daemon.jobspec.parse import parse_job
 from daemon.model.alloc import AllocHealth
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound
-from daemon.model.ingress import AcmeSettings, ErrorRate, IngressReport, ProbeResult
 from daemon.model.job import UpdateStrategy
+from daemon.model.networking.ingress import AcmeSettings, ErrorRate, IngressReport, ProbeResult
+from daemon.model.networking.route import Route
+from daemon.model.networking.service import Check, Health, Service, ServiceInstance
 from daemon.model.resources import Network, Port
-from daemon.model.route import Route
 from daemon.model.scopes import Namespace
-from daemon.model.service import Check, Health, Service, ServiceInstance
 from daemon.model.write import WriteId
 from daemon.rpc.dispatch import Caller
 from daemon.server.authorities import signing

@@ -12,9 +12,9 @@ from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, JobStatus, JobType
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.job import Job
-from daemon.model.launch import Launches
-from daemon.model.payload import PAYLOAD_BYTES_MAX, unpack_payload
 from daemon.model.policies import ParameterizedConfig, PeriodicConfig, ReschedulePolicy
+from daemon.model.runs.launch import Launches
+from daemon.model.runs.payload import PAYLOAD_BYTES_MAX, unpack_payload
 from daemon.server.clock import Clock
 from daemon.server.config import ServerConfig
 from daemon.server.controllers.launches.periodic import due, next_ns

@@ -12,7 +12,7 @@ from daemon.model.enums import ClientStatus, JobType, NodeStatus
 from daemon.model.errors import InvalidInput
 from daemon.model.node import Node
 from daemon.model.policies import Constraint
-from daemon.model.scheduler_config import SchedulerConfig
+from daemon.model.scheduling.scheduler_config import SchedulerConfig
 from daemon.server.config import ServerConfig
 from tests.support.launchkit import Time
 from tests.support.serverkit import Kit, make_job

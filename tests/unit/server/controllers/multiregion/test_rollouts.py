@@ -12,8 +12,8 @@ from daemon.jobspec.render import render_diff
 from daemon.jobspec.validate import validate_job
 from daemon.model.defaults import canonicalize
 from daemon.model.errors import Conflict, InvalidInput, PermissionDenied, Unavailable
-from daemon.model.multiregion import Multiregion, MultiregionRegion, MultiregionStrategy
 from daemon.model.policies import UpdateStrategy
+from daemon.model.releases.multiregion import Multiregion, MultiregionRegion, MultiregionStrategy
 from daemon.model.write import WriteId
 from daemon.server.controllers.multiregion.controller import POLL_S
 from daemon.server.controllers.replication import WAIT_S

@@ -10,7 +10,7 @@ from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import EncampError
 from daemon.model.node import Node, NodeQuarantine
 from daemon.model.policies import Constraint, ParameterizedConfig, ReschedulePolicy
-from daemon.model.scheduler_config import ON, QuarantineConfig, SchedulerConfig
+from daemon.model.scheduling.scheduler_config import ON, QuarantineConfig, SchedulerConfig
 from daemon.server.config import ServerConfig
 from daemon.state.commands import NodesQuarantine
 from tests.support.serverkit import Kit, make_job

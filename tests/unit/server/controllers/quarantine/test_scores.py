@@ -11,7 +11,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.enums import Eligibility, NodeStatus
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.node import DrainStrategy, Node, NodeQuarantine
-from daemon.model.scheduler_config import OBSERVE, OFF, ON, QuarantineConfig
+from daemon.model.scheduling.scheduler_config import OBSERVE, OFF, ON, QuarantineConfig
 from daemon.server.controllers.quarantine.rules import quarantine_limit, step
 from daemon.server.controllers.quarantine.scores import FADED, FailureScores
 

@@ -9,9 +9,9 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.networking.service import Health, Service
 from daemon.model.policies import EphemeralDisk, MigrateStrategy
-from daemon.model.rebalance import Move
-from daemon.model.service import Health, Service
+from daemon.model.scheduling.rebalance import Move
 from daemon.scheduler.rebalance.movable import movable
 from daemon.server.controllers.rebalance.rules import MoveOutcome, budget
 from daemon.state.commands import NodeStatusUpdate

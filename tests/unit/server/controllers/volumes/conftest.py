@@ -1,3 +1,3 @@
-from tests.unit.server.endpoints.test_volume_data import site
+from tests.unit.server.endpoints.storage.test_volume_data import site
 
 __all__ = ["site"]

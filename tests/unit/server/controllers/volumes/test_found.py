@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.errors import InvalidInput, Unavailable
-from daemon.model.volume import USUAL_CAPABILITIES, DynamicVolume, VolumeOutcome, outdated
-from tests.unit.server.endpoints.test_volume_data import NIGHTLY, using
+from daemon.model.storage.volume import USUAL_CAPABILITIES, DynamicVolume, VolumeOutcome, outdated
+from tests.unit.server.endpoints.storage.test_volume_data import NIGHTLY, using
 
 
 @pytest.fixture(autouse=True)

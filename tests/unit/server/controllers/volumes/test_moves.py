@@ -6,15 +6,15 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.model.backup import RESTIC_ATTRIBUTE
 from daemon.model.enums import Eligibility
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.policies import Constraint
 from daemon.model.resources import Resources
-from daemon.model.volume import Step
+from daemon.model.storage.backup import RESTIC_ATTRIBUTE
+from daemon.model.storage.volume import Step
 from tests.support.serverkit import make_job
-from tests.unit.server.endpoints.test_volume_data import ATTRIBUTES, NIGHTLY, using
+from tests.unit.server.endpoints.storage.test_volume_data import ATTRIBUTES, NIGHTLY, using
 
 WITHOUT_RESTIC = {name: value for name, value in ATTRIBUTES.items() if name != RESTIC_ATTRIBUTE}
 

@@ -5,10 +5,10 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.levels import ATTRIBUTE, LEVEL
-from daemon.model.pins import ImagePin
-from daemon.model.snapshots import Snapshot
-from daemon.model.volume import BackupPolicy, Step
-from tests.unit.server.endpoints.test_volume_data import ATTRIBUTES, NIGHTLY, using
+from daemon.model.releases.pins import ImagePin
+from daemon.model.storage.snapshots import Snapshot
+from daemon.model.storage.volume import BackupPolicy, Step
+from tests.unit.server.endpoints.storage.test_volume_data import ATTRIBUTES, NIGHTLY, using
 
 WHILE_RUNNING = BackupPolicy(target="offsite")
 ANONYMOUS = "db.g.anonymous"

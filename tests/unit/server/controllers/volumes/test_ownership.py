@@ -3,8 +3,8 @@
 import pytest
 
 from daemon.api import catalog as api
-from daemon.model.volume import Step, VolumeKind
-from tests.unit.server.endpoints.test_volume_data import using
+from daemon.model.storage.volume import Step, VolumeKind
+from tests.unit.server.endpoints.storage.test_volume_data import using
 
 OF_DB = ("db g:/data",)
 

@@ -1,0 +1,30 @@
+"""`encamp job allocs`: the allocations of all versions of a job."""
+
+import time
+from functools import partial
+
+import click
+
+from daemon.cli.connection.session import Session
+from daemon.cli.connection.with_session import with_session
+from daemon.cli.framework import command, json_option, option, verbose_option
+from daemon.cli.lookup import complete, targets
+from daemon.cli.views import jobs as view
+
+
+@command("allocs", example="encamp job allocs web\nencamp job allocs -all web")
+@click.argument("job", metavar="JOB[/GROUP]", shell_complete=complete.jobs)
+@option("-all", "all_", is_flag=True, help="Include allocations of earlier jobs with the same id.")
+@verbose_option
+@json_option
+@with_session
+def allocs(session: Session, job: str, all_: bool, verbose: bool, as_json: bool) -> None:
+    """List the allocations of all versions of a job."""
+    stub, group = targets.locate(session, job)
+    found = session.allocations(job=stub.id, namespace=stub.namespace)
+    rows = [each for each in found if all_ or each.create_index >= stub.create_index]
+    rows = [alloc for alloc in rows if group in ("", alloc.task_group)]
+    table = partial(
+        view.alloc_table, now_ns=time.time_ns(), by_name=session.console.is_terminal, verbose=verbose
+    )
+    session.show(rows, table if rows else "No allocations placed", as_json=as_json)

@@ -1,0 +1,1 @@
+"""Finds the objects that the words of a command line mean."""

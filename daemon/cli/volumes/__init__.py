@@ -1,0 +1,1 @@
+"""What the commands for volumes and backups share."""

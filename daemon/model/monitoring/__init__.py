@@ -1,0 +1,1 @@
+"""Health, failures, alerts, logs and usage. Pure."""

@@ -1,0 +1,1 @@
+"""Services, routes and networks. Pure."""

@@ -1,0 +1,1 @@
+"""Work that ends: launches, one-off runs and batch work. Pure."""

@@ -1,0 +1,1 @@
+"""What the scheduler takes and yields, and the limits that it keeps. Pure."""

@@ -1,0 +1,1 @@
+"""The steps of admission that belong to no controller; `endpoints/jobs/admission.py` lists all steps in order."""

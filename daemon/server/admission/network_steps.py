@@ -1,0 +1,125 @@
+"""The steps of admission for jobs that use the private network, or leave it."""
+
+from collections.abc import Iterator
+
+from daemon.model.errors import InvalidInput
+from daemon.model.job import Job
+from daemon.model.node import BEHIND_NAT, BROKEN_PEERS, PRIVATE_NETWORK_BLOCKED
+from daemon.model.storage.shared_volumes import circle_of, common_volumes
+from daemon.model.storage.volume import data_nodes
+from daemon.server.submission import Submission
+
+
+def check_network(submission: Submission) -> Iterator[str]:
+    job = submission.job
+    if submission.state.private_network.settings is None and job.uses_private_network and not job.stop:
+        what = "`spread: true`" if job.is_project else 'mode = "private"'
+        yield f"{what} needs the private network, which is off; `encamp cluster network enable` turns it on"
+
+
+def check_gathering(submission: Submission) -> Iterator[str]:
+    """A job that was spread may have left its data on several nodes, and would then fit on none."""
+    job, current, state = submission.job, submission.current, submission.state
+    if not (job.colocate and current is not None and current.uses_private_network):
+        return
+    by_node = data_nodes(job, state.volumes.bindings(*job.key), state.volumes.of_job(job))
+    if len(by_node) > 1:
+        places = []
+        for node_id, names in by_node.items():
+            node = state.node(node_id)
+            data = ", ".join(sorted(name or "host paths" for name in names))
+            places.append(f"{data} on {node.name if node is not None else 'a node that is gone'}")
+        yield (
+            f"the job cannot run on one node, because its data is on several ({'; '.join(sorted(places))}); "
+            "bring it together with `encamp volume move`"
+        )
+
+
+def require_network_and_data(submission: Submission) -> None:
+    """Both checks, for a revert and for scaling. Raises: InvalidInput."""
+    if problems := [*check_network(submission), *check_gathering(submission)]:
+        raise InvalidInput(f"job {submission.job.id!r} was not changed: {'; '.join(problems)}")
+
+
+def warn_of_reopened_ports(submission: Submission) -> Iterator[str]:
+    """A version from before the private network may publish what that network hides."""
+    current = submission.current
+    if current is not None and current.uses_private_network:
+        for group_name, number in sorted(submission.job.static_ports - current.static_ports):
+            yield f'this version publishes the port {number} of "{group_name}" to other machines again'
+
+
+def warn_of_broken_pairs(submission: Submission) -> Iterator[str]:
+    """The scheduler avoids such pairs only while it has a choice."""
+    state = submission.state
+    if not submission.job.uses_private_network:
+        return
+    nodes = (state.node(member.peer.node_id) for member in state.private_network.members())
+    running = [node for node in nodes if node is not None and not node.lost]
+    for node in running:
+        if cause := node.attributes.get(PRIVATE_NETWORK_BLOCKED):
+            yield f"new instances may be cut off from the others: on node {node.name}, {cause}"
+            return
+    # two nodes behind NAT have no path for good, and get no work by chance
+    names = {node.id: node.name for node in running if BEHIND_NAT not in node.attributes}
+    for node in running:
+        peer_ids = node.attributes.get(BROKEN_PEERS, "").split(",")
+        if node.id in names and (peer_name := next(filter(None, map(names.get, peer_ids)), "")):
+            yield (
+                f"{node.name} and {peer_name} do not reach each other in the private network, so replicas may "
+                "share a node, or be cut off; see `encamp cluster network status`"
+            )
+            return
+
+
+def warn_of_split_segments(submission: Submission) -> Iterator[str]:
+    """A segment of the private network is not connected to one of the same name on a bridge."""
+    job, state = submission.job, submission.state
+    own = _segments(job) if state.private_network.settings is not None else set()
+    if not own:
+        return
+    opposite = {(name, not is_private) for name, is_private in own}
+    for other in state.jobs(job.namespace):
+        if other.id == job.id or other.stop or other.parent_id:
+            continue
+        for name, _ in sorted(opposite & _segments(other)):
+            yield (
+                f'the network "{name}" does not connect this job to "{other.id}", because only one of them uses '
+                'the private network; give both `spread: true` (in a job file, mode = "private"), or neither'
+            )
+
+
+def _segments(job: Job) -> set[tuple[str, bool]]:
+    """Their names, each with whether it is private."""
+    return {
+        (segment.name, group.uses_private_network)
+        for group in job.task_groups
+        for network in group.networks
+        for segment in network.segments
+    }
+
+
+def warn_of_separate_backups(submission: Submission) -> Iterator[str]:
+    """A colocated project is backed up in one pause, and its user expects no less after adding `spread`."""
+    job = submission.job
+    if not job.is_project or not job.uses_private_network:
+        return
+    names = sorted(volume.name for volume in submission.state.volumes.of_job(job) if volume.backup)
+    together = circle_of(job, names[0]).volumes if names else frozenset()
+    if others := [name for name in names if name not in together]:
+        yield (
+            f'with spread, the volumes "{names[0]}" and "{others[0]}" are backed up at different moments. If they '
+            "must match, mount both in one service, which keeps them on one node"
+        )
+
+
+def warn_of_replicas_with_one_volume(submission: Submission) -> Iterator[str]:
+    job = submission.job
+    for group in job.task_groups:
+        if group.count > 1 and group.uses_private_network and group.volumes:
+            names = [volume.name for volume in submission.state.volumes.of_job(job)]
+            if shared := [name for name in common_volumes(group) if names.count(name) == 1]:
+                yield (
+                    f'the {group.count} replicas of "{group.name}" stay on one node, because they share the volume '
+                    f'"{shared[0]}"; `encamp help deploy` shows the alternatives'
+                )

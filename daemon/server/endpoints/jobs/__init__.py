@@ -1,0 +1,1 @@
+"""Handlers for jobs, their versions, allocations and launches."""

@@ -1,0 +1,289 @@
+"""Env.*: the overrides of a job's environment, which daemon/model/releases/env_overrides.py explains."""
+
+import asyncio
+import shlex
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.api.rights import variable_name
+from daemon.health.excuses import failing_bystanders, needed_by_change
+from daemon.model.enums import Trigger
+from daemon.model.errors import Conflict, InvalidInput, NotFound
+from daemon.model.job import EnvOverride, Job
+from daemon.model.releases.enclosure import Enclosure, TaskValues
+from daemon.model.releases.encrypted_env import EncryptedValue, value_problems
+from daemon.model.releases.env_overrides import (
+    OVERRIDES_MAX,
+    WaitingEnv,
+    changed_groups,
+    check_name,
+    edited,
+    hides_file,
+    with_overrides,
+)
+from daemon.model.runs.job_kinds import is_parent
+from daemon.model.security.variable import JOBS
+from daemon.model.wording import some_names
+from daemon.rpc.dispatch import Call, handles, require
+from daemon.server.admission.env_steps import new_value_id
+from daemon.server.endpoints.base import Endpoints, Parts
+from daemon.server.queries import namespace_of
+from daemon.server.submission import Purpose
+from daemon.state.changes import JobRegistered
+from daemon.state.commands import JobRegister, WaitingEnvPut
+from daemon.state.job_index import JobKey
+from daemon.state.state import State
+
+_ID_CHARS_MAX = 128
+
+
+class EnvEndpoints(Endpoints):
+    """The handlers."""
+
+    def __init__(self, parts: Parts) -> None:
+        super().__init__(parts)
+        #: each change builds on the one before it.
+        self._changing = asyncio.Lock()
+
+    @handles(api.ENV_CHANGE)
+    async def change(self, request: api.EnvChangeRequest, call: Call) -> api.EnvChangeResponse:
+        """Make a new version of the job, or store the values for its first one. Raises: EncampError."""
+        context = self._context
+        context.admit_new_work("the change")
+        _check_request(request)
+        await self._tokens.need_key()
+        key = (namespace_of(request.namespace), request.job_id)
+        async with self._changing:
+            job = context.state.job(*key)
+            before = context.state.env_overrides(*key)
+            if job is not None:
+                _require_changeable(context.state, job, request)
+                # a value can change what a program does, so it takes all rights that the job itself takes
+                self._admission.admit(Purpose.REGISTER, api.JobRegisterRequest(job=job), call)
+            elif not (before or request.is_new_job):
+                raise NotFound(f'no job is named "{request.job_id}"', is_unknown_job=True)
+            _require_set(job, before, request)
+            overrides, sealed = self._edit(key, before, request)
+            if overrides == before:
+                return api.EnvChangeResponse(index=context.state.index, job_exists=job is not None)
+            if job is not None:
+                return await self._register(job, overrides, sealed, request, call)
+            row = WaitingEnv(namespace=key[0], job_id=key[1], overrides=overrides)
+            changes = await context.propose(
+                WaitingEnvPut(time_ns=context.clock.now_ns(), row=row, values=sealed)
+            )
+            return api.EnvChangeResponse(index=changes.index, is_changed=True, job_exists=False)
+
+    def _edit(
+        self, key: JobKey, before: tuple[EnvOverride, ...], request: api.EnvChangeRequest
+    ) -> tuple[tuple[EnvOverride, ...], tuple[EncryptedValue, ...]]:
+        """The new overrides, and the values that the state lacks for them. Raises: InvalidInput."""
+        known_ids = {
+            override.name: override.value_id for override in before if override.group == request.group
+        }
+        value_ids = {}
+        new_values = {}
+        for name, value in request.values.items():
+            if name in known_ids and self._values.is_same(key, known_ids[name], value):
+                value_ids[name] = known_ids[name]
+            else:
+                value_ids[name] = new_value_id(self._context)
+                new_values[value_ids[name]] = value
+        overrides = edited(before, request.group, value_ids, request.unset)
+        if len(overrides) > OVERRIDES_MAX:
+            raise InvalidInput(f"`env set` keeps at most {OVERRIDES_MAX} values for a job")
+        clear = []
+        for override in overrides:
+            if override.value_id in new_values:
+                value = new_values[override.value_id]
+            else:
+                value = self._values.open(*key, override.value_id)
+            clear.append(TaskValues(group="", task=override.group or key[1], values={override.name: value}))
+        if problem := next(value_problems(Enclosure(tasks=tuple(clear))), ""):
+            raise InvalidInput(problem)
+        return overrides, tuple(self._values.seal(*key, *pair) for pair in new_values.items())
+
+    async def _register(
+        self,
+        job: Job,
+        overrides: tuple[EnvOverride, ...],
+        sealed: tuple[EncryptedValue, ...],
+        request: api.EnvChangeRequest,
+        call: Call,
+    ) -> api.EnvChangeResponse:
+        context = self._context
+        changed = replace(
+            with_overrides(job, overrides),
+            submit_time_ns=context.clock.now_ns(),
+            submitted_by=context.who(call),
+            reverts_to=-1,
+            # otherwise the last stable version may have other code, which may not be able to read the data
+            is_undone_on_failure=job.stable or job.is_undone_on_failure,
+        )
+        failing = failing_bystanders(context.state, job, changed, changed.submit_time_ns)
+        needed = sorted(failing & needed_by_change(job, changed))
+        changed = replace(changed, excused_groups=tuple(sorted(failing.difference(needed))))
+        warnings = (*_superseding(context.state, job), *_warnings(changed, request))
+        if needed:
+            warnings += (
+                f"a changed service depends on {some_names(needed)}, which must recover for this rollout to succeed",
+            )
+        evaluation = None if job.stop else context.evaluation(changed, Trigger.JOB_REGISTER)
+        changes = await context.propose(
+            JobRegister(
+                time_ns=changed.submit_time_ns,
+                job=changed,
+                source=context.state.job_source(*job.key, job.version),
+                values=sealed,
+                evaluation=evaluation,
+                enforce_index=job.job_modify_index,
+            )
+        )
+        registered = changes.result_as(JobRegistered)
+        return api.EnvChangeResponse(
+            index=changes.index,
+            is_changed=True,
+            eval_id=registered.eval_id,
+            eval_create_index=changes.index if registered.eval_id else 0,
+            job_modify_index=registered.job_modify_index,
+            version=registered.version,
+            groups=changed_groups(job, changed),
+            warnings=warnings,
+        )
+
+    @handles(api.ENV_LIST)
+    async def list_names(self, request: api.EnvListRequest, call: Call) -> api.EnvListResponse:
+        """The encrypted variables of a job, without their values. Raises: NotFound."""
+        state = self._context.state
+        key = (namespace_of(request.namespace), request.job_id)
+        entries = tuple(entry for entry, _ in _entries(state, key, request.group))
+        return api.EnvListResponse(index=state.index, entries=entries, job_exists=state.job(*key) is not None)
+
+    @handles(api.ENV_REVEAL)
+    async def reveal(self, request: api.EnvRevealRequest, call: Call) -> api.EnvListResponse:
+        """The same with the values, for whoever may read the variables of the job and of those groups."""
+        state = self._context.state
+        namespace = namespace_of(request.namespace)
+        key = (namespace, request.job_id)
+        call.require("read-variables", variable_name(namespace, f"{JOBS}/{request.job_id}"))
+        entries = []
+        for entry, value_id in _entries(state, key, request.group):
+            if entry.group:
+                call.require(
+                    "read-variables", variable_name(namespace, f"{JOBS}/{request.job_id}/{entry.group}")
+                )
+            entries.append(replace(entry, value=self._values.open(*key, value_id)))
+        return api.EnvListResponse(
+            index=state.index, entries=tuple(entries), job_exists=state.job(*key) is not None
+        )
+
+
+def _check_request(request: api.EnvChangeRequest) -> None:
+    """Raises: InvalidInput."""
+    for text in (require(request.job_id, "a job id"), request.group):
+        if len(text) > _ID_CHARS_MAX or not text.isprintable():
+            raise InvalidInput(f"a job or group has a name of at most {_ID_CHARS_MAX} printable characters")
+    for name in (*request.values, *request.unset):
+        check_name(name)
+    if both := request.values.keys() & set(request.unset):
+        raise InvalidInput(f"{min(both)} cannot be both set and unset")
+
+
+def _require_group(job: Job, name: str) -> None:
+    if name and job.group(name) is None:
+        names = ", ".join(group.name for group in job.task_groups)
+        raise NotFound(f'job "{job.id}" has no group "{name}"; it has {names}')
+
+
+def _require_changeable(state: State, job: Job, request: api.EnvChangeRequest) -> None:
+    """Raises: InvalidInput, NotFound, Conflict."""
+    quoted = shlex.quote(job.id)
+    if job.rehearsal is not None:
+        raise InvalidInput(f'job "{job.id}" is the copy of a rehearsal, and cannot be changed')
+    if is_parent(job) or job.parent_id or job.multiregion is not None:
+        raise InvalidInput(
+            "`env` is not for periodic, parameterized or multiregion jobs and their launches; give the job a "
+            "`secret` block, and use `encamp var put`"
+        )
+    if job.key in state.table("purges"):
+        raise Conflict(f'job "{job.id}" is being purged; try again when it is gone')
+    if not request.values:
+        return
+    _require_group(job, request.group)
+    is_unknown = job.is_project and job.env_file_tasks is None
+    if is_unknown and not request.group and len(job.task_groups) > 1:
+        raise Conflict(
+            f'job "{job.id}" has not recorded which services have an env_file; run its Compose file once more, or '
+            f"name a service, as in {quoted}/{job.task_groups[0].name}"
+        )
+
+
+def _require_set(job: Job | None, overrides: tuple[EnvOverride, ...], request: api.EnvChangeRequest) -> None:
+    """Refuse to unset a name that would stay as it is. Raises: NotFound."""
+    quoted = shlex.quote(request.job_id)
+    for name in request.unset:
+        groups = {override.group for override in overrides if override.name == name}
+        if groups and (not request.group or request.group in groups):
+            continue
+        if "" in groups:
+            advice = f"it is set for the whole job, so use `encamp env unset {quoted} {name}`"
+        elif job is not None and any(name in (*task.env, *task.encrypted_env) for task in job.tasks):
+            advice = "it comes from the job's file, so remove it there, and deploy"
+        else:
+            advice = f"`encamp env list {quoted}` lists the names"
+        raise NotFound(f"`env set` has not set {name} there; {advice}")
+
+
+def _superseding(state: State, job: Job) -> Iterator[str]:
+    """It is not refused, because a release may be failing for lack of that value."""
+    deployment = state.latest_deployment(*job.key)
+    if deployment is not None and deployment.active and deployment.job_version == job.version:
+        yield f"version {job.version} was still being deployed; this rollout takes its place, and includes its changes"
+
+
+def _warnings(job: Job, request: api.EnvChangeRequest) -> Iterator[str]:
+    for override in job.env_overrides:
+        if not request.group and override.group and override.name in request.values:
+            target = shlex.quote(f"{job.id}/{override.group}")
+            yield (
+                f"{override.group} keeps its own value of {override.name}; `encamp env unset {target} "
+                f"{override.name}` removes that"
+            )
+
+
+def _entries(state: State, key: JobKey, group_name: str) -> list[tuple[api.EnvEntry, str]]:
+    """A job's encrypted variables, each with the id of its value. Raises: NotFound."""
+    job = state.job(*key)
+    overrides = state.env_overrides(*key)
+    if job is None and not overrides:
+        raise NotFound(f'there is no job "{key[1]}", and no value was set for it', job_id=key[1])
+    rows = dict(_entries_of_tasks(job)) if job is not None else {}
+    used_ids = {value_id for _, _, value_id in rows}
+    for override in overrides:
+        if override.value_id not in used_ids:
+            place = (override.name, override.group, override.value_id)
+            rows[place] = api.EnvEntry(
+                name=override.name, group=override.group, is_override=True, is_for_group=bool(override.group)
+            )
+    if job is not None and all(override.group != group_name for override in overrides):
+        _require_group(job, group_name)
+    shown = (place for place in sorted(rows) if not group_name or place[1] in ("", group_name))
+    return [(rows[place], place[2]) for place in shown]
+
+
+def _entries_of_tasks(job: Job) -> Iterator[tuple[tuple[str, str, str], api.EnvEntry]]:
+    """The entries of a job's tasks, each after its name, its group and the id of its value."""
+    set_for = {(override.name, override.group) for override in job.env_overrides}
+    for group in job.task_groups:
+        for task in group.tasks:
+            for name, value_id in task.encrypted_ids.items():
+                entry = api.EnvEntry(
+                    name=name,
+                    group=group.name,
+                    is_override=name in task.overridden_ids,
+                    hides_file=hides_file(task, name),
+                    is_for_group=(name, group.name) in set_for,
+                )
+                yield (name, group.name, value_id), entry

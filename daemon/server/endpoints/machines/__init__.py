@@ -1,0 +1,1 @@
+"""Handlers for servers and nodes: how they join, report and leave."""

@@ -1,0 +1,1 @@
+"""Handlers for tokens, keys, logins and secrets."""

@@ -1,0 +1,1 @@
+"""Handlers for volumes, backups and uploads."""

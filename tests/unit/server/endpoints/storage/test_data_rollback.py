@@ -1,0 +1,115 @@
+"""A job's version and its data return together or not at all, with nodes that the test plays."""
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.model.errors import Conflict, PermissionDenied
+from daemon.model.levels import ATTRIBUTE, LEVEL
+from daemon.model.storage.backup import BackupTarget
+from daemon.model.storage.snapshots import Snapshot
+from daemon.model.storage.volume import Step
+from tests.support.aclkit import ask, token_for
+from tests.support.serverkit import cancelled
+from tests.unit.server.endpoints.storage.test_volume_data import ATTRIBUTES, NIGHTLY, Site, using
+
+
+class Shop(Site):
+    def __init__(self, kit):
+        super().__init__(kit)
+        self.snapshots = []
+
+    async def release(self, name):
+        job = using("pg")
+        [group] = job.task_groups
+        tasks = (replace(group.tasks[0], env={"RELEASE": name}),)
+        await self.kit.run_and_settle(replace(job, task_groups=(replace(group, tasks=tasks),)))
+        await self.settle()
+
+    async def perform(self, until=None):
+        """As restic would, this keeps the tags of a backup."""
+        while True:
+            await self.settle()
+            record = next((volume for volume in self.state.volumes.all() if volume.step_to_perform), None)
+            if record is None or record.step == until:
+                return
+            if record.step is Step.PAUSED_BACKUP:
+                [order] = (await self.report(record, api.NODE_BEGIN_STEP)).orders
+                number = len(self.snapshots) + 1
+                self.snapshots.append(Snapshot.tagged(f"{number:08}", number, order.tags))
+            await self.report(record, listings={record.storage_id: tuple(self.snapshots)})
+
+    async def back_up(self):
+        await self.call(api.VOLUME_BACKUP, id="pg")
+        await self.perform()
+
+    def releases(self):
+        versions = (
+            self.state.job_version("default", "db", alloc.job_version) for alloc in self.kit.live("db")
+        )
+        return [job.task_groups[0].tasks[0].env["RELEASE"] for job in versions]
+
+
+@pytest.fixture
+async def shop(kit):
+    shop = Shop(kit)
+    shop.nodes["a"] = await kit.node("a", attributes=ATTRIBUTES | {ATTRIBUTE: str(LEVEL)})
+    await shop.call(api.TARGET_PUT, target=BackupTarget(name="offsite", repository="/backups"))
+    beats = asyncio.create_task(shop.beat())
+    await shop.volume(backup=NIGHTLY)
+    await shop.release("good")
+    yield shop
+    await cancelled(beats)
+
+
+UNCHANGED = [("pg", "a", "ready")]
+
+
+async def test_the_newest_backup_of_the_earlier_version_returns_with_it(shop):
+    for _ in range(2):
+        await shop.back_up()
+    await shop.release("bad")
+    await shop.back_up()
+    plan = await shop.call(api.JOB_PLAN_DATA_REVERT, job_id="db", job_version=0)
+    assert (plan.snapshot.id, plan.restored) == ("00000002", ("pg",))
+    await shop.call(api.JOB_REVERT_WITH_DATA, job_id="db", job_version=0)
+    await shop.perform(until=Step.STOP)
+    assert shop.state.job("default", "db").version == 1
+    await shop.perform()
+    assert shop.releases() == ["good"] and ("pg", "a", "superseded") in shop.volumes()
+
+
+async def test_a_backup_of_another_version_is_taken_only_by_its_id(shop):
+    await shop.release("bad")
+    await shop.back_up()
+    with pytest.raises(Conflict, match="deploy -backup"):
+        await shop.call(api.JOB_REVERT_WITH_DATA, job_id="db", job_version=0)
+    await shop.call(api.JOB_REVERT_WITH_DATA, job_id="db", job_version=0, snapshot="00000001")
+
+
+@pytest.mark.parametrize("mishap", ["cancelled", "released again", "another leader"])
+async def test_neither_changes_if_the_switch_does_not_happen(shop, mishap):
+    await shop.back_up()
+    await shop.release("bad")
+    await shop.call(api.JOB_REVERT_WITH_DATA, job_id="db", job_version=0)
+    await shop.perform(until=Step.RESTORE)
+    if mishap == "cancelled":
+        await shop.call(api.VOLUME_CANCEL, id="pg")
+    elif mishap == "released again":
+        await shop.kit.run(replace(shop.state.job("default", "db"), meta={"note": "newer"}))
+    else:
+        shop.kit.server.leader.volumes._reverts.clear()
+    await shop.perform()
+    await shop.settle()
+    assert shop.releases() == ["bad"] and shop.volumes() == UNCHANGED
+
+
+async def test_the_right_to_revert_is_not_enough(guarded):
+    writer = await token_for(guarded, "writer", 'namespace "default" { policy = "write" }')
+    await ask(guarded, api.JOB_REGISTER, writer, job=using())
+    token = await token_for(guarded, "reverter", 'namespace "default" { capabilities = ["revert-job"] }')
+    for operation in (api.JOB_PLAN_DATA_REVERT, api.JOB_REVERT_WITH_DATA):
+        with pytest.raises(PermissionDenied, match="host-volume-restore"):
+            await ask(guarded, operation, token, job_id="db", job_version=0)
