@@ -41,10 +41,10 @@ def merge_map(first: dict[str, Any], second: dict[str, Any]) -> dict[str, Any]:
     return merged(second, first)
 
 
-def merged(weak: dict[str, Any], strong: dict[str, Any]) -> dict[str, Any]:
-    """A new map with the keys of both, also in maps within."""
-    found = deepcopy(weak)
-    for key, value in strong.items():
+def merged(first: dict[str, Any], second: dict[str, Any]) -> dict[str, Any]:
+    """A new map with the keys of both, also in maps within. The values of the second win."""
+    found = deepcopy(first)
+    for key, value in second.items():
         both = isinstance(value, dict) and isinstance(found.get(key), dict)
         found[key] = merged(found[key], value) if both else deepcopy(value)
     return found
