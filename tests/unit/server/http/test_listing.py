@@ -20,7 +20,7 @@ IDS = ["a", "b", "c~20", "d&e", "f/g", "h", "ü"]
 @pytest.fixture
 async def http(kit, monkeypatch):
     monkeypatch.setattr(listing, "PART", 3)
-    for module in ("queries", "endpoints.job_list"):
+    for module in ("queries", "endpoints.jobs.listing"):
         monkeypatch.setattr(f"daemon.server.{module}.PAGE_MAX", 4)
     await kit.node()
     for number, id_ in enumerate(IDS):
