@@ -99,8 +99,10 @@ def copies_into_volumes(job: Job, before: Job) -> Iterator[Mount]:
 
 def must_stop_first(job: Job, before: Job | None) -> Iterator[str]:
     """Services whose copies would reach their volume only after another service has begun to use that."""
+    if before is None:
+        return
     groups = {task.name: group for group in job.task_groups for task in group.tasks}
-    for mount in copies_into_volumes(job, before) if before is not None else ():
+    for mount in copies_into_volumes(job, before):
         group = groups[mount.service]
         is_shared = any(mount.source in other.volumes for other in job.task_groups if other is not group)
         if group.depends_on and is_shared:

@@ -92,7 +92,9 @@ def convert(
 
 def _keep_level_constraint(out: Writer, stored: Job | None) -> None:
     """Without the one that its job has, an unchanged file would make a new version."""
-    for constraint in stored.constraints if stored is not None else ():
+    if stored is None:
+        return
+    for constraint in stored.constraints:
         if constraint.l_target == f"${{attr.{ATTRIBUTE}}}":
             deploy.constraint(out, None, f"attr.{ATTRIBUTE}", constraint.r_target, constraint.operand)
 

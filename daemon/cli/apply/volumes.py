@@ -66,8 +66,10 @@ class HostVolume(Resource):
 
     def _node_of_job(self, session: Session) -> str:
         """A colocated job does not leave its node for a volume, so its first one must be created there."""
+        if not self.job_id:
+            return ""
         with suppress(PermissionDenied):
-            for alloc in session.allocations(job=self.job_id, **self.key.at(session)) if self.job_id else ():
+            for alloc in session.allocations(job=self.job_id, **self.key.at(session)):
                 is_concerned = not self.private_groups or alloc.task_group in self.private_groups
                 if is_concerned and (self.inherits or not alloc.terminal):
                     return alloc.node_id

@@ -47,7 +47,8 @@ class DryRun:
             ]
         for key, action in self.writes:
             session.console.note(clean(f"{command} would {action} the {key}."))
-        for build in self._plan.builds if self._plan is not None and options.builds else ():
+        builds = self._plan.builds if self._plan is not None and options.builds else ()
+        for build in builds:
             session.console.note(
                 clean(f"{command} would build {build.image}; if it is new, its services are replaced.")
             )
@@ -55,7 +56,8 @@ class DryRun:
     def answers(self, *, with_diff: bool) -> Iterator[tuple[str, JobPlanResponse]]:
         """The servers' plan in each of the job's regions."""
         session, job = self._session, self._job
-        for region in job.multiregion.names if job.multiregion is not None else [session.settings.region]:
+        regions = job.multiregion.names if job.multiregion is not None else [session.settings.region]
+        for region in regions:
             ask = partial(
                 session.call,
                 JOB_PLAN,

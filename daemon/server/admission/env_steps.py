@@ -78,7 +78,9 @@ def record_plain_versions(submission: Submission) -> Job:
     versions = {}
     for given in submission.enclosure.tasks:
         task = job.task(given.group, given.task)
-        for name, value_id in task.encrypted_ids.items() if task is not None else ():
+        if task is None:
+            continue
+        for name, value_id in task.encrypted_ids.items():
             if name in given.values:
                 versions[value_id] = tuple(
                     version.version
