@@ -312,13 +312,13 @@ class Node(Wire, frozen=True, kw_only=True):
 
     @property
     def feature_level(self) -> int:
-        """That of its agent. The first version reported none."""
+        """The feature level of the node's agent. The first version reported none."""
         reported = self.attributes.get(ATTRIBUTE, "")
         return int(reported) if reported.isdecimal() and len(reported) < 10 else 1
 
     @property
     def version(self) -> str:
-        """That of its agent."""
+        """The version of the node's agent."""
         return self.attributes.get("nomad.version", "")
 
     @property

@@ -1,4 +1,4 @@
-"""The text of a file, for callers that refuse one that is none. Pure."""
+"""Decodes a file, and refuses one that is not text. Pure."""
 
 from daemon.folders.text import NotText, read_text
 from daemon.model.errors import InvalidInput

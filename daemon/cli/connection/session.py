@@ -195,7 +195,7 @@ class Session:
                 return
 
     def jobs(self, **fields: Any) -> list[JobStub]:
-        """Those of all pages, like the next ones."""
+        """List the jobs of all pages. The next methods do the same for other objects."""
         return [stub for page in self.pages(JOB_LIST, **fields) for stub in page.jobs]
 
     def allocations(self, **fields: Any) -> list[Allocation]:

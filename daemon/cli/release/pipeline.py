@@ -31,7 +31,7 @@ Send = Callable[[Job], int]
 
 
 class Release:
-    """That of a job file. Leaving the block removes the temporary tags of its builds. Its steps raise EncampError."""
+    """Releases a job file. Leaving the block removes the temporary tags of its builds. Steps raise EncampError."""
 
     def __init__(
         self,
