@@ -1,7 +1,7 @@
 """Converts the `build` of a service into the arguments of `docker build`. Pure."""
 
 import os
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from graphlib import CycleError, TopologicalSorter
 
@@ -19,10 +19,10 @@ _OPTIONS = {
     "tags": "--tag",
     "ssh": "--ssh",
     "labels": "--label",
-    "additional_contexts": "--build-context",
     "no_cache": "--no-cache",
     "pull": "--pull",
 }
+_SERVICE_PREFIX = "service:"
 
 
 @dataclass(frozen=True)
@@ -30,7 +30,7 @@ class Build:
     """How one image is built."""
 
     image: str
-    #: of `docker build`, except for tags and platforms.
+    #: of `docker build`, except for the Dockerfile, tags and platforms.
     options: tuple[str, ...] = field(repr=False)
     context: str
     platforms: tuple[str, ...]
@@ -41,6 +41,13 @@ class Build:
     #: as in Compose, a named image is built only if it cannot be pulled, unless `pull_policy` says otherwise.
     tries_pull: bool
     is_always: bool
+    #: its path; "": the usual one.
+    dockerfile: str = ""
+    #: it starts from the image of another service, which only the user's engine has.
+    has_local_base: bool = False
+    #: the project's folder, and the env files that were read with it.
+    project_folder: str = ""
+    env_files: tuple[str, ...] = ()
 
     @property
     def tag(self) -> str:
@@ -50,14 +57,17 @@ class Build:
     @property
     def recipe(self) -> Hashable:
         """Equal for builds that differ only in their names."""
-        return self.options, self.context, self.platforms, self.inline, tuple(self.environment.items())
+        secrets = tuple(self.environment.items())
+        return self.options, self.context, self.platforms, self.dockerfile, self.inline, secrets
 
     def with_newest_base(self) -> Build:
-        return replace(self, options=(*self.options, "--pull"))
+        return self if self.has_local_base else replace(self, options=(*self.options, "--pull"))
 
     def command(self, tags: Sequence[str], platform: str) -> list[str]:
-        """The words after `docker`."""
-        words = ["build", *(f"--tag={tag}" for tag in tags), *self.options]
+        """The words after `docker build`."""
+        words = [*(f"--tag={tag}" for tag in tags), *self.options]
+        if self.inline or self.dockerfile:
+            words.append(f"--file={'-' if self.inline else self.dockerfile}")
         if platform:
             words.append(f"--platform={platform}")
         return [*words, "--", self.context]
@@ -72,25 +82,47 @@ def image_of(service: Service) -> str:
 def builds_of(services: list[Service]) -> list[Build]:
     """Dependencies come first, because a Dockerfile may be based on their images. Adds to the diagnostics."""
     named = {each.name: each for each in services}
+    needs = {each.name: [*each.get("depends_on", {}), *_bases(each).values()] for each in services}
     try:
-        order = list(
-            TopologicalSorter({each.name: each.get("depends_on", {}) for each in services}).static_order()
-        )
+        order = list(TopologicalSorter(needs).static_order())
     except CycleError:
         # the validation of the job reports the cycle
         order = list(named)
-    return [
-        _build_of(named[name]) for name in order if name in named and named[name].get("build") is not None
-    ]
+    built = {name: named[name] for name in order if name in named and named[name].get("build") is not None}
+    return [_build_of(service, built) for service in built.values()]
 
 
-def _build_of(service: Service) -> Build:
+def _bases(service: Service) -> dict[str, str]:
+    """The names of the services whose images are contexts of its build, by the names of the contexts."""
+    contexts = (service.get("build") or {}).get("additional_contexts", {})
+    return {
+        name: source.removeprefix(_SERVICE_PREFIX)
+        for name, source in contexts.items()
+        if source and source.startswith(_SERVICE_PREFIX)
+    }
+
+
+def _context_options(service: Service, built: Mapping[str, Service]) -> list[str]:
+    contexts = dict(service.get("build").get("additional_contexts", {}))
+    for name, base in _bases(service).items():
+        if base in built:
+            contexts[name] = f"docker-image://{image_of(built[base]).removeprefix(UPLOAD_SCHEME)}"
+        else:
+            service.error(
+                "build.additional_contexts",
+                f'there is no service "{base}" with a `build`',
+                "if it has `profiles`, enable one with -profile",
+            )
+    return [f"--build-context={name}={source}" for name, source in contexts.items()]
+
+
+def _build_of(service: Service, built: Mapping[str, Service]) -> Build:
+    """`built`: all services that have a `build`."""
     given, project, policy = service.get("build"), service.project, service.get("pull_policy", "")
-    context, words, environment = given.get("context", project.folder), [], {}
-    if "dockerfile_inline" in given:
-        words.append("--file=-")
-    elif file := given.get("dockerfile"):
-        words.append(f"--file={file if is_remote(context) else os.path.join(context, file)}")
+    context, words, environment = given.get("context", project.folder), _context_options(service, built), {}
+    dockerfile = given.get("dockerfile", "")
+    if dockerfile and not is_remote(context):
+        dockerfile = os.path.join(context, dockerfile)
     for key, option in _OPTIONS.items():
         value = given.get(key) or []
         if isinstance(value, dict):
@@ -126,4 +158,8 @@ def _build_of(service: Service) -> Build:
         environment,
         tries_pull,
         policy == "build",
+        dockerfile=dockerfile,
+        has_local_base=bool(_bases(service)),
+        project_folder=project.folder,
+        env_files=tuple(sorted(project.files.env_files)),
     )

@@ -11,7 +11,6 @@ from daemon.compose.facts import ClusterFacts
 from daemon.compose.folders import Homes, folder_name, relative_mounts, seeded_name, volume_name
 from daemon.compose.in_place import choose_place
 from daemon.compose.keys import REFUSED
-from daemon.compose.leaks import check_build
 from daemon.compose.lifetime import CONDITIONS, is_once, may_end, restart_policy, write_restart
 from daemon.compose.network import Network
 from daemon.compose.plan import ProjectPlan
@@ -56,8 +55,6 @@ def convert(
         _check(service)
         check_schedule(service, services)
         differences.check_service(service)
-        if service.get("build") is not None:
-            check_build(service)
         if service.group != service.name:
             _check_guest(service, services)
         if project.is_spread:

@@ -14,10 +14,12 @@ import os
 import stat
 import tarfile
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice
 from typing import NamedTuple
 from zlib import crc32
 
 from . import FolderError
+from .env_files import is_private
 from .links import DEPTH_MAX, leaves
 
 #: files, folders and links. A node unpacks twice as many by default.
@@ -97,6 +99,21 @@ def _entries(files: Iterable[File]) -> list[Entry]:
         entries.append(Entry(info.name, info.tobuf(tarfile.PAX_FORMAT, "utf-8", "surrogateescape"), content))
     _check_links(links)
     return entries
+
+
+def artifact_files(source: str) -> tuple[list[File], list[str]]:
+    """What is uploaded of a folder or a file, and the env files that are left out. Raises: FolderError, OSError."""
+    if os.path.isfile(source):
+        facts = os.stat(source)
+        mode = stat.S_IMODE(facts.st_mode) & 0o777
+        return [File((os.path.basename(source),), os.path.realpath(source), facts, mode)], []
+    files, left_out = [], []
+    for file in islice(all_files(source), 2 * ENTRIES_MAX):
+        if is_private(file.path):
+            left_out.append("/".join(file.names))
+        else:
+            files.append(file)
+    return files, left_out
 
 
 def all_files(folder: str, above: tuple[str, ...] = ()) -> Iterator[File]:

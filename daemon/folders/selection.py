@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable, Iterator
 from pathlib import PurePath
 
 from . import FolderError
+from .env_files import is_private
 from .links import DEPTH_MAX
 from .parts import File
 from .text import NotText, read_text
@@ -143,7 +144,7 @@ class _Selection:
     def _is_local(self, names: Names) -> bool:
         """Whether it has secrets, or works only on this machine."""
         name = names[-1]
-        if name in (".env", "__pycache__") or name.startswith(".env."):
+        if name in (".env", "__pycache__") or name.startswith(".env.") or is_private(self._path(names)):
             return True
         return os.path.exists(os.path.join(self._path(names), "pyvenv.cfg"))
 

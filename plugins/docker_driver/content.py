@@ -57,6 +57,13 @@ def registry_digests(name: str, inspected: Mapping[str, Any]) -> list[str]:
     return sorted(digests)
 
 
+def proves_origin(inspected: Mapping[str, Any]) -> bool:
+    """Whether a registry has had the `registry_digests`. The containerd store also lists one for a mere build."""
+    if "Descriptor" not in inspected:
+        return True
+    return bool((inspected.get("Identity") or {}).get("Pull"))
+
+
 def _short(repository: str) -> str:
     """Podman spells out Docker Hub, which Docker leaves out."""
     host, _, path = repository.partition("/")

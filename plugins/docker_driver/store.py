@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from plugins.docker_driver import archive, preflight
 from plugins.docker_driver.config import DockerConfig
-from plugins.docker_driver.content import inspected_facts, registry_digests
+from plugins.docker_driver.content import inspected_facts, proves_origin, registry_digests
 from plugins.docker_driver.kept import KeptImages
 from plugins.docker_driver.launch import Launcher
 from plugins.docker_driver.pull import refusal_kind
@@ -71,17 +71,23 @@ class DockerImageStore:
         self, config: dict[str, Any], owner: ImageOwner, policy: str, report: Report
     ) -> ImageFacts:
         known = replace(await self._config(config), pull_policy=policy)
+        is_pulled = policy == "always" or await self._images.inspect(known.image) is None
         image_id = await self._pull(known, owner, report, force=policy == "always")
-        return await self._describe_and_keep(known, owner, image_id)
+        return await self._describe_and_keep(known, owner, image_id, is_pulled=is_pulled)
 
     async def resolve_running(self, config: dict[str, Any], owner: ImageOwner, task_id: str) -> ImageFacts:
         return await self._describe_and_keep(await self._config(config), owner, self._running_image(task_id))
 
-    async def _describe_and_keep(self, config: DockerConfig, owner: ImageOwner, image_id: str) -> ImageFacts:
+    async def _describe_and_keep(
+        self, config: DockerConfig, owner: ImageOwner, image_id: str, *, is_pulled: bool = False
+    ) -> ImageFacts:
         inspected = await self._images.inspect(image_id)
         if inspected is None:
             raise DriverError(f"the engine has removed the image that {config.image} stood for")
         digests = registry_digests(config.image, inspected)
+        if digests and not (is_pulled or proves_origin(inspected)):
+            answer = await self._ask_registry(config, f"{split_image(config.image)[0]}@{digests[0]}")
+            digests = [] if answer.is_missing or answer.is_denied else digests
         # a registry may have had one image under several digests, of which it may have deleted the older ones
         newest = (await self._ask_registry(config, config.image)).digest if len(digests) > 1 else ""
         facts = inspected_facts(inspected, newest if newest in digests else next(iter(digests), ""))

@@ -17,7 +17,7 @@ from typing import Any
 from urllib.parse import quote
 
 from ._folders import FolderError
-from ._folders.parts import File, all_files
+from ._folders.parts import File, artifact_files
 from ._folders.selection import matching_files, project_files
 from ._folders.text import NotText, read_text
 from .connection import PATIENCE_S, Connection, Scope
@@ -154,7 +154,13 @@ class Client:
         for artifact in _folder_artifacts(spec):
             source = artifact["GetterSource"]
             name = f"{job.id}/{source.removeprefix('./')}"
-            artifact["Upload"] = self._upload(job, name, folder / source, all_files(str(folder / source)))
+            with _local_errors(f"the folder {folder / source} cannot be uploaded: "):
+                files, left_out = artifact_files(str(folder / source))
+            if left_out:
+                warnings.warn(
+                    f"the env files of {source} are not uploaded: {', '.join(left_out)}", stacklevel=4
+                )
+            artifact["Upload"] = self._upload(job, name, folder / source, files)
 
     def _upload_workspace(
         self, job: Job, folder: Path, group: Mapping[str, Any], workspace: Mapping[str, Any], file: str = ""

@@ -1,10 +1,16 @@
 """`encamp image push`."""
 
+import os
 import shutil
+import stat
 import sys
+import tarfile
 import tempfile
 from collections import Counter
 from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from typing import IO
 
 import click
 
@@ -12,10 +18,12 @@ from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.images.building import UserEngine
-from daemon.cli.images.export import LocalImage
-from daemon.cli.images.saved import read_archive
+from daemon.cli.images.export import Exports, LocalImage
+from daemon.cli.images.leaks import EnvFiles, refusal
+from daemon.cli.images.saved import BadArchive, SavedImage, read_archive
 from daemon.cli.images.upload import ImageUploader
 from daemon.cli.terminal.text import clean
+from daemon.fetch.compression import compression_of
 from daemon.model.errors import InvalidInput
 from daemon.model.storage.upload import Upload
 from plugins.images import UPLOAD_SCHEME
@@ -40,25 +48,37 @@ def push(session: Session, name: str, archive: str, as_json: bool) -> None:
     if not name or "://" in name or "${" in name or name.split() != [name]:
         raise InvalidInput(f"{name!r} is not the name of an image, such as shop:1.4")
     session.console.progress_to_stderr = as_json
-    uploader = ImageUploader(session)
+    uploader = ImageUploader(session, check=partial(_refuse_env_files, name))
     if archive:
         upload = _from_archive(uploader, archive, name)
     else:
-        image = LocalImage.named(name)
-        upload = uploader.from_engine([image], name, "", is_on_this_host=UserEngine().is_on_this_host)
+        with ExitStack() as cleanup:
+            exports = Exports(cleanup, lambda: UserEngine().is_on_this_host)
+            upload = uploader.from_engine([LocalImage.named(name)], exports, name, "")
     architectures = " and ".join(variant.arch for variant in upload.variants)
     session.show(
         upload, clean(f"Nodes with {architectures} can run it as {UPLOAD_SCHEME}{name}"), as_json=as_json
     )
 
 
+def _refuse_env_files(name: str, image: SavedImage, layers: list[str]) -> None:
+    """The current folder is taken for the image's project. Raises: InvalidInput, OSError."""
+    dockerfile = Path("Dockerfile")
+    text = dockerfile.read_text(errors="replace") if dockerfile.is_file() else ""
+    if leaks := EnvFiles(".", (), "\n".join([text, *image.history])).search(image, layers):
+        raise refusal(name, leaks, ".dockerignore")
+
+
 def _from_archive(uploader: ImageUploader, path: str, name: str) -> Upload:
     with ExitStack() as stack:
         file = sys.stdin.buffer if path == "-" else stack.enter_context(open(path, "rb"))
+        if stat.S_ISCHR(os.fstat(file.fileno()).st_mode):
+            raise InvalidInput(
+                f"{path} is a device or a terminal; name a file of `docker save`, or pipe one in"
+            )
         if not file.seekable():
             copy = stack.enter_context(tempfile.TemporaryFile())
-            shutil.copyfileobj(file, copy)
-            copy.seek(0)
+            _copy_archive(file, copy)
             file = copy
         images = list(
             {image.facts.content: image for image in stack.enter_context(read_archive(file))}.values()
@@ -71,3 +91,13 @@ def _from_archive(uploader: ImageUploader, path: str, name: str) -> Upload:
                 f"{path} has {count} images for {arch}; save only one, as in `docker save NAME:TAG`"
             )
         return uploader.from_archive(images, name)
+
+
+def _copy_archive(pipe: IO[bytes], copy: IO[bytes]) -> None:
+    """A pipe with something else may never end. Raises: BadArchive, OSError."""
+    start = pipe.read(tarfile.BLOCKSIZE)
+    if b"ustar" not in start and not compression_of(start):
+        raise BadArchive("it is no tar archive")
+    copy.write(start)
+    shutil.copyfileobj(pipe, copy)
+    copy.seek(0)

@@ -1,10 +1,12 @@
 """Builds the images of a job with the user's engine, each once, and makes them available to the job's nodes.
 
 Theory: each build gets a random tag besides its names. So another build on the same engine cannot change what is
-shipped. An image whose name spells out a registry is pushed there. Any other is uploaded.
+shipped. An image whose name spells out a registry is pushed there. Any other is uploaded. Neither may have one of the
+project's env files: only what was built shows whether it has, and BuildKit can then build it again without them.
 """
 
 import json
+import os
 import secrets
 import socket
 from collections.abc import Callable, Sequence
@@ -16,16 +18,21 @@ from typing import Any
 from daemon.api.pins import TaskImage
 from daemon.cli.compose.user_engine import TRANSFER_S, docker, inspect, run_visibly
 from daemon.cli.connection.session import Session
-from daemon.cli.images.export import LocalImage
+from daemon.cli.images.dockerfile import own_layers_max
+from daemon.cli.images.export import Exports, LocalImage
+from daemon.cli.images.leaks import EnvFiles, Leak, ignore_lines, refusal
+from daemon.cli.images.recipe_files import dockerfile_of, ignore_file_of, ignoring
+from daemon.cli.images.registry import is_in_registry, remove_tag
 from daemon.cli.terminal.text import clean
 from daemon.compose.build import Build
+from daemon.compose.forms import is_remote
+from daemon.folders.env_files import env_files_below
 from daemon.model.errors import Conflict
 from daemon.model.releases.pins import ImagePin
-from plugins.docker_driver.content import registry_digests
 from plugins.docker_driver.facts import engine_id
 from plugins.docker_driver.kept import HOST
 from plugins.fingerprint.cpu import ARCHES
-from plugins.image_names import named_registry, split_image
+from plugins.image_names import named_registry
 from plugins.images import UPLOAD_SCHEME
 
 
@@ -60,6 +67,23 @@ class UserEngine:
     def is_on_this_host(self) -> bool:
         return bool(self._info.get("Name") == socket.gethostname())
 
+    @cached_property
+    def has_buildx(self) -> bool:
+        if os.environ.get("DOCKER_BUILDKIT", "").lower() in ("0", "false"):
+            return False
+        plugins = (self._info.get("ClientInfo") or {}).get("Plugins") or ()
+        return any(plugin.get("Name") == "buildx" and not plugin.get("Err") for plugin in plugins)
+
+    def run_build(self, build: Build, tags: Sequence[str], platform: str) -> bool:
+        """As in Compose, with the builder that the user has chosen. Returns whether it has succeeded."""
+        command = ["buildx", "build", "--load"] if self.has_buildx else ["build"]
+        environment = build.environment
+        if build.has_local_base:
+            # only the engine's own builder sees its images
+            command, environment = ["build"], environment | {"BUILDX_BUILDER": ""}
+        words = [*command, *build.command(tags, platform)]
+        return run_visibly(words, stdin=build.inline, environment=environment)
+
 
 @dataclass
 class Built:
@@ -69,6 +93,8 @@ class Built:
     #: one for each architecture.
     variants: list[LocalImage]
     tasks: list[TaskImage]
+    #: it has further architectures than its variant, which go to a registry with it.
+    is_multi_platform: bool = False
 
     def pin(self, name: str, *, digest: str = "", upload: str = "") -> ImagePin:
         return ImagePin(
@@ -89,8 +115,10 @@ class Builder:
         session: Session,
         engine: UserEngine,
         users: Callable[[str], list[TaskImage]],
+        exports: Exports,
         cleanup: ExitStack,
     ) -> None:
+        self._exports = exports
         self._console = session.console
         self._engine = engine
         self._users = users
@@ -99,7 +127,7 @@ class Builder:
         self.fresh: set[str] = set()
 
     def build(self, builds: Sequence[Build], *, always: bool) -> list[Built]:
-        """The images to ship. Those that are left out keep their pins, or are pulled. Raises: Conflict."""
+        """The images to ship. Those that are left out keep their pins, or are pulled. Raises: EncampError."""
         alike: dict[object, list[Build]] = {}
         built = []
         for build in builds:
@@ -108,7 +136,11 @@ class Builder:
             elif self._ships_existing(build):
                 image = LocalImage.named(self._hold(build.tag))
                 self._architectures([build], self._users(build.image), [image.facts.arch])
-                built.append(Built([build.image], [image], self._users(build.image)))
+                if leaks := self._leaks(build, image):
+                    raise refusal(build.image, leaks, ignore_file_of(build))
+                built.append(
+                    Built([build.image], [image], self._users(build.image), len(build.platforms) > 1)
+                )
         if alike and self._engine.problem:
             image_name = next(iter(alike.values()))[0].image
             raise Conflict(f"the image {image_name} cannot be built: {self._engine.problem}")
@@ -116,9 +148,10 @@ class Builder:
         # all are checked before the first one takes its time
         platforms = [self._platforms(same, tasks) for same, tasks in plans]
         for (same, tasks), wanted in zip(plans, platforms, strict=True):
-            variants = [self._build(same, platform) for platform in wanted]
+            variants = [self._build_without_leaks(same, platform) for platform in wanted]
             self.fresh |= {build.image for build in same}
-            built.append(Built([*dict.fromkeys(build.image for build in same)], variants, tasks))
+            names = [*dict.fromkeys(build.image for build in same)]
+            built.append(Built(names, variants, tasks, len(same[0].platforms) > 1))
         return _merged(built)
 
     def _tasks(self, builds: list[Build]) -> list[TaskImage]:
@@ -153,13 +186,13 @@ class Builder:
                 )
             )
         if named_registry(build.image):
-            return not registry_digests(build.tag, _inspected(build.tag) or {})
+            return not is_in_registry(build.tag, _inspected(build.tag) or {})
         # on another machine, it may be older than what a colleague has deployed
         return not is_deployed or all(task.shares_engine for task in tasks)
 
     def _platforms(self, builds: list[Build], tasks: list[TaskImage]) -> list[str]:
         """The value of `--platform` for each run of `docker build`. Raises: Conflict."""
-        declared = {platform.split("/")[1]: platform for platform in builds[0].platforms if "/" in platform}
+        declared = {_arch_of(platform): platform for platform in builds[0].platforms if "/" in platform}
         if declared:
             needed = self._architectures(builds, tasks, list(declared))
             is_pushed = any(named_registry(build.image) for build in builds)
@@ -182,22 +215,57 @@ class Builder:
             )
         return usable or offered
 
-    def _build(self, builds: list[Build], platform: str) -> LocalImage:
+    def _build_without_leaks(self, builds: list[Build], platform: str) -> LocalImage:
         build = builds[0]
+        image = self._build(build, builds, platform)
+        if not (leaks := self._leaks(build, image)):
+            return image
+        ignore_file = ignore_file_of(build)
+        if not (self._engine.has_buildx and all(leak.is_in_context for leak in leaks)):
+            raise refusal(build.image, leaks, ignore_file)
+        lines = ignore_lines(leaks)
+        with ignoring(build, lines) as narrowed:
+            image = self._build(narrowed, builds, platform)
+        if remaining := self._leaks(build, image):
+            raise refusal(build.image, remaining, "")
+        self._console.warn(
+            clean(
+                f"the image {build.image} was built again without {' and '.join(lines)}, because images are not "
+                f"encrypted. Add {'that line' if len(lines) == 1 else 'those lines'} to {ignore_file}; or if the "
+                f"build or the program needs the file, name it in the Dockerfile: COPY {lines[0]} "
+                f"{leaks[0].path_in_image}"
+            )
+        )
+        return image
+
+    def _leaks(self, build: Build, image: LocalImage) -> list[Leak]:
+        """Raises: Conflict, BadArchive."""
+        context = build.project_folder if is_remote(build.context) else build.context
+        paths = [*build.env_files, *env_files_below(build.project_folder)]
+        dockerfile = dockerfile_of(build)
+        history = image.history()
+        env_files = EnvFiles(context, paths, "\n".join([dockerfile, *history]))
+        layers = env_files.unread(image.layers[::-1][: own_layers_max(dockerfile, history)])
+        if not layers:
+            return []
+        with self._console.patience(clean(f"your engine to export {build.image}")):
+            return env_files.search(self._exports.of(image, layers), layers)
+
+    def _build(self, build: Build, builds: list[Build], platform: str) -> LocalImage:
+        """`builds`: all whose names the image gets."""
         held = self._new_tag()
         tags = [*dict.fromkeys(same.tag for same in builds), held]
         about = f"the image {build.image}" + (f" for {platform}" if platform else "")
         others = dict.fromkeys(same.image for same in builds if same.image != build.image)
         also = f" (also {', '.join(others)})" if others else ""
         self._console.progress([clean(f"==> Building {about}{also}")])
-        words = build.command(tags, platform)
-        if not run_visibly(words, stdin=build.inline, environment=build.environment):
+        if not self._engine.run_build(build, tags, platform):
             advice = (
                 "; your engine may need emulation for that platform" if self._is_foreign(platform) else ""
             )
             raise Conflict(f"`docker build` failed for {about}; the job was not submitted{advice}")
         image = LocalImage.named(held)
-        if self._is_foreign(platform) and "," not in platform and platform.split("/")[1] != image.facts.arch:
+        if self._is_foreign(platform) and "," not in platform and _arch_of(platform) != image.facts.arch:
             raise Conflict(
                 f"your engine has built {about} as {image.facts.arch}; build it with BuildKit and emulation, or on "
                 "a machine of that architecture"
@@ -205,7 +273,7 @@ class Builder:
         return image
 
     def _is_foreign(self, platform: str) -> bool:
-        return "/" in platform and platform.split("/")[1] != self._engine.arch
+        return "/" in platform and _arch_of(platform) != self._engine.arch
 
     def _hold(self, name: str) -> str:
         held = self._new_tag()
@@ -214,34 +282,13 @@ class Builder:
 
     def _new_tag(self) -> str:
         tag = f"{HOST}/build:{secrets.token_hex(8)}"
-        self._cleanup.callback(_remove_tag, tag)
+        self._cleanup.callback(remove_tag, tag)
         return tag
 
 
-def push(session: Session, name: str, image: LocalImage) -> str:
-    """Returns its digest in the registry. Raises: Conflict."""
-    session.console.progress([clean(f"==> Pushing the image {name}")])
-    docker("tag", image.id, name)
-    if not run_visibly(["push", "--", name]):
-        raise Conflict(f"`docker push` failed for the image {name}; the job was not submitted")
-    digests = registry_digests(name, _inspected(image.id) or {})
-    if not digests:
-        raise Conflict(f"another build has replaced the image {name} during its push; run the command again")
-    return digests[0]
-
-
-def push_lasting_tag(session: Session, name: str, image: LocalImage) -> None:
-    """The name moves on with the next push, and many registries delete the images that have no tag."""
-    tag = f"{split_image(name)[0]}:encamp-{image.facts.content[:12]}"
-    docker("tag", image.id, tag)
-    try:
-        docker("push", "--quiet", "--", tag, timeout_s=TRANSFER_S)
-    except Conflict as error:
-        session.console.warn(
-            clean(f"the registry may delete this image once {name} has moved: {error.message}")
-        )
-    finally:
-        _remove_tag(tag)
+def _arch_of(platform: str) -> str:
+    machine = platform.split("/")[1]
+    return ARCHES.get(machine, machine)
 
 
 def _merged(built: list[Built]) -> list[Built]:
@@ -252,6 +299,7 @@ def _merged(built: list[Built]) -> list[Built]:
         if first is not image:
             first.names += [name for name in image.names if name not in first.names]
             first.tasks += image.tasks
+            first.is_multi_platform |= image.is_multi_platform
     return list(by_content.values())
 
 
@@ -259,8 +307,3 @@ def _inspected(name: str) -> dict[str, Any] | None:
     with suppress(Conflict):
         return inspect("image", name.removeprefix(UPLOAD_SCHEME))[0]
     return None
-
-
-def _remove_tag(tag: str) -> None:
-    with suppress(Conflict):
-        docker("rmi", "--no-prune", tag)

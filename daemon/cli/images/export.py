@@ -3,11 +3,12 @@
 docs/decisions/uploading-images.md has the measurements.
 """
 
+import json
 import os
 import subprocess
 import tempfile
 import threading
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -37,10 +38,31 @@ class LocalImage(NamedTuple):
         inspected = inspect("image", name)[0]
         return cls(inspected["Id"], inspected_facts(inspected), tuple(layers_of(inspected)))
 
+    def history(self) -> list[str]:
+        """The instructions that have made it, the newest first. Raises: Conflict."""
+        lines = docker("history", "--no-trunc", "--format={{json .CreatedBy}}", self.id).splitlines()
+        return [json.loads(line) for line in lines]
+
+
+class Exports:
+    """Keeps what the engine exports until `cleanup` ends, so that the check and the upload of an image share it."""
+
+    def __init__(self, cleanup: ExitStack, is_on_this_host: Callable[[], bool]) -> None:
+        self._cleanup = cleanup
+        self._is_on_this_host = is_on_this_host
+        self._by_id: dict[str, SavedImage] = {}
+
+    def of(self, image: LocalImage, wanted: Collection[str]) -> SavedImage:
+        """With at least the layers that are `wanted`. Raises: Conflict, BadArchive."""
+        earlier = self._by_id.get(image.id)
+        if earlier is None or not all(map(earlier.has_layer, wanted)):
+            export = _exported(image, wanted, is_on_this_host=self._is_on_this_host())
+            self._by_id[image.id] = self._cleanup.enter_context(export)
+        return self._by_id[image.id]
+
 
 @contextmanager
-def exported(image: LocalImage, wanted: Collection[str], *, is_on_this_host: bool) -> Iterator[SavedImage]:
-    """With at least the layers that are `wanted`. Raises: Conflict, BadArchive."""
+def _exported(image: LocalImage, wanted: Collection[str], *, is_on_this_host: bool) -> Iterator[SavedImage]:
     # /tmp is often in memory
     parent = "/var/tmp" if "TMPDIR" not in os.environ and os.access("/var/tmp", os.W_OK) else None
     with tempfile.TemporaryDirectory(prefix="encamp-image-", dir=parent) as folder:

@@ -71,11 +71,16 @@ class _Settings(msgspec.Struct, rename="pascal"):
     volumes: dict[str, Any] | None = None
 
 
+class _Step(msgspec.Struct):
+    created_by: str = ""
+
+
 class _Config(msgspec.Struct):
     architecture: str = ""
     os: str = ""
     rootfs: _RootFS | None = None
     config: _Settings | None = None
+    history: list[_Step] | None = None
 
 
 @dataclass(frozen=True)
@@ -86,6 +91,14 @@ class SavedImage:
     config: bytes
     layers: tuple[tuple[str, str], ...]
     opener: Opener
+
+    @property
+    def history(self) -> list[str]:
+        """The instructions that have made it."""
+        return [step.created_by for step in _decode(self.config, _Config).history or ()]
+
+    def has_layer(self, digest: str) -> bool:
+        return _exists(self.opener, dict(self.layers)[digest])
 
     @contextmanager
     def open_layer(self, digest: str) -> Iterator[IO[bytes]]:

@@ -14,7 +14,9 @@ from daemon.model.job import Job
 from daemon.model.releases.pins import ImagePin
 from plugins.image_names import named_registry
 from plugins.images import UPLOAD_SCHEME
-lazy from daemon.cli.images.building import Builder, Built, UserEngine, push, push_lasting_tag
+lazy from daemon.cli.images.building import Builder, Built, UserEngine
+lazy from daemon.cli.images.export import Exports
+lazy from daemon.cli.images.registry import is_kept, keep, push
 lazy from daemon.cli.images.upload import ImageUploader
 
 _MULTIREGION = "the images of a multiregion job cannot be pinned; name them by their digests"
@@ -39,6 +41,10 @@ class Shipment:
     def _engine(self) -> UserEngine:
         return UserEngine()
 
+    @cached_property
+    def _exports(self) -> Exports:
+        return Exports(self._cleanup, lambda: self._engine.is_on_this_host)
+
     def build(self, builds: Sequence[Build], *, always: bool, near: Job | None = None) -> bool:
         """Returns whether each image was built now. `always`: also those that the engine has.
 
@@ -57,7 +63,7 @@ class Shipment:
         builds = _services_first(builds, self._job)
         if self._pulls:
             builds = [build.with_newest_base() for build in builds]
-        builder = Builder(self._session, self._engine, users, self._cleanup)
+        builder = Builder(self._session, self._engine, users, self._exports, self._cleanup)
         self._unpublished = builder.build(builds, always=always)
         return builder.fresh >= {build.image for build in builds}
 
@@ -72,8 +78,7 @@ class Shipment:
         while self._unpublished:
             built = self._unpublished[0]
             for name in filter(named_registry, built.names):
-                self._built[name] = built.pin(name, digest=push(self._session, name, built.variants[0]))
-                push_lasting_tag(self._session, name, built.variants[0])
+                self._built[name] = built.pin(name, digest=self._push(built, name))
             if names := [name for name in built.names if not named_registry(name)]:
                 upload_id = self._upload(built, names[0])
                 self._built |= {name: built.pin(name, upload=upload_id) for name in names}
@@ -83,6 +88,19 @@ class Shipment:
     def uploaded(self) -> set[str]:
         """The names that `publish` has uploaded."""
         return {name for name, pin in self._built.items() if pin.upload}
+
+    def _push(self, built: Built, name: str) -> str:
+        """Returns the digest to pin. Two builds of the same content have different ones, so the job keeps its own."""
+        image = built.variants[0]
+        digest = push(self._session, name, image)
+        contents = built.pin(name).contents
+        pins = [task.pin for task in built.tasks if task.pin is not None and not built.is_multi_platform]
+        earlier = {pin.digest for pin in pins if pin.image == name and pin.contents == contents}
+        for kept in sorted(earlier - {"", digest}):
+            if is_kept(name, kept):
+                return kept
+        keep(self._session, name, image.id, digest)
+        return digest
 
     def _upload(self, built: Built, name: str) -> str:
         uploader = ImageUploader(self._session, self._meanwhile)
@@ -96,13 +114,9 @@ class Shipment:
                 and uploader.is_complete(pin.upload)
             ):
                 return pin.upload
-        upload = uploader.from_engine(
-            built.variants,
-            name.removeprefix(UPLOAD_SCHEME),
-            self._job.id,
-            is_on_this_host=self._engine.is_on_this_host,
-        )
-        return upload.id
+        return uploader.from_engine(
+            built.variants, self._exports, name.removeprefix(UPLOAD_SCHEME), self._job.id
+        ).id
 
     def pin(self, job: Job, *, is_required: bool = True) -> Job:
         """The job to submit. Its nodes have its images by then. Raises: EncampError."""

@@ -2,10 +2,10 @@
 
 import io
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 
 from daemon.cli.connection.session import Session
-from daemon.cli.images.export import LocalImage, exported
+from daemon.cli.images.export import Exports, LocalImage
 from daemon.cli.images.saved import SavedImage
 from daemon.cli.terminal.meter import Meter
 from daemon.cli.terminal.text import clean, size
@@ -13,13 +13,22 @@ from daemon.cli.uploads import transfer
 from daemon.model.errors import EncampError, NotFound, PermissionDenied
 from daemon.model.storage.upload import Blob, ImageVariant, Upload, UploadKind, digest_of
 
+#: is given an image, and those of its layers that would be sent. It raises to refuse them.
+Check = Callable[[SavedImage, list[str]], None]
+
 
 class ImageUploader:
     """For one namespace, that of the session. `meanwhile` is called after each piece."""
 
-    def __init__(self, session: Session, meanwhile: Callable[[], None] = lambda: None) -> None:
+    def __init__(
+        self,
+        session: Session,
+        meanwhile: Callable[[], None] = lambda: None,
+        check: Check = lambda image, layers: None,
+    ) -> None:
         self._session = session
         self._meanwhile = meanwhile
+        self._check = check
 
     def is_complete(self, upload_id: str) -> bool:
         """Whether the cluster still has all of an earlier upload."""
@@ -27,20 +36,14 @@ class ImageUploader:
             return not transfer.survey(self._session, transfer.find(self._session, upload_id).blobs).missing
         return False
 
-    def from_engine(
-        self, images: Sequence[LocalImage], name: str, job_id: str, *, is_on_this_host: bool
-    ) -> Upload:
+    def from_engine(self, images: Sequence[LocalImage], exports: Exports, name: str, job_id: str) -> Upload:
         """`images`: one for each architecture. Raises: EncampError."""
         present = self._present([digest for image in images for digest in image.layers])
-        with ExitStack() as stack:
-            with self._session.console.patience(clean(f"your engine to export {name}")):
-                variants = {
-                    image.facts.content: stack.enter_context(
-                        exported(image, {*image.layers} - present.keys(), is_on_this_host=is_on_this_host)
-                    )
-                    for image in images
-                }
-            return self._upload(variants, present, name, job_id)
+        with self._session.console.patience(clean(f"your engine to export {name}")):
+            variants = {
+                image.facts.content: exports.of(image, {*image.layers} - present.keys()) for image in images
+            }
+        return self._upload(variants, present, name, job_id)
 
     def from_archive(self, images: Sequence[SavedImage], name: str) -> Upload:
         """Raises: EncampError."""
@@ -59,6 +62,7 @@ class ImageUploader:
         for content, image in images.items():
             for digest, _ in image.layers:
                 blobs[digest] = blobs.get(digest) or image.measure_layer(digest)
+            self._check(image, [digest for digest, _ in image.layers if digest not in present])
             config = Blob(digest=digest_of(image.config), size=len(image.config))
             layers = tuple(blobs[digest] for digest, _ in image.layers)
             variants.append(

@@ -121,7 +121,17 @@ class Release:
                 "`encamp image push NAME:TAG`, and name them with their tags"
             )
         return [
-            Build(name, (), str(folder), (), inline="", environment={}, tries_pull=False, is_always=True)
+            Build(
+                name,
+                (),
+                str(folder),
+                (),
+                inline="",
+                environment={},
+                tries_pull=False,
+                is_always=True,
+                project_folder=str(folder),
+            )
             for name in names
         ]
 

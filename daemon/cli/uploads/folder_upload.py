@@ -9,7 +9,7 @@ from daemon.cli.connection.session import Session
 from daemon.cli.terminal.text import clean
 from daemon.cli.uploads import transfer
 from daemon.folders import FolderError
-from daemon.folders.parts import File, read_parts
+from daemon.folders.parts import File, artifact_files, read_parts
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.storage.upload import Blob, Upload, UploadKind, content_id
 from plugins.sizes import size
@@ -24,32 +24,39 @@ class FolderUpload:
     def __init__(self, source: str, files: Iterable[File]) -> None:
         """Reads the folder. Raises: InvalidInput."""
         self._source = source
-        with self._reading():
+        #: the env files of an artifact's folder.
+        self._left_out: list[str] = []
+        with _reading(source):
             parts = read_parts(files)
         blobs = tuple(Blob(digest=part.digest, size=part.size) for part in parts)
         self._parts = dict(zip(blobs, parts, strict=True))
         self._manifest = Upload(kind=UploadKind.FOLDER, parts=blobs)
         self.id = content_id(self._manifest)
 
-    @contextmanager
-    def _reading(self) -> Iterator[None]:
-        try:
-            yield
-        except InvalidInput as error:
-            message = f"the folder {self._source} cannot be uploaded: {error.message}"
-            raise InvalidInput(message, **error.details) from None
-        except FolderError as error:
-            raise InvalidInput(f"the folder {self._source} cannot be uploaded: {error}") from None
-        except OSError as error:
-            raise InvalidInput(f"the folder {self._source} cannot be read: {error}") from None
+    @classmethod
+    def of_artifact(cls, source: str, path: str) -> FolderUpload:
+        """Raises: InvalidInput."""
+        with _reading(source):
+            files, left_out = artifact_files(path)
+        upload = cls(source, files)
+        upload._left_out = left_out
+        return upload
 
     def send(self, session: Session, job_id: str, meanwhile: Callable[[], None]) -> None:
         """Raises: EncampError."""
         name = job_id if self._source == "." else f"{job_id}/{self._source.removeprefix('./')}"
         manifest = replace(self._manifest, name=name, job_id=job_id)
+        if self._left_out:
+            example = f"{self._source.rstrip('/')}/{self._left_out[0]}"
+            session.console.note(
+                clean(
+                    f"Not uploaded, because uploads are not encrypted: {', '.join(self._left_out)}. "
+                    f'Another artifact with source = "{example}" adds it.'
+                )
+            )
         for attempt in range(1, _ATTEMPTS + 1):
             try:
-                with self._reading():
+                with _reading(self._source):
                     self._send_missing(session, meanwhile)
                 transfer.commit(session, manifest)
             except EncampError as error:
@@ -76,3 +83,16 @@ class FolderUpload:
     def _with_content(self, blob: Blob) -> tuple[Blob, bytes]:
         with self._parts[blob].open() as file:
             return blob, file.read()
+
+
+@contextmanager
+def _reading(source: str) -> Iterator[None]:
+    try:
+        yield
+    except InvalidInput as error:
+        message = f"the folder {source} cannot be uploaded: {error.message}"
+        raise InvalidInput(message, **error.details) from None
+    except FolderError as error:
+        raise InvalidInput(f"the folder {source} cannot be uploaded: {error}") from None
+    except OSError as error:
+        raise InvalidInput(f"the folder {source} cannot be read: {error}") from None

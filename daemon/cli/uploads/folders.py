@@ -11,7 +11,6 @@ from daemon.model.artifact import Artifact
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.runs.batch import Workspace
-lazy from daemon.folders.parts import all_files
 lazy from daemon.folders.selection import project_files
 
 if TYPE_CHECKING:
@@ -54,7 +53,7 @@ def read_folders(job: Job, file: str, root: str = "") -> Folders:
 
         key = (artifact.source,)
         if key not in uploads:
-            uploads[key] = FolderUpload(artifact.source, all_files(_path(artifact.source, file, root)))
+            uploads[key] = FolderUpload.of_artifact(artifact.source, _path(artifact.source, file, root))
         return replace(artifact, upload=uploads[key].id)
 
     def workspace_with_id(group: TaskGroup, workspace: Workspace | None) -> Workspace | None:
@@ -83,6 +82,9 @@ def _path(source: str, file: str, root: str, block: str = "artifact") -> str:
         names = os.path.relpath(path, os.path.realpath(root)).split("/")
         if names[0] == ".." or ".git" in names:
             raise InvalidInput(f"{file}: the {block} {source} points outside the repository")
+    if block == "artifact" and os.path.isfile(path):
+        # with its own name, which is not that of a link's target
+        return os.path.join(os.path.dirname(file), source)
     if not os.path.isdir(path):
         advice = "name the folder that contains it" if os.path.exists(path) else "build it first"
         raise InvalidInput(

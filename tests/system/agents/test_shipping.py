@@ -346,3 +346,79 @@ def test_only_deploy_begins_to_push_an_image_that_no_node_needs_from_a_registry(
     site.write("two", {"web": BUILT | {"image": f"{REGISTRY}/app:2"}})
     assert "Pushing" in site.run("job", "run", ".", engine=node)
     assert site.contents() == {"web": "two"}
+
+
+def test_an_image_is_shipped_without_the_env_files_that_its_dockerfile_does_not_name(make_site):
+    site = make_site()
+    site.write("one", {"web": BUILT | {"env_file": "settings"}})
+    files = {
+        ".env": "KEY=production\n",
+        "settings": "B=2\n",
+        "preview.env": "KEY=1\n",
+        ".env.example": "K=x\n",
+    }
+    for name, text in files.items():
+        (site.project / name).write_text(text)
+    (site.project / ".dockerignore").write_text("**/preview.env")
+    dockerfile = f"FROM {BUSYBOX}\nCOPY . /app\nCOPY content /content\n"
+    (site.project / "Dockerfile").write_text(dockerfile)
+
+    def shipped():
+        ((_, container),) = site.engines["n1"].containers()
+        return files.keys() & site.engines["n1"].docker("exec", container, "ls", "-A", "/app").split()
+
+    site.laptop.docker("build", "--quiet", "--tag=shop-web", str(site.project))
+    assert "add the line .env and the line settings to .dockerignore" in site.run("job", "run", ".", code=1)
+    assert "add the line .env to" in site.run("image", "push", "shop-web", code=1)
+    has_buildx = site.laptop.docker("buildx", "version", check=False) is not None
+    output = site.run("deploy", "-env-file", "preview.env", code=0 if has_buildx else 1)
+    if has_buildx:
+        assert "built again without .env and settings" in output and shipped() == {".env.example"}
+    else:
+        assert "/app/.env" in output and site.agent.json("image", "list", "-json")["Uploads"] in (None, [])
+
+    (site.project / ".dockerignore").write_text("*.env\n!.env\nsettings")
+    (site.project / "Dockerfile").write_text(f"{dockerfile}COPY .env /app/\n")
+    assert "Warning" not in site.run("deploy")
+    assert shipped() == {".env", ".env.example"}
+
+
+def test_each_pinned_digest_keeps_a_tag_and_an_unchanged_build_is_no_new_version(make_site, tmp_path):
+    site = make_site()
+    site.write("one", {"web": BUILT | {"image": f"{REGISTRY}/app"}})
+    for name in ("shop", "staging", "shop"):
+        site.run("deploy", "-name", name)
+    tags = tmp_path / "registry/docker/registry/v2/repositories/app/_manifests/tags"
+    tagged = {link.read_text()[7:19] for link in tags.glob("encamp-*/current/link")}
+    for name in ("shop", "staging"):
+        assert set(re.findall(r"digest ([0-9a-f]{12})", site.run("job", "history", name))) <= tagged
+    assert site.version() == 0
+
+
+def test_an_image_that_was_built_after_its_push_is_not_taken_for_that_of_the_registry(make_site):
+    site = make_site()
+    name = f"{REGISTRY}/app:1"
+    site.publish(name, "old")
+    site.write("new", {"web": BUILT | {"image": name}})
+    site.laptop.build(name, "new", site.project)
+    site.run("job", "run", "-yes", ".")
+    assert site.contents() == {"web": "new"}
+
+    site.engines["n1"].build(f"{REGISTRY}/local:1", "local", site.project)
+    site.write("", {"web": IDLE | {"image": f"{REGISTRY}/local:1"}})
+    site.run("job", "run", "-name", "local", ".")
+    assert "removed" not in site.run("job", "outdated", "local")
+
+
+def test_a_build_may_start_from_the_image_of_another_service(make_site):
+    site = make_site()
+    if site.laptop.docker("buildx", "version", check=False) is None:
+        pytest.skip("only BuildKit has further contexts")
+    build = {
+        "dockerfile_inline": "FROM base\nCOPY Dockerfile /",
+        "additional_contexts": {"base": "service:z"},
+    }
+    web = IDLE | {"build": build, "platform": f"linux/{os.uname().machine}"}
+    site.write("of the base", {"web": web, "z": BUILT | {"scale": 0}})
+    site.run("deploy")
+    assert site.contents() == {"web": "of the base"}

@@ -105,49 +105,6 @@ def test_a_staging_copy_does_not_get_the_values_of_dot_env_unnoticed(tmp_path, k
     assert [report.is_error for report in reports] == [True] * is_mixed_up
 
 
-@pytest.mark.parametrize(
-    ("dockerfile", "ignored", "is_leaked"),
-    [
-        ("COPY . .", "", True),
-        ("copy --chown=1 ./ /app", "*.pyc", True),
-        ("COPY . .", "*\n!.env", True),
-        ("COPY . .", ".env", False),
-        ("COPY . .", "/.env*", False),
-        ("COPY . .", "**/.env", False),
-        ("COPY app app", "", False),
-        ("COPY --from=first . .", "", False),
-    ],
-)
-def test_a_build_that_copies_dot_env_gets_a_warning(tmp_path, dockerfile, ignored, is_leaked):
-    files = f"--- .env\nA=1\n--- Dockerfile\nFROM a\n{dockerfile}\n--- .dockerignore\n{ignored}\n"
-    result = read(tmp_path, one("build: .", files))
-    assert ("copies .env into the image" in render(result.diagnostics)) == is_leaked
-
-
-@pytest.mark.parametrize(
-    ("ignored", "name", "is_leaked"),
-    [
-        ("# .env", ".env", True),
-        ("old .env", ".env", True),
-        (".ENV", ".env", True),
-        ("[z-a]", ".env", True),
-        ("*.env", "config/prod.env", True),
-        ("**/d.env", "config/prod.env", True),
-        ("config\n!config/prod.env", "config/prod.env", True),
-        ("  .env  ", ".env", False),
-        ("*/*.env", "config/prod.env", False),
-        ("**/*.env", "config/prod.env", False),
-        ("./config/", "config/prod.env", False),
-        ("**/config", "a/b/config/prod.env", False),
-        ("my config", "my config/prod.env", False),
-    ],
-)
-def test_dockerignore_is_read_as_docker_reads_it(tmp_path, ignored, name, is_leaked):
-    files = f"--- {name}\nA=1\n--- Dockerfile\nFROM a\nCOPY . .\n--- .dockerignore\n{ignored}\n"
-    result = read(tmp_path, one(f"build: .\nenv_file: {name}", files))
-    assert (f"copies {name} into the image" in render(result.diagnostics)) == is_leaked
-
-
 @pytest.mark.parametrize("mount", [".:/app", ".:/app:ro", "./.env:/app/.env:ro"])
 def test_no_env_file_is_stored_in_the_job(tmp_path, mount):
     result = read(tmp_path, one(f"volumes: ['{mount}']", "--- .env\nA=1\n"))

@@ -91,6 +91,22 @@ def test_a_link_that_leaves_the_folder_stores_and_submits_nothing(servers, encam
     assert not servers.leader.log.state.job_count
 
 
+def test_an_env_file_travels_only_as_the_source_of_an_artifact(project):
+    def upload_id(source):
+        return read_folders(job_with_source(source), str(project / "site.nomad.hcl")).uploads[0].id
+
+    def job_with_source(source):
+        return make_job().with_tasks(lambda group, task: replace(task, artifacts=(Artifact(source=source),)))
+
+    before = upload_id("./dist")
+    for name in (".env", ".env.local", "assets/staging.env"):
+        (project / "dist" / name).write_text("KEY=private\n")
+    assert upload_id("./dist") == before != upload_id("./dist/.env")
+    for name, text in {".env.example": "KEY=x\n", "unset.env": "# KEY=x\nKEY=\nOTHER=''\n"}.items():
+        (project / "dist" / name).write_text(text)
+        assert before != (before := upload_id("./dist"))
+
+
 def test_a_missing_folder_is_named(servers, encamp, project):
     servers.start()
     (project / "dist").rename(project / "build")

@@ -1,0 +1,120 @@
+"""Finds a project's env files in the layers of an image.
+
+Theory: a file counts by its content, under any name and also if a later layer deletes it. So nothing here depends on
+how the engine reads .dockerignore. A layer never changes, so the user's cache remembers the clean ones.
+"""
+
+import hashlib
+import os
+import tarfile
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path, PurePath
+
+from daemon.cli.images.dockerfile import names_file
+from daemon.cli.images.saved import SavedImage
+from daemon.cli.terminal.text import clean
+from daemon.folders.env_files import content_of, env_files_below, is_template
+from daemon.model.errors import InvalidInput
+
+
+@dataclass(frozen=True)
+class Leak:
+    #: the env files that have this content, relative to the context of the build.
+    files: tuple[str, ...]
+    path_in_image: str
+
+    @property
+    def is_in_context(self) -> bool:
+        return any(map(_is_inside, self.files))
+
+
+class EnvFiles:
+    """Those that an image must not have."""
+
+    def __init__(self, context: str, paths: Iterable[str], instructions: str) -> None:
+        """`paths`: further ones than those in the folder `context`. `instructions`: see dockerfile.py."""
+        found = {os.path.abspath(path) for path in (*paths, *env_files_below(context))}
+        by_content: dict[bytes, list[str]] = {}
+        for path in sorted(found):
+            by_content.setdefault(content_of(path), []).append(_relative(path, context))
+
+        def is_meant(file: str) -> bool:
+            return is_template(os.path.basename(file)) or names_file(instructions, file)
+
+        self._by_content = {
+            content: tuple(dict.fromkeys(files))
+            for content, files in by_content.items()
+            if content and not any(map(is_meant, files))
+        }
+
+    def unread(self, layers: Iterable[str]) -> list[str]:
+        """The layers that may have one of them."""
+        return [layer for layer in layers if self._by_content and not os.path.exists(self._record(layer))]
+
+    def search(self, image: SavedImage, layers: Iterable[str]) -> list[Leak]:
+        """Raises: BadArchive."""
+        leaks: list[Leak] = []
+        for layer in self.unread(layers):
+            if found := self._search_layer(image, layer):
+                leaks += found
+            else:
+                self._remember(layer)
+        return leaks
+
+    def _search_layer(self, image: SavedImage, layer: str) -> list[Leak]:
+        sizes = set(map(len, self._by_content))
+        leaks = []
+        with image.open_layer(layer) as file, tarfile.open(fileobj=file, mode="r|") as archive:
+            for member in archive:
+                inner = archive.extractfile(member) if member.isfile() and member.size in sizes else None
+                if inner is not None and (files := self._by_content.get(inner.read())):
+                    leaks.append(Leak(files, f"/{member.name.removeprefix('./')}"))
+        return leaks
+
+    def _record(self, layer: str) -> Path:
+        cache = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
+        name = hashlib.sha256(b"\0".join([layer.encode(), *sorted(self._by_content)])).hexdigest()
+        return Path(cache, "encamp", "clean-layers", name)
+
+    def _remember(self, layer: str) -> None:
+        # without a cache, the layer is read again
+        with suppress(OSError):
+            record = self._record(layer)
+            record.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            record.touch()
+
+
+def ignore_lines(leaks: Sequence[Leak]) -> list[str]:
+    """The patterns for .dockerignore that match just these files."""
+    files = sorted({file for leak in leaks for file in leak.files if _is_inside(file)})
+    return ["".join(f"\\{char}" if char in "\\*?[#!" else char for char in file) for file in files]
+
+
+def refusal(name: str, leaks: Sequence[Leak], ignore_file: str) -> InvalidInput:
+    """`name`: of the image. `ignore_file`: "" if a line in it would not help."""
+    leak = leaks[0]
+    file = next(filter(_is_inside, leak.files), leak.files[0])
+    lines = ignore_lines(leaks)
+    remedy = "keep that file, and any copy of it, out of the image and of its base image"
+    if lines and ignore_file:
+        remedy = f"add the line {' and the line '.join(lines)} to {ignore_file}"
+    origin = file if _is_inside(file) else f"--from=CONTEXT {os.path.basename(file)}"
+    return InvalidInput(
+        clean(
+            f"the image {name} has the content of {file} as {leak.path_in_image}, and images are not encrypted; "
+            f"{remedy}, and build again. If the image needs the file, name it in the Dockerfile: "
+            f"COPY {origin} {leak.path_in_image}"
+        )
+    )
+
+
+def _relative(path: str, context: str) -> str:
+    """The file itself may be a link."""
+    folder, name = os.path.split(path)
+    return os.path.relpath(os.path.join(os.path.realpath(folder), name), os.path.realpath(context))
+
+
+def _is_inside(file: str) -> bool:
+    return PurePath(file).parts[0] != ".."

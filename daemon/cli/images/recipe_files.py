@@ -1,0 +1,47 @@
+"""The Dockerfile of a build, and its list of ignored files."""
+
+import os
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
+
+from daemon.compose.build import Build
+from daemon.compose.forms import is_remote
+
+
+def dockerfile_of(build: Build) -> str:
+    """Its text; "" if it is not on this machine."""
+    return build.inline or _text(_dockerfile_path(build))
+
+
+def ignore_file_of(build: Build) -> str:
+    """The path of the list that BuildKit obeys. It may not exist."""
+    own = f"{_dockerfile_path(build)}.dockerignore"
+    is_used = not build.inline and os.path.isfile(own)
+    return os.path.relpath(own if is_used else os.path.join(build.context, ".dockerignore"))
+
+
+@contextmanager
+def ignoring(build: Build, lines: Sequence[str]) -> Iterator[Build]:
+    """The build with further lines in that list. Only BuildKit obeys them. The project's files stay as they are."""
+    with tempfile.TemporaryDirectory(prefix="encamp-build-") as folder:
+        path = os.path.join(folder, "Dockerfile")
+        Path(path).write_text(dockerfile_of(build), "utf-8", "surrogateescape")
+        patterns = "\n".join([_text(ignore_file_of(build)), *lines, ""])
+        Path(f"{path}.dockerignore").write_text(patterns, "utf-8", "surrogateescape")
+        yield replace(build, dockerfile=path, inline="")
+
+
+def _dockerfile_path(build: Build) -> str:
+    if is_remote(build.context):
+        return ""
+    usual = [os.path.join(build.context, name) for name in ("Dockerfile", "dockerfile")]
+    return build.dockerfile or next(filter(os.path.isfile, usual), usual[0])
+
+
+def _text(path: str) -> str:
+    with suppress(OSError):
+        return Path(path).read_text("utf-8-sig", "surrogateescape")
+    return ""
