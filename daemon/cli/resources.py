@@ -11,13 +11,13 @@ from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import Decorator, command, json_option
 from daemon.cli.lookup import complete
 from daemon.cli.terminal.text import Report, clean
-from daemon.model.errors import EncampError
-lazy from daemon.api.backups import TARGET_TEST
 
 #: for the test of a backup target.
 TEST_S = 60.0
 #: longer than the server waits for the helper process that checks or tests a notifier.
 NOTIFIER_S = 315.0
+#: by table, for the objects that the server tries out before it stores them.
+_PUT_S = {"backup_targets": TEST_S, "notifiers": NOTIFIER_S}
 
 
 def all_of(session: Session, resource: Resource[Any], **fields: Any) -> list[Any]:
@@ -33,17 +33,8 @@ def get[R](session: Session, resource: Resource[R], key: str, **fields: Any) -> 
 
 def put[R](session: Session, resource: Resource[R], row: R) -> None:
     """Create or replace an object."""
-    timeout_s = NOTIFIER_S if resource.table == "notifiers" else CALL_S
+    timeout_s = _PUT_S.get(resource.table, CALL_S)
     session.call(resource.put, timeout_s=timeout_s, **with_payload(resource.put.request, row))
-    if resource.table == "backup_targets":
-        _test_target(session, resource.key_of(row))
-
-
-def _test_target(session: Session, name: str) -> None:
-    try:
-        session.call(TARGET_TEST, name=name, timeout_s=TEST_S)
-    except EncampError as error:
-        session.console.warn(f'backup target "{name}" has failed its test: {clean(error.message)}')
 
 
 def delete(session: Session, resource: Resource[Any], key: str) -> None:

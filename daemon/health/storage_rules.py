@@ -111,7 +111,7 @@ def state_backups(facts: Facts) -> Found:
     for each in servers:
         if each.said.snapshot_problem:
             yield "warning", f"{each.name} {each.said.snapshot_problem}", "Check that directory and its disk."
-    intervals = {each.name: each.snapshot_interval_ns for each in facts.targets if each.snapshot_interval_ns}
+    intervals = {each.name: each.state_interval_ns for each in facts.targets}
     if servers and facts.has_leader and not intervals:
         has_local = any(each.said.writes_snapshots for each in servers)
         text = (

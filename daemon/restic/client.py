@@ -13,6 +13,7 @@ import os
 import re
 import signal
 import stat
+import subprocess
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -43,12 +44,16 @@ STALL_S = 600.0
 _STALL_BYTES = 2 * 1024 * 1024
 _LINE_MAX = 64 * 1024 * 1024
 _INHERITED = ("PATH", "HOME", "TMPDIR", "SSL_CERT_FILE", "SSL_CERT_DIR", "SSH_AUTH_SOCK", "PYTHONPATH")
-#: restic's exit code after a snapshot without some files.
-_INCOMPLETE = 3
-#: how the backends of restic before 0.17 say that there is no repository.
-_MISSING = re.compile(
-    r"no such file|does not exist|doesn't exist|not found|b2_download_file_by_name: 404", re.IGNORECASE
-)
+#: restic's exit codes. The first is that after a snapshot without some files.
+_INCOMPLETE, _NO_REPOSITORY, _LOCKED, _WRONG_PASSWORD = 3, 10, 11, 12
+#: earlier versions exit with 1 for some of those failures, and tell them apart only by these words.
+_EXIT_CODES_SINCE = (0, 17, 1)
+_OLD_WORDS = {
+    _WRONG_PASSWORD: "wrong password",
+    _LOCKED: "already locked",
+    _NO_REPOSITORY: r"no such file|(file|config/?>|specified \w+|object) does(n't| not) exist|not found"
+    "|b2_download_file_by_name: 404",
+}
 #: the only tag of a snapshot that merely uploads data, and its time, so that restic's `latest` is never one of these.
 _UPLOAD, _UPLOAD_TIME = "not-a-backup=", "2000-01-01 00:00:00"
 #: a storage that refuses deletions makes each attempt slow.
@@ -63,6 +68,10 @@ class ResticError(Conflict):
 
 class WrongPassword(ResticError):
     """No key of the repository has this password."""
+
+
+class MissingRepository(ResticError):
+    """The storage responds, and has no repository at this location."""
 
 
 class Locked(ResticError):
@@ -151,9 +160,7 @@ class Restic:
             )
         try:
             await self._run(_Run(stall_s=stall_s), "unlock")
-        except ResticError as error:
-            if not is_missing(error):
-                raise
+        except MissingRepository as error:
             # restic 0.14 would write a new configuration, which cannot read them
             if folder.startswith("/") and await asyncio.to_thread(_has_snapshots, folder):
                 raise ResticError(
@@ -164,6 +171,10 @@ class Restic:
             return True
         await self._run(_Run(stall_s=stall_s), "key", "list")
         return False
+
+    async def open(self, stall_s: float) -> None:
+        """Check that the repository exists, and that the password opens it. Nothing is written."""
+        await self._run(_Run(stall_s=stall_s), "cat", "config", "--no-lock")
 
     async def check(self, parts: Sequence[str] = (), *, with_cache: bool = False) -> None:
         """Verify that the repository has all files that its snapshots need, and read these parts of their contents.
@@ -361,7 +372,24 @@ class Restic:
         code = await _supervise(process, run)
         if code == 0 or (code == _INCOMPLETE and run.folder):
             return run.result
-        raise _failure(access, " ".join(dict.fromkeys(run.errors)) or f"exit code {code}")
+        why = " ".join(dict.fromkeys(run.errors)) or f"exit code {code}"
+        if code == 1 and await _version(program) < _EXIT_CODES_SINCE:
+            code = next(
+                (meant for meant, words in _OLD_WORDS.items() if re.search(words, why, re.IGNORECASE)), code
+            )
+        raise _failure(access, code, why)
+
+
+async def _version(program: str) -> tuple[int, ...]:
+    """The version of a restic; (): it does not tell."""
+    try:
+        done = await asyncio.to_thread(
+            subprocess.run, [program, "version"], capture_output=True, timeout=OPEN_S
+        )
+    except OSError, subprocess.TimeoutExpired:
+        return ()
+    found = re.match(rb"restic (\d+)\.(\d+)\.(\d+)", done.stdout)
+    return tuple(map(int, found.groups())) if found else ()
 
 
 def _has_snapshots(folder: str) -> bool:
@@ -399,11 +427,11 @@ def _with_rest_credentials(access: RepositoryAccess) -> str:
     return access.location.replace("//", f"//{quote(user, safe='')}:{quote(password, safe='')}@", 1)
 
 
-def _failure(access: RepositoryAccess, why: str) -> ResticError:
-    if "wrong password" in why:
+def _failure(access: RepositoryAccess, code: int | None, why: str) -> ResticError:
+    if code == _WRONG_PASSWORD:
         return WrongPassword(f"the password does not open the repository {access.location}")
     failed = f"restic failed on the repository {access.location}"
-    if "already locked" in why:
+    if code == _LOCKED:
         return Locked(
             f"{failed}: another restic has locked it; if that one was killed, the next backup after 30 minutes "
             "removes the lock"
@@ -415,7 +443,8 @@ def _failure(access: RepositoryAccess, why: str) -> ResticError:
     if "read-only file system" in why and os.geteuid() != 0:
         folder = os.path.dirname(access.location.removeprefix("local:"))
         why += f". On a server without tasks, run `systemctl edit encamp`, and add ReadWritePaths={folder} to [Service]"
-    return ResticError(f"{failed}: {why}")
+    kind = MissingRepository if code == _NO_REPOSITORY else ResticError
+    return kind(f"{failed}: {why}")
 
 
 async def _supervise(process: asyncio.subprocess.Process, run: _Run) -> int | None:
@@ -449,11 +478,6 @@ def _transferred(pid: int) -> int:
         counters = psutil.Process(pid).io_counters()
         return int(counters.read_chars + counters.write_chars)
     return 0
-
-
-def is_missing(error: ResticError) -> bool:
-    """Whether restic has found no repository."""
-    return _MISSING.search(error.message) is not None
 
 
 def _unix_mode(go_mode: int) -> int:

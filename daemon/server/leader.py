@@ -154,7 +154,7 @@ class Leader:
         return [each for controller in self._controllers for each in controller.isolated_subscriptions()]
 
     def _add_backups(self, repositories: Repositories, encrypter: Encrypter, blobs: Blobs) -> None:
-        self._add(StateBackups(self._context, repositories, encrypter, blobs))
+        self.state_backups = self._add(StateBackups(self._context, repositories, encrypter, blobs))
         self._add(UploadRecovery(self._context, repositories, blobs))
 
     def _add_route_watchers(self, routes: RouteController) -> None:

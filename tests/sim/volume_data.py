@@ -17,6 +17,7 @@ from daemon.node.volumes import backups
 from daemon.node.volumes.steps import Steps
 from daemon.restic.client import ResticError
 from tests.sim.process import CURRENT
+from tests.support.idle_storage import idle_storage
 
 #: a stop and the step that needs it are at most this far apart.
 _NEAR_S = 8.0
@@ -160,6 +161,7 @@ def volumes_in_memory(data):
     with (
         patch.multiple(Steps, _work=work, _copy=copy),
         patch.multiple(backups, Restic=partial(MemoryRestic, data), directories=directories),
+        idle_storage(),
         patch.object(os.path, "isdir", is_directory),
     ):
         yield

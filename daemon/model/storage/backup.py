@@ -20,6 +20,7 @@ SNAPSHOTS_LISTED = 200
 #: the stored data is verified in so many parts, one for each day.
 _PARTS = 30
 DAY_NS = 24 * 3600 * NS_PER_S
+_STATE_INTERVAL_NS = 3600 * NS_PER_S
 _LOCATION = r"/|(local:/|(s3|sftp|rest|b2|azure|gs|swift|rclone):.)"
 #: variables that only select and unlock a storage. Others, such as PATH, would let their author run programs on nodes.
 _CREDENTIAL = r"(AWS|B2|AZURE|GOOGLE|OS|ST|RESTIC_REST|RESTIC_AWS)_[A-Z0-9_]+|RESTIC_CACERT|(HTTPS?|NO)_PROXY"
@@ -34,7 +35,7 @@ class BackupTarget(Wire, frozen=True, kw_only=True):
     repository: str = ""
     #: the path of a variable in the default namespace, whose items are restic's environment.
     secrets: str = ""
-    #: how often the leader stores the cluster's state there; 0: never.
+    #: how often the leader stores the cluster's state there; 0: the default. Read `state_interval_ns`.
     snapshot_interval_ns: int = 0
     #: the storage refuses deletions, so no snapshot is ever removed.
     append_only: bool = False
@@ -42,6 +43,11 @@ class BackupTarget(Wire, frozen=True, kw_only=True):
     verify_data: bool | None = None
     create_index: int = 0
     modify_index: int = 0
+
+    @property
+    def state_interval_ns(self) -> int:
+        """Every target gets the state, because its other backups cannot be read without the passwords in it."""
+        return self.snapshot_interval_ns or _STATE_INTERVAL_NS
 
 
 class BackupRepository(Wire, frozen=True, kw_only=True):
@@ -155,8 +161,16 @@ def check_target(target: BackupTarget) -> None:
         raise InvalidInput(
             "repository must not contain a password; store the credentials in a variable, and name it in `secrets`"
         )
-    if target.snapshot_interval_ns and target.snapshot_interval_ns < 60 * NS_PER_S:
+    if target.state_interval_ns < 60 * NS_PER_S:
         raise InvalidInput("snapshot_interval must be at least 1m")
+
+
+def taken_by_another_cluster(target: BackupTarget) -> str:
+    """Why the state cannot be stored in a target whose repository has another password."""
+    return (
+        f"{target.repository} has the backups of another cluster. If that one is lost, `encamp cluster recover` "
+        "brings it back on a new machine; otherwise give this cluster a folder of its own in `repository`"
+    )
 
 
 def check_credentials(path: str, items: dict[str, str]) -> None:

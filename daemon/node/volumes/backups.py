@@ -30,7 +30,7 @@ from daemon.node.volumes.mirror import TICK_NS
 from daemon.node.volumes.pause import Volumes
 from daemon.node.volumes.site import Site
 from daemon.node.volumes.spare_room import require_spare_room
-from daemon.restic.client import Progress, Restic, ResticError, is_missing
+from daemon.restic.client import MissingRepository, Progress, Restic, ResticError
 from plugins.mounts import mount_point_of
 
 log = logging.getLogger("encamp.volumes")
@@ -142,8 +142,8 @@ class Backups:
     async def _list(self, member: _Member) -> None:
         try:
             snapshots = await member.restic.snapshots()
-        except ResticError as error:
-            if not (member.record.copy_of and is_missing(error)):
+        except MissingRepository as error:
+            if not member.record.copy_of:
                 raise
             if member.order.may_be_empty:
                 self.listings[member.record.storage_id] = ()

@@ -97,8 +97,8 @@ def await_starts(site, count):
     assert len(files[0].read_text().split()) == count
 
 
-def deploy(site, target=""):
-    site.target(site.backups, target)
+def deploy(site):
+    site.target(site.backups)
     create(site, "pg")
     create(site, "wal", more=f'node_id = "{status(site, "pg")["NodeID"]}"\n{BLOCK}')
     site.type("job", "run", text=JOB)
@@ -130,7 +130,7 @@ def test_rehearsals_harm_no_backup_and_the_real_data_returns_after_a_disaster(pl
     with running(place / "production", nodes=1) as production:
         keys = production.cluster.keys
         fetch = ("operator", "snapshot", "fetch", "-cluster-key", str(keys / "cluster.key"))
-        deploy(production, 'snapshot_interval = "1h"')
+        deploy(production)
         real = stored(production)
         (cluster_id,) = re.findall(r"(\w+) \(this one\)", production.type("volume", "backups", "pg"))
 

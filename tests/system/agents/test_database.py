@@ -235,7 +235,7 @@ def test_a_backup_is_restored_after_the_loss_of_its_node_and_of_the_cluster(plac
     with running(place / "old", nodes=2) as site:
         with site:
             site.deploy()
-            site.target(site.backups, 'snapshot_interval = "1h"')
+            site.target(site.backups)
             site.backup_block("stop_tasks = true")
             site.check()
             saved = set(site.rows)
@@ -276,7 +276,7 @@ def test_a_restored_cluster_puts_a_lost_volume_on_no_node_of_the_old_one(place):
     with running(place / "old", nodes=2) as site:
         with site:
             site.deploy()
-            site.target(site.backups, 'snapshot_interval = "1h"')
+            site.target(site.backups)
             site.backup_block("stop_tasks = true")
             site.check()
             saved = set(site.rows)

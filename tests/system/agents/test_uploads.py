@@ -107,7 +107,7 @@ def test_a_cluster_that_is_recovered_from_its_backups_has_its_uploads(place):
         lost.type("job", "run", str(place / "site.hcl"))
         saved = lost.cluster.run("operator", "snapshot", "save", str(place / "manual.snap"))
         assert "lacks their data" in saved.stderr
-        lost.target(place / "backups", 'snapshot_interval = "1h"')
+        lost.target(place / "backups")
         fetch = (
             "operator",
             "snapshot",

@@ -12,7 +12,7 @@ from daemon.model.storage.backup import RepositoryAccess
 from daemon.model.storage.snapshots import OWN_SCHEDULE, BackupWriter
 from daemon.node.volumes import directories
 from daemon.restic import client
-from daemon.restic.client import Restic, ResticError, WrongPassword
+from daemon.restic.client import MissingRepository, Restic, ResticError, WrongPassword
 from plugins.python_command import python_command
 
 
@@ -113,6 +113,28 @@ async def test_a_repository_is_created_however_an_old_restic_says_that_it_is_mis
     old.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
     assert await Restic(RepositoryAccess(location="b2:bucket:r", password="p")).prepare()
+
+
+@pytest.mark.parametrize(
+    ("version", "code", "message", "is_missing"),
+    [
+        ("0.14.0", 1, "Stat: The specified key does not exist.", True),
+        ("0.14.0", 1, "The AWS Access Key Id you provided does not exist in our records.", False),
+        ("0.19.1", 1, "host not found", False),
+        ("0.19.1", 10, "other words", True),
+    ],
+)
+async def test_a_failing_storage_is_no_missing_repository(
+    tmp_path, monkeypatch, version, code, message, is_missing
+):
+    (program := tmp_path / "restic").write_text(
+        f'#!/bin/sh\ntest "$1" = version && echo restic {version} && exit\necho "{message}" >&2\nexit {code}'
+    )
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(ResticError, match=message) as raised:
+        await Restic(RepositoryAccess(location="s3:bucket/r", password="p")).snapshots()
+    assert isinstance(raised.value, MissingRepository) == is_missing
 
 
 def test_restic_does_not_start_after_its_agent_has_exited():

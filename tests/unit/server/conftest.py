@@ -5,12 +5,19 @@ from collections.abc import AsyncIterator
 import pytest
 
 from tests.support.aclkit import WITH_ACLS
+from tests.support.idle_storage import idle_storage
 from tests.support.serverkit import Kit
 from tests.support.virtual_time import loop_factories
 
 
 def pytest_asyncio_loop_factories(item):
     return loop_factories(item)
+
+
+@pytest.fixture(autouse=True)
+def _idle_storage():
+    with idle_storage():
+        yield
 
 
 @pytest.fixture

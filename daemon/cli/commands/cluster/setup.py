@@ -3,10 +3,10 @@
 import os
 import socket
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import click
 
@@ -54,25 +54,46 @@ _machine_options = option_group(
 )  # fmt: skip
 
 
+first_server_options = option_group(
+    _machine_options,
+    option("-no-ingress", is_flag=True, help="Leave the ports 80 and 443 to a proxy of your own."),
+)
+
+
 @command("init", example="sudo encamp cluster init\nencamp cluster init -dir ~/cluster -advertise 10.0.0.1")
-@_machine_options
-@option("-no-ingress", is_flag=True, help="Leave the ports 80 and 443 to a proxy of your own.")
+@first_server_options
 @click.pass_context
-def init(ctx: click.Context, /, folder: Path | None, no_ingress: bool, **options: Any) -> None:
+def init(ctx: click.Context, /, folder: Path | None, **options: Any) -> None:
     """Make this machine the first server of a new cluster, with ACLs, HTTPS, an audit log and hourly snapshots.
 
     Writes the cluster key, the configuration and the systemd units, starts the agent, and saves a context with a
     management token. An existing cluster.key in the configuration's folder is used. Running it again changes nothing.
     """
+    found_cluster(Machine(folder), settings_of(ctx).region, options)
+
+
+class Recovery(NamedTuple):
+    """What a first server takes over from a lost cluster."""
+
+    key_text: str
+    #: replaces the new cluster's state.
+    restore: Callable[[Session], None]
+
+
+def found_cluster(
+    machine: Machine, region: str, options: dict[str, Any], recovery: Recovery | None = None
+) -> None:
+    """Set up the first server, or resume that. `options`: those of `first_server_options`. Raises: EncampError."""
     console = current_console()
-    machine = Machine(folder)
+    no_ingress = options.pop("no_ingress")
     choices = _choices(options)
     with machine.locked():
         config = configure.existing(machine)
         if config is None:
-            config = _prepare_first_server(
-                console, machine, choices, region=settings_of(ctx).region, no_ingress=no_ingress
-            )
+            config = _prepare_first_server(console, machine, choices, region=region, no_ingress=no_ingress)
+            if not Path(config.key_file).exists():
+                text = recovery.key_text if recovery else key_text(Kind.CLUSTER, new_cluster_key()) + "\n"
+                machine.create(Path(config.key_file), text)
             _first_start(machine, config)
         elif machine.was_removed:
             raise Conflict(f"this server was removed from its cluster; {_reset_advice(machine, config)}")
@@ -92,6 +113,9 @@ def init(ctx: click.Context, /, folder: Path | None, no_ingress: bool, **options
                 console, machine, config, choices, "This machine has created its cluster already"
             )
             return
+        if recovery is not None:
+            with _ready(console, machine, config) as session:
+                recovery.restore(session)
         with _ready(console, machine, config) as session:
             report = _open_cluster(session, machine, config)
         _disable_bootstrap(machine)
@@ -105,7 +129,7 @@ def init(ctx: click.Context, /, folder: Path | None, no_ingress: bool, **options
 def _prepare_first_server(
     console: Console, machine: Machine, choices: Choices, *, region: str, no_ingress: bool
 ) -> AgentConfig:
-    """Configure and install the first server, and create the cluster key, without starting the agent."""
+    """Configure and install the first server, without starting the agent."""
     given = {"region": region, "server.bootstrap_expect": 1, **SECURE}
     if not no_ingress and not choices.server_only:
         given |= _ingress_settings(console)
@@ -117,8 +141,6 @@ def _prepare_first_server(
     )
     with configure.listening(config):
         machine.install(config)
-    if not Path(config.key_file).exists():
-        machine.create(Path(config.key_file), key_text(Kind.CLUSTER, new_cluster_key()) + "\n")
     return config
 
 

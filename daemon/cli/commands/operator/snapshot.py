@@ -2,34 +2,24 @@
 
 import time
 from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
-lazy import asyncio
-lazy import os
-lazy import tempfile
 
 import click
 
-from daemon.api.snapshots import SNAPSHOT_RESTORE, SNAPSHOT_SAVE, SnapshotRestored
+from daemon.api.snapshots import SNAPSHOT_SAVE, SnapshotRestored
+from daemon.cli.cluster.state_files import checked, send
 from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, current_console, json_option, option
 from daemon.cli.terminal.confirm import confirm
 from daemon.cli.terminal.text import clean, iso, pairs, size, table
-from daemon.consensus.snapshot_archive import read_backup
 from daemon.consensus.snapshot_file import FileWriter
-from daemon.model.base import decode
 from daemon.model.errors import InvalidInput
 from daemon.state.snapshots.summary import Contents
+lazy from daemon.cli.cluster.stored_state import download
 lazy from daemon.cli.framework import settings_of
 lazy from daemon.cli.terminal.console import Console
-lazy from daemon.consensus.snapshot_file import read_pieces
-lazy from daemon.model.storage.backup import RepositoryAccess, location_of, state_folder
-lazy from daemon.model.storage.snapshots import of_one_cluster
-lazy from daemon.restic.client import STATE_FILE, Restic, WrongPassword, state_password
-lazy from daemon.rpc.cluster_key import derive
-lazy from daemon.rpc.keys import read_keys
 
 _FILE = click.Path(path_type=Path, dir_okay=False)
 
@@ -58,8 +48,8 @@ def save(session: Session, file: Path | None, stale: bool, as_json: bool) -> Non
     session.show(_facts(path, contents), message, as_json=as_json)
     if contents.rows.get("uploads"):
         session.console.warn(
-            "this file lists the uploaded images and folders, but lacks their data; a backup target with a "
-            "snapshot_interval stores both (`encamp help backups`)"
+            "this file lists the uploaded images and folders, but lacks their data; a backup target stores "
+            "both (`encamp help backups`)"
         )
 
 
@@ -69,7 +59,7 @@ def save(session: Session, file: Path | None, stale: bool, as_json: bool) -> Non
 def inspect(file: Path, as_json: bool) -> None:
     """Verify a snapshot, and show its contents. Needs no agent."""
     console = current_console()
-    facts = _facts(file, _checked(file))
+    facts = _facts(file, checked(file))
     if as_json:
         console.json(facts)
         return
@@ -98,52 +88,16 @@ def fetch(
 
     restic reads the storage's credentials from the environment. For a region other than `global`, use -region.
     """
-    settings, keys = settings_of(ctx), read_keys(key_path).cluster
-    location = location_of(repository, state_folder(settings.region or "global"))
-    environment = {
-        key: value
-        for key, value in os.environ.items()
-        if not key.startswith(("RESTIC_PASSWORD", "RESTIC_REPOSITORY"))
-    }
-    for key in derive(keys).wrapping if keys else ():
-        restic = Restic(
-            RepositoryAccess(location=location, password=state_password(key), environment=environment)
-        )
-        with suppress(WrongPassword), tempfile.TemporaryFile(dir=file.parent) as data:
-            listed = asyncio.run(restic.snapshots())
-            if snapshot == "latest":
-                snapshot = of_one_cluster(listed, cluster)[-1].id
-            asyncio.run(restic.dump(snapshot, STATE_FILE, data))
-            data.seek(0)
-            with FileWriter(file) as writer:
-                for piece in read_pieces(data, location):
-                    writer.add(piece)
-                writer.finish()
-            rows = table(
-                ("Snapshot", "Time", "Cluster"),
-                [(each.id, iso(each.time_ns), each.cluster) for each in listed],
-            )
-            said = (
-                f"Wrote the state of {iso(_checked(file).header.day_ns)}. Continue with `encamp operator snapshot "
-                f"restore {file}`."
-            )
-            Console(settings.color).lines([*rows, "", said])
-            return
-    raise InvalidInput(
-        f"no cluster key in {key_path} opens {location}; use the key file that the servers had last"
+    settings = settings_of(ctx)
+    listed = download(repository, file, key_path, region=settings.region, snapshot=snapshot, cluster=cluster)
+    rows = table(
+        ("Snapshot", "Time", "Cluster"), [(each.id, iso(each.time_ns), each.cluster) for each in listed]
     )
-
-
-def _pieces(file: Path) -> Iterator[bytes]:
-    with open(file, "rb") as opened:
-        yield from read_backup(opened, str(file))
-
-
-def _checked(file: Path) -> Contents:
-    contents = Contents()
-    for _ in contents.watch(_pieces(file)):
-        pass
-    return contents
+    said = (
+        f"Wrote the state of {iso(checked(file).header.day_ns)}. Continue with `encamp operator snapshot "
+        f"restore {file}`."
+    )
+    Console(settings.color).lines([*rows, "", said])
 
 
 def _facts(file: Path, contents: Contents) -> dict[str, Any]:
@@ -196,20 +150,11 @@ def restore(
     """
     if jobs and not rehearsal:
         raise InvalidInput("-job needs -rehearsal; without that, all jobs of the snapshot start")
-    header = _checked(file).header
+    header = checked(file).header
     if not yes:
         question = f"Replace the state of this cluster with the snapshot {iso(header.day_ns)}?"
         confirm(question, f"{question} Confirm with -yes", to_stderr=False)
-    with session.stream(
-        SNAPSHOT_RESTORE, is_rehearsal=rehearsal, jobs=jobs, revives_tokens=revive_tokens
-    ) as stream:
-        for piece in _pieces(file):
-            stream.send(piece)
-        stream.close_sending()
-        answer = stream.recv()
-    if answer is None:
-        raise InvalidInput("the servers did not confirm the restore; check the state of the cluster")
-    result = decode(answer, SnapshotRestored)
+    result = send(session, file, is_rehearsal=rehearsal, jobs=jobs, revives_tokens=revive_tokens)
     said = f"Restored the snapshot {iso(header.day_ns)} at index {result.index}"
     session.show({"Index": result.index, "SavedIndex": header.index}, said, as_json=as_json)
     for note in _consequences(result, is_rehearsal=rehearsal):
@@ -226,3 +171,5 @@ def _consequences(result: SnapshotRestored, *, is_rehearsal: bool) -> Iterator[s
         return
     for name in result.inherited_targets:
         yield f"If the cluster that saved this state is gone for good, run `encamp backup-target take-over {name}`."
+    if result.inherited_targets:
+        yield "`encamp volume restore -lost -force -in-place` then restores the volumes of the lost machines."

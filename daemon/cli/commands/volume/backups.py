@@ -26,7 +26,7 @@ from daemon.cli.views.rehearsals import last_starts
 from daemon.cli.volumes.vacant import vacant_ids
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, PermissionDenied
 from daemon.model.networking.private_network import PairState
-from daemon.model.storage.volume import DELETING, DynamicVolume, VolumeKind
+from daemon.model.storage.volume import BACKUP, DELETING, DynamicVolume, VolumeKind
 lazy from daemon.cli.volumes import backup_files
 lazy from daemon.cli.volumes.node_bound_jobs import following_their_data
 
@@ -432,11 +432,18 @@ def _run_one_at_a_time(
         raise Conflict("\n".join(failures))
 
 
+def _is_unsettled(summary: VolumeSummary) -> bool:
+    """Whether its node may still return, or the servers have yet to end the backup that was lost with the node."""
+    operation = summary.volume.operation
+    is_in_backup = operation is not None and operation.kind == BACKUP and bool(operation.steps)
+    return summary.is_unheard or (summary.is_lost and is_in_backup)
+
+
 def _await_node_statuses(session: Session, namespace: str) -> None:
     """Wait until each volume's node is known to be up or down. In a restored state, all count as ready at first."""
     until_s = time.monotonic() + _UNHEARD_S
     with session.console.patience("the silent nodes to return, or to be marked as down"):
-        while any(each.is_unheard for each in _summaries(session, namespace)):
+        while any(map(_is_unsettled, _summaries(session, namespace))):
             if time.monotonic() > until_s:
                 raise Conflict(
                     "some nodes are neither back nor down; see `encamp node status`, and try again"

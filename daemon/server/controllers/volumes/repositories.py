@@ -13,6 +13,7 @@ from daemon.model.storage.backup import (
     RepositoryAccess,
     check_credentials,
     location_of,
+    state_folder,
 )
 from daemon.model.storage.volume import DynamicVolume
 from daemon.rpc.dispatch import Call
@@ -119,12 +120,12 @@ class Repositories:
         self._ensure_root_key = tokens.need_key
         self._encrypter = tokens.encrypter
 
-    async def ensure(self, wanted: BackupRepository) -> BackupRepository:
-        """The stored record. A new one gets a password."""
+    async def ensure(self, wanted: BackupRepository, password: str = "") -> BackupRepository:
+        """The stored record. A new one gets this password, or else a random one."""
         context = self._context
         if wanted.key not in context.state.volumes.repositories:
             await self._ensure_root_key()
-            secret = self._encrypter.seal_secret(_TABLE, wanted.key, context.ids.secret(32).hex())
+            secret = self._encrypter.seal_secret(_TABLE, wanted.key, password or context.ids.secret(32).hex())
             command = BackupRepositoryCreate(
                 time_ns=context.clock.now_ns(), repository=replace(wanted, secret=secret)
             )
@@ -132,6 +133,21 @@ class Repositories:
             # That id must go to the caller's own entry, so this one is proposed from another task
             await asyncio.ensure_future(context.propose(command))
         return self.get(wanted.key)
+
+    async def of_state(self, target: str) -> BackupRepository:
+        """The stored record of the state's repository in a target."""
+        wanted = BackupRepository(target=target, folder=state_folder(self._context.region))
+        return await self.ensure(wanted, self.state_password(target))
+
+    def state_password(self, target: str) -> str:
+        """The password of the state's repository in a target; "": the cluster has never stored its state.
+
+        A new target gets that of an earlier one, because it may be the same location under another name.
+        """
+        folder = state_folder(self._context.region)
+        rows = [row for row in self._context.state.volumes.repositories.values() if row.folder == folder]
+        row = max(rows, key=lambda row: (row.target == target, row.create_index), default=None)
+        return self.password(row).password if row is not None else ""
 
     def get(self, key: str) -> BackupRepository:
         """The repository with this key. Raises: NotFound."""

@@ -3,7 +3,8 @@
 Theory: the repository has a random password, like that of a volume, and one more for each cluster key in use. So the
 cluster key alone opens it, and a rotation can add the new key even after the old one is gone. A snapshot is also taken
 when a password or a root key is new, after the first backup of a volume, and after the first under each version of its
-job, because a recovery needs those, and the version that can read the data.
+job, because a recovery needs those, and the version that can read the data. A volume's backup does not end
+before that snapshot is stored, and fails if its password is not in the target.
 """
 
 import logging
@@ -17,13 +18,19 @@ from msgspec.structs import replace
 from daemon.aio.threads import in_thread
 from daemon.consensus.snapshot_file import FileWriter
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import Conflict, EncampError
-from daemon.model.storage.backup import DAY_NS, BackupRepository, BackupTarget, not_removed, state_folder
-from daemon.model.storage.snapshots import OWN_SCHEDULE
+from daemon.model.errors import Conflict, EncampError, Unavailable
+from daemon.model.storage.backup import (
+    DAY_NS,
+    BackupRepository,
+    BackupTarget,
+    not_removed,
+    taken_by_another_cluster,
+)
+from daemon.model.storage.snapshots import OWN_SCHEDULE, Snapshot
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.subscriptions import Subscription, on_topic
-from daemon.server.controllers.volumes.repositories import Repositories
+from daemon.server.controllers.volumes.repositories import Repositories, find_target
 from daemon.server.controllers.volumes.upload_backups import uploads_repository
 from daemon.server.uploads.on_demand import Blobs
 from daemon.server.variables.encrypter import Encrypter
@@ -47,10 +54,11 @@ class _Attempt(NamedTuple):
     next_due_s: float = 0.0
     #: how long to wait if the next attempt fails.
     retry_s: float = _RETRY_FIRST_S
+    error: str = ""
 
 
 class StateBackups(Controller):
-    """Stores snapshots of the state. Idle unless a target has a `snapshot_interval`."""
+    """Stores snapshots of the state. Idle without a backup target."""
 
     work = "state backups"
     log = log
@@ -65,6 +73,10 @@ class StateBackups(Controller):
         self._blobs = blobs
         #: by target.
         self._last_attempts: dict[str, _Attempt] = {}
+        #: by target, the index of the newest state that this leader has stored there.
+        self._stored_index: dict[str, int] = {}
+        #: the index at which the newest backup has begun to wait for the state.
+        self._awaited_index = 0
         #: repository -> the index at which this leader has first seen it with snapshots.
         self._first_backup_index: dict[str, int] = {}
 
@@ -80,51 +92,83 @@ class StateBackups(Controller):
         if self._last_attempts:
             self.wake()
 
+    def require_stored(self, row: BackupRepository, since_index: int) -> None:
+        """Check that a volume's backup could be read after the loss of all servers.
+
+        `since_index`: when the backup began to wait. An earlier failure is no reason to give up.
+        Raises: Unavailable, until an attempt has ended; Conflict, if the password is not in the target.
+        """
+        target = find_target(self._context.state, row.target)
+        stored_index = self._stored_index.get(target.name, 0)
+        if stored_index >= self._needed_index(target):
+            return
+        password_index = max(row.create_index, target.modify_index)
+        last = self._last_attempts.get(target.name, _Attempt())
+        if last.state_index < max(since_index, password_index):
+            self._awaited_index = max(self._awaited_index, since_index)
+            self.wake()
+            raise Unavailable("the cluster's state is being stored", retry_after_s=0.5)
+        if stored_index < password_index:
+            raise Conflict(
+                "the snapshot would be unreadable after a loss of the servers, because the leader cannot store "
+                f"its password in backup target {target.name!r}: {last.error}"
+            )
+
     async def reconcile(self) -> float | None:
         """Take the snapshots that are due."""
         context = self._context
         state = self._context.state
         if state.volumes.writer.is_rehearsal:
             return None
-        targets = [each for each in state.table("backup_targets").values() if each.snapshot_interval_ns]
+        targets = list(state.table("backup_targets").values())
         self._last_attempts = {each.name: self._last_attempts.get(each.name, _Attempt()) for each in targets}
-        for row in state.volumes.repositories.values():
-            if row.volume_id and row.snapshots:
-                self._first_backup_index.setdefault(row.key, row.modify_index)
         for target in targets:
-            row = await self._repositories.ensure(
-                BackupRepository(target=target.name, folder=state_folder(context.region))
-            )
-            last = self._last_attempts[target.name]
-            if self._needed_index(target) > last.state_index or context.clock.mono_s() >= last.next_due_s:
+            row = await self._repositories.of_state(target.name)
+            if self._is_due(target):
                 await self._attempt(target, row)
         return min(
             (max(0.0, each.next_due_s - context.clock.mono_s()) for each in self._last_attempts.values()),
             default=None,
         )
 
+    def _is_due(self, target: BackupTarget) -> bool:
+        last = self._last_attempts[target.name]
+        needed_index = self._needed_index(target)
+        is_behind = self._stored_index.get(target.name, 0) < needed_index
+        is_awaited = is_behind and self._awaited_index > last.state_index
+        return (
+            is_awaited or needed_index > last.state_index or self._context.clock.mono_s() >= last.next_due_s
+        )
+
     async def _attempt(self, target: BackupTarget, row: BackupRepository) -> None:
         """Try to store a snapshot, schedule the next attempt, and record the result in the repository's row."""
         context = self._context
         index = context.state.index
-        wait_s = target.snapshot_interval_ns / NS_PER_S
         try:
             update = await self._store(target, row)
-            next_retry_s = _RETRY_FIRST_S
         except (EncampError, OSError) as error:
             log.error("cannot store the state in backup target %s: %s", target.name, error)
             update = BackupRepositoryUpdate(time_ns=0, key=row.key, error=str(error))
+        wait_s = target.state_interval_ns / NS_PER_S
+        next_retry_s = _RETRY_FIRST_S
+        if update.error:
             retry_s = self._last_attempts[target.name].retry_s
             wait_s = min(wait_s, retry_s)
             next_retry_s = min(2 * retry_s, _RETRY_MAX_S)
         self._last_attempts[target.name] = _Attempt(
-            state_index=index, next_due_s=context.clock.mono_s() + wait_s, retry_s=next_retry_s
+            state_index=index,
+            next_due_s=context.clock.mono_s() + wait_s,
+            retry_s=next_retry_s,
+            error=update.error or "",
         )
         await context.propose(replace(update, time_ns=context.clock.now_ns()))
 
     def _needed_index(self, target: BackupTarget) -> int:
         """The index of the last change that a recovery from this target needs."""
         state = self._context.state
+        for row in state.volumes.repositories.values():
+            if row.volume_id and row.snapshots:
+                self._first_backup_index.setdefault(row.key, row.modify_index)
         credentials = state.variables.get("default", target.secrets.strip("/"))
         return max(
             target.modify_index,
@@ -150,20 +194,23 @@ class StateBackups(Controller):
         passwords = [state_password(each) for each in self._encrypter.wrapping_keys]
         try:
             await restic.prepare()
-        except WrongPassword as error:
-            raise WrongPassword(
-                f"{error.message}. It has the state of another cluster: restore that with `encamp operator snapshot "
-                "fetch`, or use another location"
-            ) from None
+        except WrongPassword:
+            raise WrongPassword(taken_by_another_cluster(target)) from None
         state = self._context.state
         tags = (*state.volumes.writer.tags(target.name), OWN_SCHEDULE)
         # frozen first, so that the blobs of all its uploads are stored before it
         frozen = state.snapshot()
+        index = state.index
         uploads_error = await self._store_uploads(target, row, tags)
         # not through a pipe: if this server died, restic would store a truncated file as the newest snapshot
         with await in_thread(_as_file, frozen) as file:
             await restic.back_up_file(STATE_FILE, file, tags)
-        update = await self._maintain(restic, target, row, passwords)
+        listed = await restic.snapshots()
+        # the cluster from which this one was restored may still be running, and need the password of its own key
+        keeps_keys = target.append_only or not state.volumes.writer.manages_predecessors(target.name, listed)
+        await restic.set_other_passwords(passwords, keeps_earlier=keeps_keys)
+        self._stored_index[target.name] = index
+        update = await self._maintain(restic, target, row, listed)
         return replace(update, error=uploads_error)
 
     async def _store_uploads(self, target: BackupTarget, row: BackupRepository, tags: tuple[str, ...]) -> str:
@@ -190,14 +237,10 @@ class StateBackups(Controller):
         return ""
 
     async def _maintain(
-        self, restic: Restic, target: BackupTarget, row: BackupRepository, passwords: list[str]
+        self, restic: Restic, target: BackupTarget, row: BackupRepository, listed: list[Snapshot]
     ) -> BackupRepositoryUpdate:
-        """Set the keys, check the repository, and apply the retention."""
+        """Check the repository, and apply the retention."""
         writer = self._context.state.volumes.writer
-        listed = await restic.snapshots()
-        # the cluster from which this one was restored may still be running, and need the password of its own key
-        keeps_keys = target.append_only or not writer.manages_predecessors(target.name, listed)
-        await restic.set_other_passwords(passwords, keeps_earlier=keeps_keys)
         today = self._context.clock.wall_ns() // DAY_NS
         if target.verify_data and (parts := row.due_parts(today)):
             await restic.check(parts)

@@ -1,5 +1,6 @@
 """BackupTarget.*: stores, tests and takes over the storage locations of backups."""
 
+from contextlib import suppress
 from typing import Any
 
 from msgspec.structs import replace
@@ -7,14 +8,20 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.base import Empty
 from daemon.api.resource import payload
-from daemon.model.errors import Conflict
-from daemon.model.storage.backup import RepositoryAccess, location_of
+from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.storage.backup import (
+    BackupTarget,
+    RepositoryAccess,
+    location_of,
+    state_folder,
+    taken_by_another_cluster,
+)
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.controllers.volumes.repositories import find_target
 from daemon.server.endpoints.base import Parts
 from daemon.server.endpoints.resource import PlainEndpoints
 from daemon.state.commands import BackupRepositoryUpdate, BackupTargetTakeOver
-lazy from daemon.restic.client import Restic
+lazy from daemon.restic.client import MissingRepository, Restic, WrongPassword
 
 #: the folder and the password of a repository that stays empty. It has no dot, unlike all others.
 _TEST = "encamp-test"
@@ -28,9 +35,18 @@ class BackupTargetEndpoints(PlainEndpoints):
         super().__init__(parts, api.BACKUP_TARGETS)
 
     async def put(self, request: Any, call: Call) -> Empty:
-        """Create or replace a target. If its location changes, its repositories are marked as having no backup yet."""
+        """Create or replace a target that passes its test. Raises: InvalidInput.
+
+        If its location changes, its repositories are marked as having no backup yet.
+        """
         context = self._context
         target = request.target
+        self.resource.validate(target)
+        if not context.state.volumes.writer.is_rehearsal:
+            try:
+                await self._test(target)
+            except (Conflict, InvalidInput) as error:
+                raise InvalidInput(f'backup target "{target.name}" was not stored: {error.message}') from None
         before = self._table.get(target.name)
         if target.verify_data is None:
             # some storage providers charge for reads, so a target that has it off keeps that
@@ -62,14 +78,24 @@ class BackupTargetEndpoints(PlainEndpoints):
         """Write to the storage from this server. Raises: InvalidInput, Conflict."""
         state = self._context.state
         state.volumes.writer.require_real("writes to no backup target")
-        target = find_target(state, request.name)
-        access = RepositoryAccess(
-            location=location_of(target.repository, _TEST),
-            password=_TEST,
-            environment=self._repositories.credentials(target),
-        )
-        await Restic(access).prepare(_TEST_S)
+        await self._test(find_target(state, request.name))
         return Empty(index=state.index)
+
+    async def _test(self, target: BackupTarget) -> None:
+        """Check that the storage takes data, and would take this cluster's state. Raises: InvalidInput, Conflict."""
+        environment = self._repositories.credentials(target)
+
+        def repository(folder: str, password: str) -> Restic:
+            location = location_of(target.repository, folder)
+            return Restic(RepositoryAccess(location=location, password=password, environment=environment))
+
+        await repository(_TEST, _TEST).prepare(_TEST_S)
+        password = self._repositories.state_password(target.name) or _TEST
+        try:
+            with suppress(MissingRepository):
+                await repository(state_folder(self._context.region), password).open(_TEST_S)
+        except WrongPassword:
+            raise Conflict(taken_by_another_cluster(target)) from None
 
     @handles(api.TARGET_TAKE_OVER)
     async def take_over(self, request: api.NameWrite, call: Call) -> Empty:

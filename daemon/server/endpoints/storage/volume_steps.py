@@ -54,6 +54,9 @@ class VolumeStepEndpoints(Endpoints):
         members = Members(state, record)
         if any(each.copy_of and each.state != READY for each in members.records):
             raise Unavailable("not all new directories have been created yet", retry_after_s=0.5)
+        if request.step is Step.PRUNE:
+            for each in members.records:
+                self._leader().state_backups.require_stored(members.repository(each), record.modify_index)
         today = self._day_of_step(record)
         orders = tuple(
             members.order(each, access(members.repository(each)), today) for each in members.records

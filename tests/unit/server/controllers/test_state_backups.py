@@ -110,3 +110,10 @@ async def test_the_state_is_stored_once_a_snapshot_is_of_a_version_that_it_lacks
     assert await uploads_after(1, backs_up=True) == 0
     assert await uploads_after(2, backs_up=False) == 0
     assert await uploads_after(2, backs_up=True) == 1
+
+
+async def test_a_target_that_names_no_interval_gets_the_state_every_hour(kit, storage):
+    storage.is_full = False
+    await add_target(kit, interval_s=0)
+    await asyncio.sleep(2 * HOUR_S + 10)
+    assert storage.waits_s() == [HOUR_S, HOUR_S]

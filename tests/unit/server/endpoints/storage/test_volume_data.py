@@ -3,6 +3,7 @@
 import asyncio
 import uuid
 from collections import defaultdict
+from contextlib import suppress
 
 import pytest
 from msgspec.structs import replace
@@ -11,7 +12,7 @@ from daemon.api import catalog as api
 from daemon.api.operation import Kind
 from daemon.jobspec.parse import parse_job
 from daemon.model.enums import JobType
-from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
+from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.model.job import VolumeRequest
 from daemon.model.levels import ATTRIBUTE
 from daemon.model.policies import Constraint, ParameterizedConfig, PeriodicConfig
@@ -34,6 +35,7 @@ from daemon.state.commands import BackupRepositoryUpdate, VolumeOperationBegin, 
 from tests.support import quotakit
 from tests.support.aclkit import ask, token_for
 from tests.support.httpkit import HttpKit
+from tests.support.idle_storage import IdleRestic
 from tests.support.serverkit import cancelled, make_job, make_node
 
 ATTRIBUTES = {
@@ -118,6 +120,10 @@ class Site:
                 )
                 self.listed[member.name].append(snapshot)
         return {each.storage_id: tuple(self.listed[each.copy_of or each.name]) for each in members}
+
+    async def repositories(self):
+        """Those of volumes."""
+        return [row for row in (await self.call(api.REPOSITORY_LIST)).repositories if row.volume_id]
 
     async def lose(self, name):
         self.lost.add(name)
@@ -461,7 +467,7 @@ async def test_a_schedule_begins_backups_and_their_password_outlives_the_volume(
         await site.call(api.TARGET_DELETE, name="offsite")
     await site.lose("a")
     await asyncio.sleep(121)
-    [row] = (await site.call(api.REPOSITORY_LIST)).repositories
+    [row] = await site.repositories()
     assert "is down" in row.error and row.snapshots and row.secret is None
     await site.call(api.VOLUME_DELETE, id="pg", force=True)
     [order] = grant.orders
@@ -488,7 +494,7 @@ async def test_accepting_confirming_and_taking_over_can_arrive_twice(site):
     await site.settle()
     assert site.volumes() == [("pg", "a", "ready")]
 
-    (row,) = (await site.call(api.REPOSITORY_LIST)).repositories
+    (row,) = await site.repositories()
     context = site.kit.server.context
     await context.propose(
         BackupRepositoryUpdate(time_ns=context.clock.now_ns(), key=row.key, shrunk="0123abcd")
@@ -610,7 +616,7 @@ async def test_a_volume_without_an_identity_adopts_no_empty_directory_if_its_bac
 async def test_no_node_may_continue_an_operation_as_version_0_4_has_planned_it(site, kind, steps):
     await site.volume(backup=NIGHTLY)
     [volume] = site.state.volumes.all()
-    [row] = (await site.call(api.REPOSITORY_LIST)).repositories
+    [row] = await site.repositories()
     record = replace(volume, operation=VolumeOperation(id="old", kind=kind, steps=steps, repository=row.key))
     await site.kit.server.context.propose(VolumeOperationBegin(time_ns=1, volumes=(record,)))
     with pytest.raises(Conflict, match="before an upgrade") as refusal:
@@ -627,12 +633,38 @@ async def test_a_new_target_verifies_its_data_and_an_existing_one_keeps_its_choi
 
 @pytest.mark.parametrize("name", ["PATH", "RESTIC_PASSWORD_COMMAND", "AWS_SHARED_CREDENTIALS_FILE"])
 async def test_the_variable_of_a_target_cannot_choose_a_program(site, name):
-    await site.call(api.TARGET_PUT, target=BackupTarget(name="offsite", repository="/backups", secrets="s3"))
+    target = BackupTarget(name="offsite", repository="/backups", secrets="s3")
+    await site.call(api.VARIABLE_PUT, path="s3", items={"AWS_ACCESS_KEY_ID": "id"})
+    await site.call(api.TARGET_PUT, target=target)
     await site.call(api.VARIABLE_PUT, path="s3", items={"AWS_ACCESS_KEY_ID": "id", name: "/x"})
+    with pytest.raises(InvalidInput, match=name):
+        await site.call(api.TARGET_PUT, target=target)
     await site.volume(backup=NIGHTLY)
     await site.call(api.VOLUME_BACKUP, id="pg")
     with pytest.raises(InvalidInput, match=name):
         await site.report(await site.perform(Step.CHECK), api.NODE_BEGIN_STEP)
+
+
+async def test_a_backup_succeeds_only_when_its_password_is_in_the_target(site, monkeypatch):
+    async def refuse(*_):
+        raise Conflict("the disk is full")
+
+    async def last_step():
+        await site.call(api.VOLUME_BACKUP, id="pg")
+        record = await site.perform(Step.PRUNE)
+        with suppress(Unavailable):
+            return await site.report(record, api.NODE_BEGIN_STEP)
+        await asyncio.sleep(1)
+        return await site.report(record, api.NODE_BEGIN_STEP)
+
+    with monkeypatch.context() as full:
+        full.setattr(IdleRestic, "back_up_file", refuse)
+        await site.volume(backup=NIGHTLY)
+        for _ in range(2):
+            with pytest.raises(Conflict, match=r"its password.*the disk is full"):
+                await last_step()
+            await site.call(api.VOLUME_CANCEL, id="pg")
+    assert (await last_step()).orders
 
 
 async def test_no_shorthand_grants_the_data_and_before_needs_exec(guarded):
