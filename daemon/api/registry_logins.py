@@ -1,5 +1,7 @@
 """Messages about the credentials for image registries. Pure."""
 
+from typing import ClassVar
+
 from daemon.api.access import Filtered, InNamespace, OwnNode
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
@@ -13,6 +15,10 @@ class RegistryLoginRequest(Write, frozen=True, kw_only=True):
     registry: str
     username: str
     password: str
+    #: the password may be one that expires soon, because the caller replaces it in time.
+    is_renewed: bool = False
+
+    newer: ClassVar[dict[str, int]] = {"is_renewed": 7}
 
     def __repr__(self) -> str:
         """Without the password."""

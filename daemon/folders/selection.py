@@ -14,11 +14,12 @@ from . import FolderError
 from .env_files import is_private
 from .links import DEPTH_MAX
 from .parts import File
+from .python_locks import require_usable_lock
 from .text import NotText, read_text
 
 Names = tuple[str, ...]
 #: the files that declare a Python environment. Like inputs, they travel although git ignores them.
-DECLARING = ("pyproject.toml", "uv.lock", "requirements.txt", "uv.toml", ".python-version")
+DECLARING = ("pyproject.toml", "uv.lock", "pylock.toml", "requirements.txt", "uv.toml", ".python-version")
 _GIT_S = 120
 #: what every git-ignored path below the current folder is, with a folder standing for all that it has.
 _LIST_IGNORED = ("ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory")
@@ -46,13 +47,13 @@ def matching_files(folder: str, pattern: str, output: str = "") -> list[str]:
 
 
 def lines_of(content: bytes, name: str) -> list[str]:
-    """The inputs of a list: its lines, without the empty ones. Raises: FolderError."""
+    """The inputs of a list: its lines, without the empty ones and the spaces at their ends. Raises: FolderError."""
     try:
         text = read_text(content)
     except NotText as error:
         line = error.before.count("\n") + 1
         raise FolderError(f"line {line} of {name}: {error}") from None
-    lines = [line for line in text.split("\n") if line.strip()]
+    lines = [line.strip() for line in text.split("\n") if line.strip()]
     if not lines:
         raise FolderError(f"{name} has no line with an input")
     return lines
@@ -72,13 +73,21 @@ def _is_below(names: Names, top: Names) -> bool:
 
 
 def project_files(
-    folder: str, inputs: Collection[str], output: str, include: Iterable[str] = (), job_file: str = ""
+    folder: str,
+    inputs: Collection[str],
+    output: str,
+    include: Iterable[str] = (),
+    job_file: str = "",
+    *,
+    virtualenv: bool = False,
 ) -> Iterator[File]:
     """All but secrets, local environments, the output and what git ignores; but always the inputs that are files.
 
-    `include`: patterns of files that count as inputs here.
+    `include`: patterns of files that count as inputs here. `virtualenv`: the nodes build its Python environment.
     With its job file, every change of the job would be one of the work. Raises: FolderError, OSError.
     """
+    if virtualenv:
+        require_usable_lock(folder)
     job_path = os.path.realpath(job_file)
     for file in _Selection(folder, inputs, output, include).walk((), set(), is_wanted=True):
         if not job_file or file.path != job_path:

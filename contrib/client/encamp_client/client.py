@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import dataclasses
 import json
+import math
 import os
 import re
 import time
@@ -84,7 +85,7 @@ class Client:
 
     def batch(
         self,
-        command: Sequence[str],
+        command: Sequence[str | PurePath],
         *,
         each: str | None = None,
         inputs: Iterable[str | PurePath] | None = None,
@@ -105,18 +106,24 @@ class Client:
         """Like `encamp batch run -detach`. `each` is a pattern, `memory` is in MB, and `timeout` in seconds."""
         if isinstance(command, str):
             raise InvalidInput('`command` must be a list of words, such as ["python", "main.py", "{}"]')
+        _require((str, os.PathLike), "a path", output=output, folder=folder)
+        _require((str,), "a string", each=each or "", image=image, node_pool=node_pool, name=name)
+        _require((int,), "a whole number", max_running=max_running, memory=memory, gpus=gpus, retries=retries)
+        _require((int, float), "a number", cpu=cpu, timeout=timeout)
+        _require((Mapping,), "a dictionary", env=env or {})
+        variables = dict(env or {})
         top = Path(folder).resolve()
         output = PurePath(os.path.relpath(top / output, top)).as_posix() if output else ""
         listed = _inputs(top, each, inputs, output)
         wishes = {
-            "Command": list(command),
+            "Command": _texts("command", command),
             "Inputs": listed,
             "Name": name,
             "FolderName": os.fsencode(top.name).decode(errors="ignore"),
-            "Include": [include] if isinstance(include, str) else list(include),
+            "Include": _texts("include", [include] if isinstance(include, (str, PurePath)) else include),
             "Output": output,
             "Image": image,
-            "Env": dict(env or {}),
+            "Env": dict(zip(_texts("env", variables), _texts("env", variables.values()), strict=True)),
             "NodePool": node_pool,
             "MaxRunning": max_running,
             "MemoryMB": memory,
@@ -166,7 +173,14 @@ class Client:
         self, job: Job, folder: Path, group: Mapping[str, Any], workspace: Mapping[str, Any], file: str = ""
     ) -> str:
         output, include = workspace.get("Output") or "", workspace.get("Include") or ()
-        files = project_files(str(folder), group.get("Inputs") or (), output, include, file)
+        files = project_files(
+            str(folder),
+            group.get("Inputs") or (),
+            output,
+            include,
+            file,
+            virtualenv=bool(workspace.get("Virtualenv")),
+        )
         return self._upload(job, job.id, folder, files)
 
     def _upload(self, job: Job, name: str, folder: Path, files: Iterable[File]) -> str:
@@ -317,6 +331,26 @@ def _number_of(alloc: Mapping[str, Any]) -> int:
     return int(alloc["Name"].rpartition("[")[2].removesuffix("]"))
 
 
+def _require(kinds: tuple[type, ...], expected: str, **arguments: object) -> None:
+    for name, value in arguments.items():
+        is_endless = isinstance(value, float) and not math.isfinite(value)
+        if not isinstance(value, kinds) or is_endless:
+            raise InvalidInput(f"`{name}` must be {expected}, and not {type(value).__name__}")
+
+
+def _texts(name: str, entries: object) -> list[str]:
+    """Paths count as their text."""
+    if not isinstance(entries, Iterable):
+        raise InvalidInput(f"`{name}` must be a list, and not {type(entries).__name__}")
+    texts = [entry.as_posix() if isinstance(entry, PurePath) else entry for entry in entries]
+    for text in texts:
+        if not isinstance(text, str):
+            raise InvalidInput(
+                f"`{name}` takes strings and paths, and no {type(text).__name__}; convert it with str()"
+            )
+    return texts
+
+
 def _inputs(
     folder: Path, pattern: str | None, inputs: Iterable[str | PurePath] | None, output: str
 ) -> list[str]:
@@ -329,7 +363,7 @@ def _inputs(
         return []
     if isinstance(inputs, str):
         raise InvalidInput("`inputs` must be a list; `each` takes a pattern")
-    listed = [entry.as_posix() if isinstance(entry, PurePath) else entry for entry in inputs]
+    listed = _texts("inputs", inputs)
     if not listed:
         raise InvalidInput("`inputs` is empty")
     return listed

@@ -11,6 +11,7 @@ import click
 from msgspec.structs import replace
 
 from daemon.api.batch import BATCH_JOB, BATCH_STATUS, JOB_RETRY
+from daemon.api.job_list import JOB_LIST
 from daemon.api.jobs import JOB_DEREGISTER, JOB_GET, JOB_REGISTER
 from daemon.cli.batch.follow import BatchFollower
 from daemon.cli.connection.session import Session
@@ -24,6 +25,7 @@ from daemon.cli.variables import as_text, env_option, variables_of
 from daemon.cli.views import batch as views
 from daemon.folders import FolderError
 from daemon.model.base import NS_PER_S
+from daemon.model.enums import JobStatus
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job
 from daemon.model.runs.batch import FOLDER_META, folder_label
@@ -31,6 +33,7 @@ from daemon.model.wording import many
 lazy from daemon.cli.job_file import placed_by_flags
 lazy from daemon.cli.uploads.folder_upload import FolderUpload
 lazy from daemon.cli.uploads.folders import upload_folders
+lazy from daemon.folders.env_files import is_private
 lazy from daemon.folders.selection import DECLARING, ignored_files, lines_of, matching_files, project_files
 lazy from daemon.jobspec.parse import parse_job
 lazy from daemon.node.workspaces.python_project import source_of
@@ -144,9 +147,9 @@ def run(
         session.console.write_bytes(described.text.encode())
         return 0
     _name_ignored_files(session, inputs, output, wishes["include"])
+    _submit(session, described.text, is_named=bool(wishes["name"]))
     if not wishes["image"]:
         _name_environment(session)
-    _submit(session, described.text)
     session.console.note(
         clean(f'Job "{described.job_id}" runs {many(len(inputs), "input") if inputs else "once"}.')
     )
@@ -214,6 +217,10 @@ def _name_ignored_files(session: Session, inputs: list[str], output: str, includ
     if paths:
         named = first_of(paths, _NAMED_MAX)
         session.console.note(clean(f"Not uploaded, because git ignores them: {named}. -include adds them."))
+    wanted = {*inputs, *(path for pattern in include for path in matching_files(".", pattern))}
+    if private := sorted(path for path in glob.glob("*.env") if is_private(path) and path not in wanted):
+        named = first_of(private, _NAMED_MAX)
+        session.console.note(clean(f"Not uploaded, because they are env files: {named}. -include adds them."))
 
 
 def _name_environment(session: Session) -> None:
@@ -227,18 +234,39 @@ def _name_environment(session: Session) -> None:
         )
 
 
-def _submit(session: Session, text: str) -> None:
+def _submit(session: Session, text: str, *, is_named: bool) -> None:
     """Raises: EncampError."""
     parsed = parse_job(text, filename="the job of `batch run -print`", allow_files=False)
     if parsed.job is None:
         raise InvalidInput("\n".join(map(str, parsed.errors)))
     placed = replace(placed_by_flags(parsed.job, session.settings), node_pool=parsed.node_pool)
     job = upload_folders(session, placed, "")
+    if not is_named:
+        _refuse_twin(session, job)
     answer = session.call(
         JOB_REGISTER, timeout_s=_SUBMIT_S, job=job, submission=parsed.source, enforce_index=True
     )
     for warning in answer.warnings:
         session.console.warn(clean(warning))
+
+
+def _refuse_twin(session: Session, job: Job) -> None:
+    """After Ctrl-C, the same command would do all inputs a second time. Raises: EncampError."""
+
+    def work_of(each: Job) -> list[object]:
+        inputs = [group.inputs for group in each.task_groups]
+        return [inputs, [(task.workspace, task.config, task.env) for task in each.tasks]]
+
+    if not any(group.inputs for group in job.task_groups):
+        return
+    pages = session.pages(JOB_LIST, prefix=job.id.rpartition("-")[0], namespace=job.namespace)
+    for stub in (stub for page in pages for stub in page.jobs if stub.status is not JobStatus.DEAD):
+        other = session.call(JOB_GET, id=stub.id, namespace=job.namespace).job
+        if not other.stop and work_of(other) == work_of(job):
+            raise InvalidInput(
+                f'job "{other.id}" is still doing this very work; `encamp batch results {shlex.quote(other.id)}` '
+                "follows it, and -name starts another run beside it"
+            )
 
 
 @command("status", example="encamp batch status photos-3f9a1c")
@@ -328,7 +356,8 @@ def _upload_again(session: Session, job: Job) -> str:
     inputs = [text for group in job.task_groups for text in group.inputs]
     output = folders.pop()[1] if len(folders) == 1 else ""
     include = [pattern for task in job.tasks if task.workspace for pattern in task.workspace.include]
-    upload = FolderUpload(".", project_files(".", inputs, output, include))
+    virtualenv = any(task.workspace.virtualenv for task in job.tasks if task.workspace)
+    upload = FolderUpload(".", project_files(".", inputs, output, include, virtualenv=virtualenv), session)
     upload.send(session, job.id, lambda: None)
     return upload.id
 

@@ -50,12 +50,22 @@ def set_(ctx: click.Context, name: str) -> None:
 @option("-name", metavar="NAME", help="Create or replace this context. Default: a new one, named encamp.")
 @click.pass_context
 def import_(ctx: click.Context, text: str, name: str | None) -> None:
-    """Create a context from the output of `encamp cluster invite`, and make it the current one. `-` reads stdin."""
+    """Create a context from the output of `encamp cluster invite`. `-` reads stdin.
+
+    It becomes the current context only if there is none.
+    """
     contexts.check_name(name or "encamp")
     text = sys.stdin.read(CHARS_MAX) if text == "-" else text
     invitation = unarmor(contexts.INVITATION, text, contexts.Invitation, "invitation")
     saved = contexts.add(contexts_path(os.environ), name or "encamp", invitation, replace=bool(name))
-    ctx.invoke(use, name=saved)
+    current = contexts.read(contexts_path(os.environ)).current
+    if current in ("", saved):
+        ctx.invoke(use, name=saved)
+    else:
+        current_console().line(
+            f'Saved context "{saved}". Your commands still go to "{current}"; give them `-context {saved}`, or '
+            f"switch with `encamp context use {saved}`."
+        )
     if 0 < invitation.expires_ns <= time.time_ns():
         current_console().warn(
             f"the token of this invitation has expired at {iso(invitation.expires_ns)}; ask for a new invitation"

@@ -1,7 +1,6 @@
 """`encamp image push`."""
 
 import os
-import shutil
 import stat
 import sys
 import tarfile
@@ -23,6 +22,7 @@ from daemon.cli.images.leaks import EnvFiles, refusal
 from daemon.cli.images.saved import BadArchive, SavedImage, read_archive
 from daemon.cli.images.upload import ImageUploader
 from daemon.cli.terminal.text import clean
+from daemon.cli.uploads.transfer import SizeLimit
 from daemon.fetch.compression import compression_of
 from daemon.model.errors import InvalidInput
 from daemon.model.storage.upload import Upload
@@ -50,7 +50,7 @@ def push(session: Session, name: str, archive: str, as_json: bool) -> None:
     session.console.progress_to_stderr = as_json
     uploader = ImageUploader(session, check=partial(_refuse_env_files, name))
     if archive:
-        upload = _from_archive(uploader, archive, name)
+        upload = _from_archive(uploader, SizeLimit(session), archive, name)
     else:
         with ExitStack() as cleanup:
             exports = Exports(cleanup, lambda: UserEngine().is_on_this_host)
@@ -69,7 +69,7 @@ def _refuse_env_files(name: str, image: SavedImage, layers: list[str]) -> None:
         raise refusal(name, leaks, ".dockerignore")
 
 
-def _from_archive(uploader: ImageUploader, path: str, name: str) -> Upload:
+def _from_archive(uploader: ImageUploader, limit: SizeLimit, path: str, name: str) -> Upload:
     with ExitStack() as stack:
         file = sys.stdin.buffer if path == "-" else stack.enter_context(open(path, "rb"))
         if stat.S_ISCHR(os.fstat(file.fileno()).st_mode):
@@ -78,8 +78,9 @@ def _from_archive(uploader: ImageUploader, path: str, name: str) -> Upload:
             )
         if not file.seekable():
             copy = stack.enter_context(tempfile.TemporaryFile())
-            _copy_archive(file, copy)
+            _copy_archive(file, copy, limit)
             file = copy
+        limit.require(os.fstat(file.fileno()).st_size, path)
         images = list(
             {image.facts.content: image for image in stack.enter_context(read_archive(file))}.values()
         )
@@ -93,11 +94,13 @@ def _from_archive(uploader: ImageUploader, path: str, name: str) -> Upload:
         return uploader.from_archive(images, name)
 
 
-def _copy_archive(pipe: IO[bytes], copy: IO[bytes]) -> None:
-    """A pipe with something else may never end. Raises: BadArchive, OSError."""
+def _copy_archive(pipe: IO[bytes], copy: IO[bytes], limit: SizeLimit) -> None:
+    """A pipe may never end. Raises: EncampError, OSError."""
     start = pipe.read(tarfile.BLOCKSIZE)
     if b"ustar" not in start and not compression_of(start):
         raise BadArchive("it is no tar archive")
     copy.write(start)
-    shutil.copyfileobj(pipe, copy)
+    while piece := pipe.read(1 << 20):
+        copy.write(piece)
+        limit.require(copy.tell(), "the archive")
     copy.seek(0)

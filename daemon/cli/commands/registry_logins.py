@@ -25,8 +25,9 @@ from daemon.model.security.registry_login import PASSWORD_BYTES_MAX, check_crede
 @option(
     "-password-stdin", is_flag=True, help="Read the password or token from stdin, instead of asking for it."
 )
+@option("-renewed", is_flag=True, help="Accept a password that expires within hours, as those of ECR do.")
 @with_session
-def login(session: Session, host: str, username: str, password_stdin: bool) -> None:
+def login(session: Session, host: str, username: str, password_stdin: bool, renewed: bool) -> None:
     """Store the namespace's credentials for the registry HOST, encrypted.
 
     Nodes pull the namespace's images with them, unless a task has an `auth` block. Nobody can read the password back.
@@ -39,7 +40,9 @@ def login(session: Session, host: str, username: str, password_stdin: bool) -> N
     username = username or click.prompt("Username", err=True)
     password = click.prompt("Password", hide_input=True, err=True) if can_ask else _password_from_stdin()
     check_credentials(username, password)
-    session.call(api.REGISTRY_LOGIN, registry=registry, username=username, password=password)
+    session.call(
+        api.REGISTRY_LOGIN, registry=registry, username=username, password=password, is_renewed=renewed
+    )
     session.console.line(
         f'Stored the login for {registry} in the namespace "{session.namespace or "default"}".'
     )

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from itertools import islice
 
 from msgspec.structs import replace
 
@@ -9,7 +10,7 @@ from daemon.cli.connection.session import Session
 from daemon.cli.terminal.text import clean
 from daemon.cli.uploads import transfer
 from daemon.folders import FolderError
-from daemon.folders.parts import File, artifact_files, read_parts
+from daemon.folders.parts import ENTRIES_MAX, File, artifact_files, read_parts
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.storage.upload import Blob, Upload, UploadKind, content_id
 from plugins.sizes import size
@@ -21,24 +22,27 @@ _ATTEMPTS = 3
 class FolderUpload:
     """`source`: as the job file has it."""
 
-    def __init__(self, source: str, files: Iterable[File]) -> None:
-        """Reads the folder. Raises: InvalidInput."""
+    def __init__(self, source: str, files: Iterable[File], session: Session | None) -> None:
+        """Reads the folder, unless `session` knows that it is too large. Raises: EncampError."""
         self._source = source
         #: the env files of an artifact's folder.
         self._left_out: list[str] = []
         with _reading(source):
-            parts = read_parts(files)
+            listed = list(islice(files, ENTRIES_MAX + 1))
+            if session is not None:
+                transfer.SizeLimit(session).require(sum(file.facts.st_size for file in listed), "it")
+            parts = read_parts(listed)
         blobs = tuple(Blob(digest=part.digest, size=part.size) for part in parts)
         self._parts = dict(zip(blobs, parts, strict=True))
         self._manifest = Upload(kind=UploadKind.FOLDER, parts=blobs)
         self.id = content_id(self._manifest)
 
     @classmethod
-    def of_artifact(cls, source: str, path: str) -> FolderUpload:
-        """Raises: InvalidInput."""
+    def of_artifact(cls, source: str, path: str, session: Session | None) -> FolderUpload:
+        """Raises: EncampError."""
         with _reading(source):
             files, left_out = artifact_files(path)
-        upload = cls(source, files)
+        upload = cls(source, files, session)
         upload._left_out = left_out
         return upload
 

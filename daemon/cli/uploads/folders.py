@@ -36,13 +36,16 @@ class Folders(NamedTuple):
 
 def upload_folders(session: Session, job: Job, file: str) -> Job:
     """Upload the folders of the job in this file, and return the job to submit. Raises: EncampError."""
-    folders = read_folders(job, file)
+    folders = read_folders(job, file, session=session.within(job.namespace))
     folders.upload(session)
     return folders.job
 
 
-def read_folders(job: Job, file: str, root: str = "") -> Folders:
-    """Reads all folders, and uploads nothing. `root`: no folder may be outside of it. Raises: InvalidInput."""
+def read_folders(job: Job, file: str, root: str = "", session: Session | None = None) -> Folders:
+    """Reads all folders, and uploads nothing. `root`: no folder may be outside of it.
+
+    `session`: to refuse a folder that is too large before it is read. Raises: EncampError.
+    """
     uploads: dict[tuple[str, ...], FolderUpload] = {}
 
     def with_id(artifact: Artifact) -> Artifact:
@@ -53,7 +56,9 @@ def read_folders(job: Job, file: str, root: str = "") -> Folders:
 
         key = (artifact.source,)
         if key not in uploads:
-            uploads[key] = FolderUpload.of_artifact(artifact.source, _path(artifact.source, file, root))
+            uploads[key] = FolderUpload.of_artifact(
+                artifact.source, _path(artifact.source, file, root), session
+            )
         return replace(artifact, upload=uploads[key].id)
 
     def workspace_with_id(group: TaskGroup, workspace: Workspace | None) -> Workspace | None:
@@ -62,9 +67,10 @@ def read_folders(job: Job, file: str, root: str = "") -> Folders:
         from daemon.cli.uploads.folder_upload import FolderUpload
 
         path = _path(workspace.source, file, root, "workspace")
-        upload = FolderUpload(
-            workspace.source, project_files(path, group.inputs, workspace.output, workspace.include, file)
+        files = project_files(
+            path, group.inputs, workspace.output, workspace.include, file, virtualenv=workspace.virtualenv
         )
+        upload = FolderUpload(workspace.source, files, session)
         uploads[workspace.source, group.name] = upload
         return replace(workspace, upload=upload.id)
 

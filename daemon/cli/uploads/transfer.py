@@ -6,6 +6,8 @@ and an upload that is started again skips what has arrived.
 
 import time
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from functools import cached_property
 from typing import IO, Any, NamedTuple
 
 from daemon.api import uploads as api
@@ -16,11 +18,14 @@ from daemon.model.errors import (
     DeadlineExceeded,
     EncampError,
     InvalidInput,
+    NotFound,
     NotLeader,
+    PermissionDenied,
     Unavailable,
 )
 from daemon.model.storage.upload import Blob, Upload, check_upload
 from daemon.rpc.pieces import PIECES_MAX, WRITE_BYTES_MAX, pack
+from plugins.sizes import size
 
 #: is told how many bytes of the blob the servers have.
 Progress = Callable[[int], None]
@@ -33,6 +38,7 @@ _AGAIN_S = 0.5
 _PIECE_S = 1.0
 _FIRST_PIECE_BYTES = 256 << 10
 _PIECE_BYTES_MIN = 32 << 10
+_QUICKLY_READ_BYTES = 256 << 20
 SMALL_BYTES = _FIRST_PIECE_BYTES
 
 
@@ -41,6 +47,31 @@ class Survey(NamedTuple):
 
     missing: tuple[Blob, ...]
     present: dict[str, Blob]
+
+
+class SizeLimit:
+    """Refuses what cannot fit into the session's namespace, before the time is spent to read it."""
+
+    def __init__(self, session: Session) -> None:
+        self._session = session
+
+    def require(self, size_bytes: int, subject: str) -> None:
+        """Raises: EncampError."""
+        if size_bytes > _QUICKLY_READ_BYTES and 0 < self._limit_bytes < size_bytes:
+            raise InvalidInput(
+                f"{subject} is larger than the {size(self._limit_bytes)} that a namespace may upload; make it "
+                "smaller, or raise `upload_limit_mb` on the servers",
+                reason="upload_limit",
+            )
+
+    @cached_property
+    def _limit_bytes(self) -> int:
+        """0: the caller may not know."""
+        with suppress(PermissionDenied, NotFound):
+            return max(
+                (usage.limit_bytes for usage in _call(self._session, api.UPLOAD_LIST).usage), default=0
+            )
+        return 0
 
 
 def survey(session: Session, blobs: Iterable[Blob]) -> Survey:

@@ -16,6 +16,8 @@ LOGINS_MAX = 100
 PASSWORD_BYTES_MAX = 16 * 1024
 CONTAINER_DRIVERS = ("docker", "podman")
 _USERNAME_CHARS_MAX = 256
+#: those that stand for an access token at Google's and Azure's registries.
+_SHORT_LIVED_USERS = ("oauth2accesstoken", "00000000-0000-0000-0000-000000000000")
 _HOST = re.compile(r"(?:[a-z0-9](?:[a-z0-9.-]{0,251}[a-z0-9])?|\[[0-9a-f:]{2,45}\])(?::[0-9]{1,5})?")
 
 
@@ -84,6 +86,17 @@ def check_credentials(username: str, password: str) -> None:
         raise InvalidInput(f"a user name has 1 to {_USERNAME_CHARS_MAX} printable characters, and no colon")
     if not 0 < len(password.encode()) <= PASSWORD_BYTES_MAX:
         raise InvalidInput(f"the password is empty, or has more than {PASSWORD_BYTES_MAX // 1024} KB")
+
+
+def require_lasting(registry: str, username: str, password: str) -> None:
+    """Nodes would prefer a password that has expired to their credential helper. Raises: InvalidInput."""
+    is_ecr = username == "AWS" and ".ecr." in f".{registry}"
+    if is_ecr or username in _SHORT_LIVED_USERS or (registry == "ghcr.io" and password.startswith("ghs_")):
+        raise InvalidInput(
+            f"this password for {registry} expires within hours, and a node could then pull no image, as after the "
+            "loss of another; use a lasting one, or give the nodes a credential helper such as ecr-login "
+            "(`encamp help containers`). If a scheduled command renews this login in time, add -renewed"
+        )
 
 
 def takes_login(driver: str, config: Mapping[str, Any]) -> bool:

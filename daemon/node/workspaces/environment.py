@@ -24,7 +24,7 @@ from daemon.node.runner import last_lines, taskconfig
 from daemon.node.runner.hooks.base import HookError, TaskContext
 from daemon.node.runner.taskconfig import Start
 from daemon.node.workspaces.cache import key_of
-from daemon.node.workspaces.python_project import BUILD_ENV, PYTHON_DIR, UV, build_script
+from daemon.node.workspaces.python_project import BUILD_ENV, PYTHON_DIR, UV, build_script, is_uv_workspace
 from plugins.ca_bundle import ca_bundle
 from plugins.driver import ExitResult, Mount, Reservation, TaskConfig, TaskNotFound
 from plugins.folder import Folder
@@ -64,13 +64,14 @@ async def python_environment(context: TaskContext, start: Start, folder: Path) -
     def builder(key: str, script: str, copy: Callable[[Path], object]) -> Callable[[Path], Awaitable[None]]:
         return lambda staging: _Build(context, start, script, staging).run_once(key, copy)
 
-    with suppress(BuildFailed):
-        return await cache.get(
-            key, placed.alloc.id, builder(key, script, lambda path: _write_files(files, path))
-        )
-    copy_all = builder(
-        key_with_folder, f"{_SAY_AGAIN}; {script}", lambda path: shutil.copytree(folder, path, symlinks=True)
-    )
+    # without its members, uv would build an empty environment for a workspace
+    if not is_uv_workspace(files):
+        with suppress(BuildFailed):
+            return await cache.get(
+                key, placed.alloc.id, builder(key, script, lambda path: _write_files(files, path))
+            )
+        script = f"{_SAY_AGAIN}; {script}"
+    copy_all = builder(key_with_folder, script, lambda path: shutil.copytree(folder, path, symlinks=True))
     return await cache.get(key_with_folder, placed.alloc.id, copy_all)
 
 

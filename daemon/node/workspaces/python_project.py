@@ -1,7 +1,9 @@
 """How uv builds the Python environment that a folder declares. Pure."""
 
+import shlex
 import tomllib
 from collections.abc import Mapping
+from typing import Any
 
 from daemon.folders.text import read_text
 
@@ -22,30 +24,71 @@ BUILD_ENV = {
 }
 # the project's own code comes from the workspace, so that a change of it needs no new environment
 _SYNC = f"exec {UV} sync --no-dev --no-install-project --no-editable"
-_INSTALL = f'{UV} venv --no-project "$VIRTUAL_ENV" && exec {UV} pip install -r requirements.txt'
+#: what uv.lock records of how it was made, and the options that say the same. uv takes any other for a change.
+_LOCK_OPTIONS = {
+    "resolution-mode": "--resolution",
+    "prerelease-mode": "--prerelease",
+    "fork-strategy": "--fork-strategy",
+}
 
 
 def build_script(files: Mapping[str, bytes]) -> str:
     """A script for sh; "" if the files declare no environment. `files`: those of DECLARING that the folder has."""
-    return {"": "", "requirements.txt": _INSTALL}.get(source_of(files), _SYNC)
+    sync = f"{_SYNC} --all-packages" if is_uv_workspace(files) else _SYNC
+    has_dependencies = "dependencies" in _project(files)
+    venv = f'{UV} venv {"" if has_dependencies else "--no-project "}"$VIRTUAL_ENV"'
+    match source_of(files):
+        case "uv.lock":
+            recorded = _table(files["uv.lock"], "options")
+            options = [
+                f"{option}={recorded[key]}" for key, option in _LOCK_OPTIONS.items() if key in recorded
+            ]
+            return f"{sync} {shlex.join(['--locked', *options])}"
+        case "pylock.toml":
+            return f"{venv} && exec {UV} pip sync pylock.toml"
+        case "pyproject.toml":
+            return sync
+        case "requirements.txt":
+            # the pins must satisfy the project, and may leave some of its dependencies open
+            also = " -r pyproject.toml" if has_dependencies else ""
+            return f"{venv} && exec {UV} pip install -r requirements.txt{also}"
+    return ""
 
 
 def source_of(files: Mapping[str, bytes]) -> str:
-    """The file that names the dependencies; "" if there is none. `files`: as for `build_script`."""
-    if "pyproject.toml" in files:
-        project = _project_table(files["pyproject.toml"])
-        if "uv.lock" in files:
-            return "uv.lock"
-        if "dependencies" in project or (project and "requirements.txt" not in files):
-            return "pyproject.toml"
-    return "requirements.txt" if "requirements.txt" in files else ""
+    """The file that decides the versions; "" if there is none. `files`: as for `build_script`."""
+    if "uv.lock" in files and "pyproject.toml" in files:
+        return "uv.lock"
+    if "pylock.toml" in files:
+        return "pylock.toml"
+    requirements = files.get("requirements.txt")
+    project = _project(files)
+    if requirements is not None and (_has_pins(requirements) or "dependencies" not in project):
+        return "requirements.txt"
+    return "pyproject.toml" if project or is_uv_workspace(files) else ""
 
 
-def _project_table(content: bytes) -> Mapping[str, object]:
-    """Many projects have this file only for the settings of their tools."""
+def is_uv_workspace(files: Mapping[str, bytes]) -> bool:
+    """Whether subfolders declare a part of the environment."""
+    return bool(_table(files.get("pyproject.toml", b""), "tool", "uv", "workspace").get("members"))
+
+
+def _has_pins(requirements: bytes) -> bool:
+    # in UTF-16, a NUL stands between the two
+    return b"==" in requirements.replace(b"\0", b"")
+
+
+def _project(files: Mapping[str, bytes]) -> Mapping[str, object]:
+    """Many projects have pyproject.toml only for the settings of their tools."""
+    return _table(files.get("pyproject.toml", b""), "project")
+
+
+def _table(content: bytes, *path: str) -> Mapping[str, Any]:
+    """A malformed file seems to have dependencies, so that uv says what is wrong with it."""
     try:
-        project = tomllib.loads(read_text(content)).get("project", {})
-    except ValueError, RecursionError:
-        # uv says what is wrong with it
+        table = tomllib.loads(read_text(content))
+        for key in path:
+            table = table.get(key, {})
+        return dict(table)
+    except ValueError, TypeError, AttributeError, RecursionError:
         return {"dependencies": None}
-    return project if isinstance(project, dict) else {"dependencies": None}

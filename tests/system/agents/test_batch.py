@@ -12,6 +12,7 @@ from contextlib import contextmanager
 import pytest
 
 from contrib.cluster import local
+from plugins.python_command import find_program
 from tests.support.engine import new_engine
 from tests.support.harness import LIMIT_S, environment, wait_for
 from tests.support.images import BUSYBOX
@@ -227,6 +228,36 @@ open(f"results/{sys.argv[1]}", "w").write(shout.shout(sys.argv[1]))
     project.batch("run", "-name", "second", *words, stdin="d\n")
     assert project.builds("first")
     assert not project.builds("second")
+
+
+def test_the_lock_of_a_uv_workspace_is_obeyed_or_the_run_is_refused(project):
+    member = (
+        '[project]\nname = "report"\nversion = "1"\nrequires-python = ">=3.11"\ndependencies = ["rates%s"]\n'
+    )
+    root = '[tool.uv]\nno-index = true\nfind-links = ["wheels"]\nworkspace.members = ["report"]\n'
+    project.write({"pyproject.toml": root, "report/pyproject.toml": member % ""})
+    for version in ("1.0", "2.0"):
+        wheel(project.folder / "wheels", "rates", version, {"rates.py": f"print({version})"})
+    uv = [find_program("uv"), "--no-cache", "--quiet"]
+    subprocess.run([*uv, "lock", "--resolution=lowest-direct"], cwd=project.folder, check=True)
+    words = ("run", "python", "-c", "import rates")
+    assert project.batch(*words) == "1.0\n"
+
+    exported = subprocess.check_output(
+        [*uv[:2], "export", "--frozen", "--format=pylock.toml"], cwd=project.folder, text=True
+    )
+    project.write({"pylock.toml": exported.replace(str(project.folder), "/work")})
+    project.write({"report/pyproject.toml": member % ">=2"})
+    with project.started(*words) as outdated:
+        assert "run `uv lock`" in outdated.communicate(timeout=LIMIT_S)[1]
+    (project.folder / "uv.lock").unlink()
+    assert project.batch(*words) == "1.0\n"
+
+    (project.folder / "pylock.toml").unlink()
+    project.write(
+        {"pyproject.toml": member % "" + root.rpartition("workspace")[0], "requirements.txt": "rates==1.0"}
+    )
+    assert project.batch(*words) == "1.0\n"
 
 
 def test_a_failed_build_and_a_missing_program_fail_once(project):

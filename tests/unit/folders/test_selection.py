@@ -85,7 +85,7 @@ def test_a_useless_pattern_is_refused(tmp_path, pattern, message):
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
 def test_a_list_is_read_as_editors_save_it(encoding, end):
-    assert lines_of(f"grüße{end}{end}a\u2028b c{end} ".encode(encoding), "list") == ["grüße", "a\u2028b c"]
+    assert lines_of(f"grüße \t{end}{end}a\u2028b c{end} ".encode(encoding), "list") == ["grüße", "a\u2028b c"]
 
 
 @pytest.mark.parametrize(("content", "message"), [(b"a\ncaf\xe9", "line 2 of list"), (b"\n \n", "no line")])

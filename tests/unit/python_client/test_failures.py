@@ -7,7 +7,7 @@ from functools import partial
 
 import httpx
 import pytest
-from encamp_client import Client, EncampError, Unavailable
+from encamp_client import Client, EncampError, InvalidInput, Unavailable
 
 OVER = {
     "JobID": "job",
@@ -90,3 +90,15 @@ def test_a_damaged_result_does_not_keep_the_others_from_arriving(client_of, tmp_
     with pytest.raises(EncampError, match="'damaged' was not written: the servers have only a damaged copy"):
         client_of(answer).wait("job", output=tmp_path)
     assert [path.name for path in tmp_path.iterdir()] == ["file"]
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [{"command": ["sleep", 1]}, {"command": None}, {"inputs": [b"a"]}, {"env": {"N": 1}}, {"timeout": "1m"}],
+)
+def test_an_argument_of_the_wrong_type_is_named(arguments):
+    with (
+        Client(address="http://127.0.0.1:1") as client,
+        pytest.raises(InvalidInput, match=next(iter(arguments))),
+    ):
+        client.batch(**{"command": ["true"]} | arguments)

@@ -2,7 +2,7 @@
 
 import re
 import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import Any
 
@@ -62,15 +62,17 @@ def _of_assessment(
     elif assessment.phase is JobPhase.DEPLOYING:
         deployment = state.latest_deployment(*key)
         if _has_waited_long(deployment, now_ns) and not _migrations(state, key, now_ns):
-            yield _about(key, "job/{}/waiting", "the deployment of {} is still waiting for a dependency")
+            yield about_job(key, "job/{}/waiting", "the deployment of {} is still waiting for a dependency")
 
 
-def is_about_ad_hoc_job(state: State, alert: Alert) -> bool:
-    job = state.job(alert.namespace, alert.job_id) if alert.job_id else None
-    return job is not None and job.is_ad_hoc
+def without_ad_hoc_jobs(state: State, source: Callable[[], Iterable[Alert]]) -> Iterator[Alert]:
+    for alert in source():
+        job = state.job(alert.namespace, alert.job_id) if alert.job_id else None
+        if job is None or not job.is_ad_hoc:
+            yield alert
 
 
-def _about(key: tuple[str, str], path: str, text: str, *, group: str = "", **fields: Any) -> Alert:
+def about_job(key: tuple[str, str], path: str, text: str, *, group: str = "", **fields: Any) -> Alert:
     """An alert about a job, or a group. `path` and `text` are templates of its id and summary, with `{}` for that."""
     namespace, job_id = key
     id_ = f"{job_id}/{group}" if group else job_id
@@ -103,7 +105,7 @@ def _of_migrations(state: State, key: tuple[str, str], now_ns: int) -> Iterator[
     """The alert about the job's oldest running migration."""
     for migration in _migrations(state, key, now_ns)[:1]:
         alloc = migration.alloc
-        yield _about(
+        yield about_job(
             key,
             "job/{}/migration",
             f"a migration of {{}} has been running for over {LONG_MIGRATION_NS // MINUTE} minutes",
@@ -121,7 +123,7 @@ def _of_job(state: State, job: Job, assessment: Assessment) -> Iterator[Alert]:
         text = "{} has failed" if assessment.health is JobHealth.FAILED else f"{{}} is {assessment.health}"
         if assessment.problem:
             text += f": {assessment.problem}"
-        yield _about(job.key, "job/{}", text, critical=assessment.severity is Severity.CRITICAL)
+        yield about_job(job.key, "job/{}", text, critical=assessment.severity is Severity.CRITICAL)
     deployment = current_deployment(state, job)
     if deployment is not None and not deployment.active:
         text = f"the deployment of version {job.version} of {{}} has failed"
@@ -137,11 +139,13 @@ def _of_job(state: State, job: Job, assessment: Assessment) -> Iterator[Alert]:
                 deployment.status_description,
                 *choices(deployment, is_compose=job.is_project),
             )
-        yield _about(job.key, "deployment/{}", text, since_ns=since_ns, critical=is_revert, details=details)
+        yield about_job(
+            job.key, "deployment/{}", text, since_ns=since_ns, critical=is_revert, details=details
+        )
     elif job.reverts_to >= 0 and (failed := reverted_deployment(state, job)) is not None:
         text = f"{{}} was reverted to version {job.reverts_to}, because version {failed.job_version} failed"
         at_ns = state.calendar.day_ns(failed.modify_time_ns)
-        yield _about(job.key, "deployment/{}", text, since_ns=at_ns, event_ns=at_ns)
+        yield about_job(job.key, "deployment/{}", text, since_ns=at_ns, event_ns=at_ns)
 
 
 def _is_only_about_deployment(state: State, job: Job, assessment: Assessment) -> bool:
@@ -158,7 +162,7 @@ def of_waits(state: State, waits: Waits, now_ns: int) -> Iterator[Alert]:
     """Operations that have waited too long for the disruption budget."""
     for wait in waits.current(state, now_ns):
         if wait.is_overdue(now_ns):
-            yield _about(
+            yield about_job(
                 wait.job.key,
                 "job/{}/waiting",
                 f"a {wait.disruption} of {{}} is waiting for available instances",
@@ -169,7 +173,7 @@ def of_waits(state: State, waits: Waits, now_ns: int) -> Iterator[Alert]:
 
 def _of_launches(state: State, job: Job, row: Launches, now_ns: int) -> Iterator[Alert]:
     """The alerts about launches that have failed, have not started, or run too long."""
-    about = partial(_about, job.key, group=row.group)
+    about = partial(about_job, job.key, group=row.group)
     if failed := [run for run in row.runs if run.outcome == "failed"]:
         last = max(failed, key=lambda each: each.ended_ns)
         # dispatches are independent of each other: a later one does not repair an earlier one
@@ -208,7 +212,7 @@ def of_rehearsals(state: State) -> Iterator[Alert]:
         else:
             continue
         command = f"encamp job rehearse -namespace {row.namespace} -status {shlex.quote(row.job_id)}"
-        yield _about(
+        yield about_job(
             row.key,
             "job/{}/rehearsal",
             "the rehearsal of {} has failed, so its backup may be unusable",
@@ -222,7 +226,7 @@ def _oom_kills(state: State) -> Iterator[Alert]:
         if last := next((each for each in row.failures if each.cause == "oom"), None):
             limit = f", with a limit of {size(last.memory_limit_bytes)}" if last.memory_limit_bytes else ""
             times = f" ({last.count} times so far)" if last.count > 1 else ""
-            yield _about(
+            yield about_job(
                 (row.namespace, row.job_id),
                 "job/{}/oom",
                 "a task of {} was OOM-killed",

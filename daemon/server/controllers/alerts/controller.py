@@ -7,6 +7,7 @@ Without a notifier it is idle, and the alerts are derived when somebody lists th
 import logging
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -24,6 +25,7 @@ from daemon.server.controllers.alerts.faults import of_faults
 from daemon.server.controllers.alerts.messages import compose
 from daemon.server.controllers.alerts.rules import Grouping, Tracker, silenced_until
 from daemon.server.controllers.alerts.survey import FOLLOW_UP_S, Examine, Survey
+from daemon.server.controllers.alerts.unseen_runs import UnseenRuns
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.disruptions.waits import Waits
 from daemon.server.controllers.ingress.routes import RouteController
@@ -74,6 +76,7 @@ class AlertController(Controller):
         self._is_incomplete = False
         self._are_causes_broken = False
         self._survey = Survey(self._context, self._members, self._examine)
+        self.unseen_runs = UnseenRuns(self._context.clock.now_ns())
         #: the alerts about the sets of `apply`, and the index of the variables that they come from.
         self._set_alerts: list[Alert] = []
         self._set_alerts_index = 0
@@ -239,11 +242,15 @@ class AlertController(Controller):
             lambda: conditions.of_rehearsals(state),
             self._failing_sets,
         )
+        unseen_runs = partial(self.unseen_runs.alerts, state, healths, now_ns)
         was_incomplete = self._is_incomplete
         self._is_incomplete = False
-        for source in sources:
+        for source in (
+            *(partial(conditions.without_ad_hoc_jobs, state, each) for each in sources),
+            unseen_runs,
+        ):
             try:
-                yield from (alert for alert in source() if not conditions.is_about_ad_hoc_job(state, alert))
+                yield from source()
             except Exception as error:  # a fault in one rule must not silence the others
                 if not was_incomplete:
                     self.log.exception("internal error in a rule for alerts")

@@ -46,7 +46,8 @@ class BatchEndpoints(Endpoints):
         job_id = job_id_for(request, self._context.ids.new()[:6])
         if state.job(name, job_id) is not None:
             raise InvalidInput(
-                f'there is a job "{job_id}" already; choose another name, or delete that job and its results with '
+                f'there is a job "{job_id}" already; `encamp batch results {shlex.quote(job_id)}` follows it and '
+                "fetches its results. For a new run, choose another name, or delete that job and its results with "
                 f"`encamp job stop -purge {shlex.quote(job_id)}`"
             )
         text = await in_thread(job_file, request, job_id, namespace, list(state.nodes()))
@@ -60,9 +61,10 @@ class BatchEndpoints(Endpoints):
             raise InvalidInput(f'job "{job.id}" {kind}; `encamp job status {shlex.quote(job.id)}` shows it')
         progress = self._leader().evaluation.progress.of(job)
         quotes = call.rights.has("read-logs", job.namespace)
-        return batch_status(
-            self._context.state, job, progress, request, self._context.clock.now_ns(), quotes=quotes
-        )
+        state, now_ns = self._context.state, self._context.clock.now_ns()
+        status = batch_status(state, job, progress, request, now_ns, quotes=quotes)
+        self._leader().alerts.unseen_runs.note_status(state, job, now_ns, is_over=status.is_over)
+        return status
 
     @handles(api.JOB_RETRY)
     async def retry(self, request: api.JobRetryRequest, call: Call) -> api.JobRetryResponse:

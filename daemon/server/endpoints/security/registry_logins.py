@@ -2,7 +2,13 @@
 
 from daemon.api import catalog as api
 from daemon.model.security.acl import as_kind
-from daemon.model.security.registry_login import RegistryLogin, check_credentials, registry_name
+from daemon.model.security.registry_login import (
+    RegistryLogin,
+    check_credentials,
+    login_key,
+    registry_name,
+    require_lasting,
+)
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import own_alloc, task_of
 from daemon.server.endpoints.base import Endpoints
@@ -18,6 +24,11 @@ class RegistryLoginEndpoints(Endpoints):
         """Store credentials. No server contacts the registry, so they are not verified."""
         registry = registry_name(request.registry)
         check_credentials(request.username, request.password)
+        stored = self._context.state.table("registry_logins").get(
+            login_key(namespace_of(request.namespace), registry)
+        )
+        if not request.is_renewed and (stored is None or stored.username != request.username):
+            require_lasting(registry, request.username, request.password)
         await self._tokens.need_key()
         login = self._logins.sealed(
             namespace_of(request.namespace), registry, request.username, request.password

@@ -1,5 +1,6 @@
 """Tokens as text, the checks before a join, the written configuration, and undoing a setup."""
 
+import os
 from contextlib import suppress
 
 import msgspec
@@ -12,6 +13,7 @@ from daemon.cli.cluster import configure
 from daemon.cli.cluster.joiner import address_warning, join_obstacles, read_ticket
 from daemon.cli.cluster.machine import Machine
 from daemon.cli.connection import contexts
+from daemon.cli.connection.settings import contexts_path
 from daemon.config.generated import SECURE, inherited
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.security.armor import armor
@@ -154,3 +156,11 @@ def test_a_machine_is_warned_if_the_servers_see_it_at_another_address(source, wo
     warning = address_warning("10.0.0.2", source, ["10.0.0.2", "192.168.1.2"])
     assert words in warning
     assert bool(warning) == bool(words)
+
+
+def test_an_import_switches_only_if_no_context_is_current(encamp, tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    invitation = armor(contexts.INVITATION, (["https://a:1"], "token", "", "", ""))
+    assert 'current context is "prod"' in encamp("context", "import", "-name", "prod", invitation).out
+    assert 'still go to "prod"' in encamp("context", "import", "-name", "previews", invitation).out
+    assert contexts.read(contexts_path(os.environ)).current == "prod"

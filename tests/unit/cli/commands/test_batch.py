@@ -293,3 +293,50 @@ def test_the_printed_job_runs_as_a_job_file(servers, encamp, project, tmp_path, 
     (group,) = servers.session("data").call(api.JOB_GET, id="work").job.task_groups
     assert group.inputs == ('inputs/${x} %{y} "\\\n', "inputs/a", "inputs/b")
     assert group.count == 3
+
+
+def test_a_run_that_goes_on_is_not_started_again(servers, encamp, project, tmp_path):
+    Worker(servers.start(), tmp_path)
+    words = ("batch", "run", "-each", "inputs/*", "-detach")
+    name = encamp(*words, "true").out.strip()
+    assert f"`encamp batch results {name}` follows" in encamp(*words, "true").err
+    assert f"`encamp batch results {name}` follows" in encamp(*words, "-name", name, "true").err
+    assert encamp(*words, "false").code == encamp(*words, "-name", "again", "true").code == 0
+
+
+def test_a_failed_run_is_an_alert_until_somebody_has_seen_it(servers, encamp, project, tmp_path):
+    worker = Worker(servers.start(), tmp_path)
+    encamp(*RUN, "-detach", "true")
+    failed = {"client_status": ClientStatus.FAILED, "task_states": {"main": replace(DONE, failed=True)}}
+    updates = tuple(replace(alloc, **failed) for alloc in worker.allocs())
+    servers.call(api.NODE_UPDATE_ALLOC, api.NodeUpdateAllocRequest(updates=updates, **worker.own))
+    servers.sleep(5)
+    assert "job/default/work/failed" in encamp("alerts").out
+    encamp("batch", "status", "work")
+    servers.sleep(60)
+    assert "job/default/work" not in encamp("alerts").out
+
+
+@pytest.mark.parametrize(
+    ("lock", "remedy"),
+    [
+        ("poetry.lock", "poetry export"),
+        ("../uv.lock", "run the job from there"),
+        ("pixi.lock", "use an image"),
+    ],
+)
+def test_a_lock_that_the_nodes_would_ignore_is_refused(servers, encamp, project, tmp_path, lock, remedy):
+    Worker(servers.start(), tmp_path)
+    (project / "pyproject.toml").write_text('[project]\ndependencies = ["rates"]\n')
+    (project / lock).write_text('source = { virtual = "project" }\n')
+    assert remedy in encamp(*RUN, "-detach", "true").err
+    assert not servers.files()
+
+
+def test_a_folder_past_the_limit_is_refused_unread(servers, encamp, project, tmp_path):
+    Worker(servers.start(), tmp_path)
+    with (project / "sparse").open("wb") as file:
+        file.truncate(1 << 40)
+    assert "larger than the 10.0 GiB" in encamp(*RUN, "-detach", "true").err
+    assert "larger than the 10.0 GiB" in encamp("image", "push", "-archive", "sparse", "a:1").err
+    assert "is a device" in encamp("image", "push", "-archive", "/dev/zero", "a:1").err

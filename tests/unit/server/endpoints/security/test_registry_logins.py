@@ -128,3 +128,12 @@ async def test_the_destination_of_a_volume_gets_the_login_for_its_preflight(kit)
     [task] = tasks_to_check(job, job.task_groups[0], logins)
     assert task.config["auth"] == {"username": "ada", "password": PASSWORD}
     assert PASSWORD not in repr(task)
+
+
+async def test_a_password_that_expires_soon_needs_somebody_who_renews_it(kit):
+    fields = {"registry": "1.dkr.ecr.eu-west-1.amazonaws.com", "username": "AWS", "password": PASSWORD}
+    with pytest.raises(InvalidInput, match="-renewed"):
+        await kit.call(api.REGISTRY_LOGIN, api.RegistryLoginRequest(**fields))
+    assert not await listed(kit)
+    await kit.call(api.REGISTRY_LOGIN, api.RegistryLoginRequest(**fields, is_renewed=True))
+    await kit.call(api.REGISTRY_LOGIN, api.RegistryLoginRequest(**fields))
