@@ -82,6 +82,7 @@ class NodeDiagnosis:
             return ()
         address = node.node.attributes.get("unique.network.ip-address", "") if node else config.bind_addr
         mapped, published = node.port_mappings() if node else ([], [])
+        private = node.private_mappings() if node else frozenset()
         has_ipv6 = bool(config.client.bridge_network_subnet_ipv6)
         network = node.private_network.settings if node else None
         is_behind_nat = node is not None and BEHIND_NAT in node.node.attributes
@@ -89,7 +90,7 @@ class NodeDiagnosis:
         def work() -> None:
             notes = [
                 *examine(config, address, network, is_behind_nat=is_behind_nat),
-                *port_notes(mapped, published, has_ipv6=has_ipv6),
+                *port_notes(mapped, published, private, has_ipv6=has_ipv6),
             ]
             self._host_notes = tuple(notes)
 

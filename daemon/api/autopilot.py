@@ -24,6 +24,10 @@ class Features(Answer, frozen=True, kw_only=True):
 
     #: mapped ports respond only at their own addresses, unless they have `all_addresses`.
     has_private_ports: bool = False
+    #: mapped ports respond to no stranger, unless their job says so.
+    guards_ports: bool = False
+    #: a node has a public address as its own.
+    has_public_nodes: bool = False
     #: the lowest feature level of the servers and of the nodes that are not down.
     common_level: int = 0
     #: that of the servers alone; 0: below 6.

@@ -132,6 +132,22 @@ class NodeHeartbeatResponse(Answer, frozen=True, kw_only=True):
     report_all: bool = False
     #: RPC addresses of the region's servers.
     servers: tuple[str, ...] = ()
+    #: the version of `PublicAddressesResponse`.
+    addresses_version: str = ""
+
+
+class PublicAddressesRequest(Query, frozen=True, kw_only=True):
+    """A node asks whom its private ports must admit."""
+
+    node_id: str
+    secret_id: str
+
+
+class PublicAddressesResponse(Answer, frozen=True, kw_only=True):
+    """The public addresses of the region's nodes."""
+
+    addresses: tuple[str, ...] = ()
+    version: str = ""
 
 
 class HeartbeatBatchRequest(Wire, frozen=True, kw_only=True):
@@ -266,6 +282,9 @@ NODES_LEFT = Operation(
     "Node.Left", NodesLeftRequest, Empty, Kind.IDEMPOTENT, needs=Servers(), http=None, served_by="agent")
 NODE_ALLOCS = Operation(
     "Node.GetClientAllocs", NodeAllocsRequest, NodeAllocsResponse, Kind.LOCAL_READ, needs=OwnNode(), http=None)
+NODE_PUBLIC_ADDRESSES = Operation(
+    "Node.PublicAddresses", PublicAddressesRequest, PublicAddressesResponse, Kind.LOCAL_READ,
+    needs=OwnNode(), http=None)
 NODE_FETCH = Operation(
     "Alloc.GetAllocs", FetchAllocsRequest, FetchAllocsResponse, Kind.LOCAL_READ, needs=OwnNode(), http=None)
 NODE_UPDATE_ALLOC = Operation(

@@ -36,6 +36,8 @@ class ClusterFacts:
     #: as in `Features`.
     feature_level: int = LEVEL
     has_private_ports: bool = False
+    guards_ports: bool = True
+    has_public_nodes: bool = False
     #: the names of the dynamic volumes in the project's namespace. The next three are by these names.
     volumes: frozenset[str] = frozenset()
     registered: Mapping[str, Registered] = field(default_factory=dict)
@@ -58,6 +60,11 @@ class ClusterFacts:
     def is_first(self) -> bool:
         """Whether the cluster is known not to have the project yet."""
         return not (self.is_offline or self.is_hidden or (self.job is not None and self.job.is_project))
+
+    @property
+    def opens_ports(self) -> bool:
+        """Whether a published port without an address may respond to everybody."""
+        return not self.guards_ports and (self.has_public_nodes or not self.has_private_ports)
 
     @property
     def running_job(self) -> Job | None:

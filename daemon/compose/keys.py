@@ -204,7 +204,7 @@ FILE = keyed(
                 "edition": f.integer,
                 "datacenters": _TEXTS,
             }
-            | forms(f.text, "namespace node_pool node directory")
+            | forms(f.text, "namespace node_pool node directory ports")
         ),
     }
 )

@@ -11,6 +11,7 @@ from daemon.jobspec.diagnostics import DiagnosticError
 from daemon.jobspec.rules.group import ALIAS
 from daemon.jobspec.source import Range
 from daemon.jobspec.writer import Writer
+from daemon.model.networking.mapped_ports import mapped_ports
 from daemon.model.resources import PRIVATE_MODE
 
 
@@ -78,9 +79,12 @@ class Network:
             )
         new = {"static": static or None, "to": target, "loopback": is_loopback or None, "protocol": protocol}
         label = f"p{target}" if static in (0, target) else f"p{static}_{target}"
+        cluster = self._service.cluster
         # elsewhere it would change nothing, but replace the containers
-        has_private_ports = self._service.cluster.has_private_ports
-        new["all_addresses"] = (has_private_ports and address in ("0.0.0.0", "::")) or None
+        is_mark_needed = cluster.has_private_ports or cluster.guards_ports
+        new["all_addresses"] = (is_mark_needed and address in ("0.0.0.0", "::")) or None
+        if not address:
+            new["private"] = self._is_private(entry, label, port) or None
         new["address"] = address if is_specific else None
         while label in self._ports and _differs(self._ports[label][0], new):
             label += "_too"
@@ -89,6 +93,30 @@ class Network:
             known["protocol"] = None
         if known["loopback"] != new["loopback"] or (new["all_addresses"] and not known["all_addresses"]):
             self._service.warn(entry, "this port gets the address of the earlier entry, for both TCP and UDP")
+
+    def _is_private(self, entry: Value, label: str, port: dict[str, Any]) -> bool:
+        """Whether the file says so of a port without an address. It must, if that would be open, or is."""
+        service = self._service
+        if (setting := service.project.section("x-encamp").get("ports")) is not None:
+            if setting.data != "private":
+                forms.refuse(
+                    setting, 'expected "private"', "to open a port to everybody, begin it with 0.0.0.0:"
+                )
+            return True
+        running = service.cluster.running_job
+        group = running.group(service.group) if running is not None else None
+        is_open = group is not None and any(
+            each.public and each.label == label for each in mapped_ports(group)
+        )
+        if is_open or service.cluster.opens_ports:
+            written = f"{port.get('published') or ''}:{port['target']}"
+            service.error(
+                entry,
+                f"this port {'is' if is_open else 'would be'} open to everybody, whatever the machine's firewall says",
+                f'write "0.0.0.0:{written}" if it should be. Otherwise add `x-encamp: {{ports: private}}` at the top '
+                "level: ports without an address then respond only to the cluster's nodes and to private networks",
+            )
+        return False
 
     @property
     def has_static_ports(self) -> bool:

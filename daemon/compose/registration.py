@@ -57,16 +57,21 @@ def _routes(service: Service) -> dict[str, list[dict[str, Any]]]:
             continue
         port = str(route.get("port") or min(listed))
         found.setdefault(port, []).append(route)
-        published = (
-            each for each in service.get("ports", []) if not each.get("host_ip", "").startswith("127.")
-        )
-        if any(str(each.get("target")) == port for each in published):
-            service.warn(
-                "ports",
-                f"clients can bypass the route at the published port for {port}",
-                "move it to `expose`",
-            )
+        if route.get("allow") or route.get("basic_auth"):
+            _refuse_bypass(service, port)
     return found
+
+
+def _refuse_bypass(service: Service, port: str) -> None:
+    """Whoever names an address for the port has decided who may pass the route's protection."""
+    for entry in service.listed("ports"):
+        published = entry.plain()
+        if str(published.get("target")) == port and not published.get("host_ip"):
+            service.error(
+                entry,
+                "at this published port, clients would bypass the route's `allow` and `basic_auth`",
+                f'move "{port}" to `expose`; or, if they should, begin it with 127.0.0.1: or 0.0.0.0:',
+            )
 
 
 def _healthcheck(out: Writer, service: Service) -> None:

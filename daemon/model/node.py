@@ -37,6 +37,8 @@ BROKEN_PEERS = "unique.network.private.broken"
 BEHIND_NAT = "network.private.behind-nat"
 #: the attribute of a node that maps ports only at their own addresses.
 PRIVATE_PORTS = "network.ports.private"
+#: the node's public addresses, with commas. The servers add the one from which it has registered.
+PUBLIC_ADDRESSES = "unique.network.public-addresses"
 #: followed by the directory of a volume: why that cannot be written.
 VOLUME_PROBLEM = "unique.storage.volume-problem."
 #: in the meta of a drain before a shutdown. Its value says whether the node took new work before.

@@ -1,5 +1,7 @@
 """The resources that tasks request and that allocations get. Integers: MHz, MB, ports. Pure."""
 
+from typing import ClassVar
+
 from daemon.model.base import Wire
 from daemon.model.policies import Affinity, Constraint
 
@@ -24,6 +26,11 @@ class Port(Wire, frozen=True, kw_only=True):
     all_addresses: bool = False
     #: not in Nomad: it is only at this address, which its node must have.
     address: str = ""
+    #: not in Nomad: whether it responds to strangers (networking/mapped_ports.py). With neither, it does.
+    public: bool = False
+    private: bool = False
+
+    newer: ClassVar[dict[str, int]] = {"public": 7, "private": 7}
 
 
 class Segment(Wire, frozen=True, kw_only=True):

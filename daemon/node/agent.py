@@ -24,7 +24,12 @@ from daemon.aio.faults import Faults
 from daemon.aio.scope import Scope
 from daemon.aio.threads import in_thread
 from daemon.api.connect import MeshTrafficResponse
-from daemon.api.nodes import NodeHeartbeatResponse
+from daemon.api.nodes import (
+    NODE_PUBLIC_ADDRESSES,
+    NodeHeartbeatResponse,
+    PublicAddressesRequest,
+    PublicAddressesResponse,
+)
 from daemon.model.alloc import Allocation
 from daemon.model.errors import Unavailable
 from daemon.model.networking.service import ServiceInstance
@@ -78,7 +83,7 @@ from daemon.node.vault.vaults import Vaults
 from daemon.node.volumes.manager import VolumeManager
 from daemon.node.volumes.site import Site
 from daemon.node.watch import Watch
-from daemon.rpc.timeouts import EXPIRY_S
+from daemon.rpc.timeouts import EXPIRY_S, NODE_BEAT_CALL_S
 from plugins.device import DevicePlugin
 from plugins.driver import Driver
 from plugins.fingerprint.base import Fingerprinter
@@ -208,6 +213,10 @@ class NodeAgent:
         published = [each for placed in living for each in plan.published(placed.alloc, placed.group)]
         return self._machine.networks.mapped(), published
 
+    def private_mappings(self) -> frozenset[plan.Mapping]:
+        """Those of `port_mappings` that respond to no stranger."""
+        return self._machine.networks.private_ports.guarded
+
     def drivers_in_use(self) -> set[str] | None:
         """The drivers of the allocations that have not ended, or None if the local state has not been read."""
         if not self._is_restored:
@@ -275,6 +284,7 @@ class NodeAgent:
         self._csi.restore(mounts)
         await self._space.start()
         self._loops.spawn(self._run_heartbeat(), "heartbeat")
+        private_ports = self._machine.networks.private_ports
         for name, loop in (
             ("servers", self._servers.run),
             ("local state", self._store.run),
@@ -295,6 +305,8 @@ class NodeAgent:
             ("devices", self._devices.run),
             ("clock", self._machine.clock.watch),
             ("bridge", partial(self._machine.networks.watch, self._heartbeat.changed)),
+            ("rules of private ports", private_ports.restore_removed),
+            ("addresses of other nodes", partial(private_ports.follow_nodes, self._fetch_public_addresses)),
             ("networks of engines", self._watch_engine_networks),
             ("usage measurements", self.usage.measure),
             ("usage history", self.usage.write),
@@ -545,6 +557,7 @@ class NodeAgent:
 
     def _on_heartbeat(self, answer: NodeHeartbeatResponse) -> None:
         self._servers.heard(answer.servers)
+        self._machine.networks.private_ports.heard(answer.addresses_version)
         if not self.ready.is_set():
             # an older state would lack allocations that run here, and list some that have ended long ago
             self._watch.state_index = answer.index
@@ -554,6 +567,10 @@ class NodeAgent:
         if answer.report_all:
             for runner in self.runners.values():
                 runner.report_again()
+
+    async def _fetch_public_addresses(self) -> PublicAddressesResponse:
+        request = PublicAddressesRequest(node_id=self.node_id, secret_id=self.identity.secret_id)
+        return await self._server.call(NODE_PUBLIC_ADDRESSES, request, timeout_s=NODE_BEAT_CALL_S)
 
     async def _run_watch(self) -> None:
         await self.ready.wait()

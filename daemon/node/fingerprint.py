@@ -16,8 +16,10 @@ from daemon.aio.scope import Scope
 from daemon.config.settings import HostNetworkSettings
 from daemon.model.enums import NodeStatus
 from daemon.model.levels import ATTRIBUTE, LEVEL
+from daemon.model.networking.addresses import is_public
 from daemon.model.node import (
     PLUGIN_PROBLEM,
+    PUBLIC_ADDRESSES,
     DriverInfo,
     HostNetwork,
     HostVolume,
@@ -214,6 +216,8 @@ def make_node(
     if config.version:
         attributes["nomad.version"] = config.version
     attributes[ATTRIBUTE] = str(LEVEL)
+    if public := sorted(filter(is_public, fingerprints.addresses())):
+        attributes[PUBLIC_ADDRESSES] = ",".join(public)
     resources, kept = fingerprints.resources(config, devices), config.client.reserved
     attributes["cpu.usablecompute"] = str(max(0, resources.cpu_shares - kept.cpu))
     ingress = config.client.ingress

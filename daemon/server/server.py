@@ -61,6 +61,7 @@ from daemon.server.leader import Leader
 from daemon.server.nodes.connections import NodeConnections
 from daemon.server.nodes.handover import Handover
 from daemon.server.nodes.network_maps import NetworkMaps
+from daemon.server.nodes.public_addresses import PublicAddresses
 from daemon.server.nodes.watch import NodeWatch
 from daemon.server.ports import ServerPorts
 from daemon.server.routing.heartbeat_batch import HeartbeatBatcher
@@ -184,6 +185,7 @@ class Server:
         """They get the changes of each entry, in this order."""
         handover = self._handover = Handover(log_.state, self.watch.touch)
         self._network_maps = NetworkMaps(log_.state)
+        self._public_addresses = PublicAddresses(log_.state)
         views = Views(
             self.context, log_, self.config.name, self.directory.all, self.get_leader, self._in_pool
         )
@@ -198,6 +200,7 @@ class Server:
             guarded("the watch of nodes", self.watch.observe),
             guarded("the handover of allocations", handover.observe),
             guarded("the map of the private network", self._network_maps.observe),
+            guarded("the public addresses of nodes", self._public_addresses.observe),
             guarded("the event stream", self.change_buffer.observe),
             guarded("the check of keys", self.keyring.observe, is_vital=True),
             guarded("the views", views.observe),
@@ -231,6 +234,7 @@ class Server:
             watch=self.watch,
             handover=self._handover,
             network_maps=self._network_maps,
+            public_addresses=self._public_addresses,
             changes=self.change_buffer,
             blobs=self.blobs,
         )

@@ -149,6 +149,11 @@ class State:
         """The newest schema of log entries that every server can read."""
         return self._tables.feature_level
 
+    @property
+    def guards_ports(self) -> bool:
+        """Whether a mapped port is private unless its job says otherwise."""
+        return self._tables.guards_ports
+
     def servers(self) -> list[ServerRecord]:
         """The records that servers gave of themselves, by id."""
         return sorted(self._tables.servers.values(), key=lambda server: server.id)

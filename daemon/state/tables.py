@@ -142,6 +142,8 @@ class Tables:
         self.membership = Membership()
         #: the newest schema of entries that every server can read.
         self.feature_level = 1
+        #: mapped ports are private by default. Only a new cluster gets that, because an upgrade must close nothing.
+        self.guards_ports = False
         self.scheduler_config = SchedulerConfig()
         self.autopilot = AutopilotConfig()
         #: topic -> index of its last change.

@@ -77,6 +77,8 @@ class Server:
         self.held: tuple[str, ...] = ()
         #: addresses of all servers.
         self.servers: tuple[str, ...] = ()
+        #: those of all nodes.
+        self.public_addresses: tuple[str, ...] = ()
 
     async def call(self, method: Any, request: Any, *, timeout_s: float) -> Any:
         """ServerPort."""
@@ -100,7 +102,15 @@ class Server:
             raise NotFound("no such node")
         self.beats += 1
         return api.NodeHeartbeatResponse(
-            heartbeat_ttl_ns=SECOND // 10, report_interval_ns=SECOND // 50, servers=self.servers
+            heartbeat_ttl_ns=SECOND // 10,
+            report_interval_ns=SECOND // 50,
+            servers=self.servers,
+            addresses_version=",".join(self.public_addresses),
+        )
+
+    async def on_Node_PublicAddresses(self, request: api.PublicAddressesRequest) -> Any:
+        return api.PublicAddressesResponse(
+            addresses=self.public_addresses, version=",".join(self.public_addresses)
         )
 
     async def on_Node_GetClientAllocs(self, request: api.NodeAllocsRequest) -> Any:

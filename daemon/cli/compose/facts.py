@@ -41,6 +41,8 @@ def cluster_facts(session: Session, namespace: str, name: str) -> ClusterFacts:
         is_hidden=is_hidden,
         feature_level=features.feature_level,
         has_private_ports=features.has_private_ports,
+        guards_ports=features.guards_ports,
+        has_public_nodes=features.has_public_nodes,
         volumes=frozenset(volumes),
         registered={
             each.copy_of or each.name: Registered(

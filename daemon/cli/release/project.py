@@ -22,6 +22,7 @@ from daemon.jobspec.difftypes import JobDiff
 from daemon.jobspec.hidden import changed_values
 from daemon.model.errors import DeadlineExceeded, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.model.job import Job
+from daemon.model.networking.mapped_ports import with_undecided_ports
 from daemon.model.releases.projects import has_plain_values
 lazy from daemon.cli.compose.adoption import Adoption
 
@@ -40,6 +41,9 @@ class ProjectRelease(Release):
         self._stored = loaded.plan.cluster.job
         #: the file asks for no other container, so a newer image must not bring one about.
         self._keeps_images = False
+        if options.adopts and loaded.plan.cluster.guards_ports and not loaded.plan.cluster.has_private_ports:
+            # whoever reaches them under Compose must not lose them by the adoption
+            self._job = with_undecided_ports(self._job, lambda port: replace(port, public=True))
 
     @cached_property
     def _adoption(self) -> Adoption | None:

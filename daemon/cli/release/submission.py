@@ -79,8 +79,7 @@ def submit(
     else:
         if is_brief and job.colocate and answer.version == 0 and not (detach or verdict.exit_code):
             session.console.progress(_node_lines(session, job))
-        has_ports = any(group.has_own_network for group in job.task_groups)
-        if has_ports and not (detach or verdict.exit_code):
+        if any(group.networks for group in job.task_groups) and not (detach or verdict.exit_code):
             session.console.progress(port_lines(session, job, answer.index))
         session.console.progress([f"URL: {each}" for each in urls])
     return verdict.exit_code

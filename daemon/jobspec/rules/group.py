@@ -313,6 +313,7 @@ def _check_port(port: Port, network: Network, numbers: dict[tuple[int, str], Por
             network.is_own, "all_addresses", 'all_addresses requires mode = "bridge", or a CNI network'
         )
         report.need(not port.loopback, "all_addresses", "all_addresses excludes loopback")
+    report.need(not (port.public and port.private), "public", "public excludes private")
     if port.protocol:
         report.need(port.protocol in ("tcp", "udp"), "protocol", 'the protocol must be "tcp" or "udp"')
         report.need(network.is_bridged, "protocol", 'protocol requires mode = "bridge"')

@@ -11,6 +11,8 @@ from daemon.aio.batches import Batches
 from daemon.aio.scope import Scope
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job, TaskGroup
+from daemon.model.networking.addresses import is_loopback, is_public
+from daemon.model.networking.mapped_ports import mapped_ports
 from daemon.model.node import ENGINE_BLOCKED, PRIVATE_PORTS, Node
 from daemon.model.resources import PRIVATE_MODE, AllocatedPort, Network
 from daemon.node.config import NodeConfig
@@ -20,7 +22,8 @@ from daemon.node.network.conflicts import PortConflicts
 from daemon.node.network.engine_networks import EngineNetworks, PortsInUse
 from daemon.node.network.listeners import require_addresses
 from daemon.node.network.networks import AllocNetwork, Networks
-from daemon.node.network.plan import Bridge, Mapping, Membership, TaskSettings
+from daemon.node.network.plan import Bridge, Mapping, Membership, TaskSettings, mappings
+from daemon.node.network.private_ports import PrivatePorts
 from daemon.node.network.programs import NetworkProblem
 
 #: the first allocation of a batch waits for the last one, some 5 ms for each.
@@ -51,6 +54,7 @@ class AllNetworks:
         )
         self._engines = EngineNetworks(client.bridge_network_name, state / "engine-rules.json")
         self._conflicts = PortConflicts(state / "port-conflicts.json")
+        self.private_ports = PrivatePorts(self._bridge.bridge, state / "private-ports.json")
         #: the jobs of the allocations that have a network.
         self._jobs: dict[str, str] = {}
         #: called for each allocation that relies on the node's name server.
@@ -73,6 +77,7 @@ class AllNetworks:
         self._cni.open()
         self._conflicts.load()
         self._engines.load()
+        self.private_ports.load()
 
     def advertise(self, node: Node) -> Node:
         """The node's record, with all networks."""
@@ -82,26 +87,30 @@ class AllNetworks:
             node = replace(node, attributes=node.attributes | {ENGINE_BLOCKED: blockage})
         return self._cni.advertise(self._bridge.advertise(node))
 
+    async def guard_ports(self, alloc: Allocation, group: TaskGroup) -> None:
+        """Keep strangers from the allocation's private ports, before they exist. Raises: NetworkProblem, OSError."""
+        private = {port.label for port in mapped_ports(group) if port.private}
+        if not private:
+            return
+        # an engine maps a port at the allocation's address, whatever else the job says
+        known = _ports(alloc, group) if group.has_own_network else alloc.allocated_resources.shared.ports
+        ports = [port for port in known if port.label in private]
+        planned = mappings(ports, everywhere=self._everywhere and group.has_own_network)
+        reachable = [mapping for mapping in planned if not is_loopback(mapping.host_ip)]
+        if not self._bridge.problem:
+            if reachable:
+                await self.private_ports.add(alloc.id, reachable)
+        elif exposed := next((port for port in ports if is_public(port.host_ip)), None):
+            raise NetworkProblem(
+                f'port "{exposed.label}" would be open to everybody at {exposed.host_ip}, because '
+                f"{self._bridge.problem}. Repair that, or give the port `public = true`"
+            )
+
     async def attach(
         self, alloc: Allocation, job: Job, group: TaskGroup, texts: Callable[[], Interpolator]
     ) -> AllocNetwork:
         """Make the network of an allocation. Raises: NetworkProblem, OSError."""
-        wanted = {
-            port.label: port for port in (*group.networks[0].reserved_ports, *group.networks[0].dynamic_ports)
-        }
-        ports = [
-            replace(
-                port,
-                loopback=asked.loopback,
-                protocol=asked.protocol,
-                all_addresses=asked.all_addresses,
-                address=asked.address,
-            )
-            if (asked := wanted.get(port.label))
-            else port
-            for port in alloc.allocated_resources.shared.ports
-            if job.rehearsal is None
-        ]
+        ports = _ports(alloc, group) if job.rehearsal is None else []
         kind, _, name = group.networks[0].mode.partition("/")
         if self._mapped(alloc.id) is None:
             require_addresses(port.address for port in ports if port.address)
@@ -187,6 +196,7 @@ class AllNetworks:
         """Remove the networks of all other allocations."""
         self._bridge.keep_only(alloc_ids)
         self._cni.keep_only(alloc_ids)
+        self.private_ports.keep_only(alloc_ids)
 
     async def watch(self, on_change: Callable[[], None]) -> None:
         """Repair the bridge for ever."""
@@ -203,6 +213,24 @@ class AllNetworks:
         self._bridge.close()
 
 
+def _ports(alloc: Allocation, group: TaskGroup) -> list[AllocatedPort]:
+    """The allocation's ports, with what the job says about their mapping."""
+    network = group.networks[0]
+    wanted = {port.label: port for port in (*network.reserved_ports, *network.dynamic_ports)}
+    return [
+        replace(
+            port,
+            loopback=asked.loopback,
+            protocol=asked.protocol,
+            all_addresses=asked.all_addresses,
+            address=asked.address,
+        )
+        if (asked := wanted.get(port.label))
+        else port
+        for port in alloc.allocated_resources.shared.ports
+    ]
+
+
 def _membership(alloc: Allocation, job: Job, network: Network) -> Membership:
     scope = f"{alloc.namespace}/"
     # clients such as nginx resolve a name only once
@@ -216,6 +244,9 @@ def _membership(alloc: Allocation, job: Job, network: Network) -> Membership:
         # its segments are in the private network. On the bridge, it has one for itself
         alone = (f"/{alloc.id}",)
         return Membership(name=name, segments=alone, internal=alone if network.is_internal else ())
+    if job.restricted and not network.segments:
+        # without a segment, it would reach the groups of all namespaces at any port
+        return Membership(name=name, segments=(scope,))
     return Membership(
         name=name,
         segments=tuple(scope + each.name for each in network.segments),

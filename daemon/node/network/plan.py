@@ -18,6 +18,7 @@ import msgspec
 from daemon.config.settings import ClientSettings
 from daemon.model.alloc import Allocation
 from daemon.model.job import TaskGroup
+from daemon.model.networking.mapped_ports import published_labels
 from daemon.model.resources import AllocatedPort
 from plugins.fingerprint.network import OWN_LINK_PREFIX
 from plugins.older_agents import legacy_port_name
@@ -183,10 +184,7 @@ def published(alloc: Allocation, group: TaskGroup) -> tuple[Mapping, ...]:
     """The ports that container engines map for an allocation without a network of its own."""
     if group.has_own_network:
         return ()
-    labels = []
-    for task in group.tasks:
-        if task.config.get("network_mode") != "host" and isinstance(task.config.get("ports"), list | tuple):
-            labels += task.config["ports"]
+    labels = published_labels(group)
     ports = alloc.allocated_resources.shared.ports
     return mappings((port for port in ports if port.label in labels), everywhere=False)
 

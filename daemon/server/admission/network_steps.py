@@ -1,13 +1,59 @@
-"""The steps of admission for jobs that use the private network, or leave it."""
+"""The steps of admission for jobs that map ports, use the private network, or leave it."""
 
 from collections.abc import Iterator
 
+from msgspec.structs import replace
+
 from daemon.model.errors import InvalidInput
-from daemon.model.job import Job
+from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.networking.mapped_ports import with_undecided_ports
 from daemon.model.node import BEHIND_NAT, BROKEN_PEERS, PRIVATE_NETWORK_BLOCKED
+from daemon.model.resources import Network
 from daemon.model.storage.shared_volumes import circle_of, common_volumes
 from daemon.model.storage.volume import data_nodes
 from daemon.server.submission import Submission
+
+_SHARED_SETTINGS = ("hostname", "dns_servers", "dns_search_domains", "dns_options")
+
+
+def isolate_restricted_containers(submission: Submission) -> Job:
+    """In an engine's default network, they would reach the containers of all namespaces at any port."""
+    job = submission.job
+    return (
+        replace(job, task_groups=tuple(map(_off_engine_network, job.task_groups))) if job.restricted else job
+    )
+
+
+def _off_engine_network(group: TaskGroup) -> TaskGroup:
+    movers = {task.name for task in group.tasks if group.engine_network(task) == "bridge"}
+    if not movers:
+        return group
+    tasks = tuple(_without_network_mode(task) if task.name in movers else task for task in group.tasks)
+    networks = (
+        group.networks
+        if group.has_own_network
+        else (replace(next(iter(group.networks), Network()), mode="bridge"),)
+    )
+    return replace(group, tasks=tasks, networks=networks)
+
+
+def _without_network_mode(task: Task) -> Task:
+    return replace(task, config={key: value for key, value in task.config.items() if key != "network_mode"})
+
+
+def check_shared_settings(submission: Submission) -> Iterator[str]:
+    """The containers of a group with its own network would fail to start with these."""
+    for group in submission.job.task_groups:
+        for task in group.tasks if group.has_own_network else ():
+            if task.driver == "docker" and not group.engine_network(task):
+                for key in filter(task.config.get, _SHARED_SETTINGS):
+                    yield f'task "{task.name}" cannot have {key}; set hostname and dns in the network block'
+
+
+def make_ports_private(submission: Submission) -> Job:
+    if not submission.state.guards_ports:
+        return submission.job
+    return with_undecided_ports(submission.job, lambda port: replace(port, private=True))
 
 
 def check_network(submission: Submission) -> Iterator[str]:

@@ -24,6 +24,7 @@ from daemon.server.leader import Leader
 from daemon.server.nodes.connections import NodeConnections
 from daemon.server.nodes.handover import Handover
 from daemon.server.nodes.network_maps import NetworkMaps
+from daemon.server.nodes.public_addresses import PublicAddresses
 from daemon.server.nodes.watch import NodeWatch
 from daemon.server.queries import blocking
 from daemon.server.routing.to_node import NodeRouter
@@ -57,6 +58,7 @@ class Parts:
     watch: NodeWatch
     handover: Handover
     network_maps: NetworkMaps
+    public_addresses: PublicAddresses
     changes: ChangeBuffer
     blobs: Blobs
 

@@ -41,6 +41,8 @@ def apply_cluster_init(draft: Draft, command: ClusterInit) -> None:
         draft.is_reset = True
     if command.servers:
         migrate(draft, min(server.feature_level for server in command.servers))
+    if not known:
+        draft.tables.guards_ports = draft.tables.feature_level >= since.GUARDED_PORTS
 
 
 @applies(MembersSet)

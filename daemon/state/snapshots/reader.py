@@ -141,6 +141,7 @@ def _fill(tables: Tables, header: Header) -> None:
     tables.autopilot = header.autopilot
     tables.membership = Membership(header.members_index, header.members)
     tables.feature_level = header.feature_level
+    tables.guards_ports = header.guards_ports
     tables.allocs.next_block = header.next_block
     tables.writes.forgotten = header.writes_forgotten
 

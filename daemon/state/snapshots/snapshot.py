@@ -46,6 +46,7 @@ class Header(Strict, frozen=True, kw_only=True):
     members: bytes = b""
     members_index: int = 0
     feature_level: int = 1
+    guards_ports: bool = False
     shift: int = 0
     restored_index: int = 0
     #: index of the latest write that was forgotten (write_table.py).
@@ -127,6 +128,7 @@ def _header_of(tables: Tables) -> Header:
         members=tables.membership.members,
         members_index=tables.membership.index,
         feature_level=tables.feature_level,
+        guards_ports=tables.guards_ports,
         shift=tables.shift,
         restored_index=tables.restored_index,
         calendar=tables.calendar.steps,

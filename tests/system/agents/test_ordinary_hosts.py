@@ -57,21 +57,20 @@ def set_addresses(machine, *addresses):
 
 
 @pytest.mark.parametrize("is_private", [True, False])
-def test_only_declared_ports_are_public_on_all_machines_of_a_cluster_with_advertise(machines, is_private):
+def test_only_declared_ports_are_public_on_all_machines_of_a_new_cluster(machines, is_private):
     first, second, _, desk = machines
     for machine in (first, second, desk):
         set_addresses(machine, f"{public(machine)}/24", f"{machine.ip}/24")
     first.set_up("init", "-no-ingress", *(["-advertise", first.ip] if is_private else []))
     second.set_up("join", first.token(), "-advertise", second.ip)
-    said = deploy(first, count=2)
-    assert (f"at {first.ip}:5432, {second.ip}:5432, and at no other address" in said) == is_private
-    assert "no other address" not in deploy(first, count=2), "they may have started with other settings"
+    assert "for the cluster's nodes and private networks" in deploy(first, count=2)
     for machine in (first, second):
         wait_for("the task", lambda machine=machine: responds(desk, machine.ip, 5432))
         assert responds(desk, public(machine), 25)
-        assert responds(desk, public(machine), 5432) != is_private
-        listed = f"public address {public(machine)}: {'25' if is_private else '25, 5432'}\n"
+        assert not responds(desk, public(machine), 5432)
+        listed = f"public address {public(machine)}: 25\n"
         wait_for("the note", lambda listed=listed: listed in first.status(), 30, first.status)
+    assert responds(second, public(first), 5432) != is_private
 
 
 def test_machines_with_only_ipv6_form_a_cluster_and_map_ports(machines):
@@ -84,9 +83,9 @@ def test_machines_with_only_ipv6_form_a_cluster_and_map_ports(machines):
     first.as_root(
         "job", "run", "-", stdin=service("db", count=2, command=sys.executable, args=args, group=NETWORK)
     )
-    wait_for(
-        "both ports", lambda: all(responds(desk, f"[2001:db8::{number}]", 5432) for number in (1, 2)), 90
-    )
+    wait_for("both ports", lambda: all(responds(desk, f"[2001:db8::{number}]", 25) for number in (1, 2)), 90)
+    wait_for("the other node", lambda: responds(second, "[2001:db8::1]", 5432))
+    assert not responds(desk, "[2001:db8::1]", 5432)
     assert first.shell("cat", "/proc/sys/net/ipv6/conf/eth0/accept_ra") == "2\n"
 
 

@@ -59,6 +59,7 @@ Agent.Stacks                        agent:debug                  operator reader
 Agent.SuspendTasks                  -
 Alloc.GetAlloc                      read-job                     operator reader
 Alloc.GetAllocs                     -                            node
+Node.PublicAddresses                -                            node
 Alloc.GetServiceRegistrations       read-job                     operator reader
 Alloc.Instances                     alloc-forward                operator
 Alloc.List                          read-job                     operator reader

@@ -15,6 +15,7 @@ _COMMON = "name: x, driver: x, driver_opts: {a: b}, labels: [a]"
 RARE_KEYS = [
     *(one(f"{key}: x") for key in (*IGNORED.split(), *REFUSED)),
     one("uts: host\nuserns_mode: host\ncgroup: host\nstorage_opt: {size: 1G}\nx-encamp: {once: true}"),
+    one("ports: ['80:80']", "x-encamp: {ports: private}"),
     one("gpus: [{count: 1, device_ids: ['0'], options: {a: b}}]"),
     one("devices: [{source: /dev/a, target: /dev/b, permissions: r}]"),
     one(

@@ -80,6 +80,8 @@ class AllocSetupHook:
         if not again and placed.group.ephemeral_disk.is_inherited:
             inherits_from = placed.alloc.previous_allocation or self._deps.drained_namesake(placed)
         await asyncio.to_thread(self._prepare_disk, self._task_dirs(placed, node), inherits_from)
+        if placed.group.networks:
+            await self._deps.networks.guard_ports(placed.alloc, placed.group)
         network = None
         if placed.group.has_own_network:
             network = await self._deps.networks.attach(
@@ -162,6 +164,14 @@ class AllocSetupHook:
                 await self._deps.networks.detach(placed.alloc.id)
             except (OSError, NetworkProblem) as error:
                 log.error("allocation %s: its network cannot be removed: %s", placed.alloc.id, error)
+                return
+        if placed.group.networks:
+            try:
+                await self._deps.networks.private_ports.remove(placed.alloc.id)
+            except (OSError, NetworkProblem) as error:
+                log.error(
+                    "allocation %s: the rules of its ports cannot be removed: %s", placed.alloc.id, error
+                )
 
     async def close(self) -> None:
         """Stop waiting. Idempotent."""

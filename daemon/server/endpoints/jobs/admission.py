@@ -74,6 +74,7 @@ COMPLETING_STEPS: tuple[Change, ...] = (
     Change(multiregion.use_values_of_this_region),
     Change(job_steps.fill_defaults),
     Change(place_steps.mark_restricted),
+    Change(network_steps.isolate_restricted_containers),
     Change(job_steps.record_submitter),
     Change(job_steps.clear_parent),
     Change(csi.record_denied_volumes),
@@ -87,6 +88,7 @@ COMPLETING_STEPS: tuple[Change, ...] = (
 ADMISSION_STEPS: tuple[Step, ...] = (
     Change(job_steps.preserve_resources, only=Feature.UPDATE),
     Change(job_steps.preserve_counts),
+    Change(network_steps.make_ports_private, only=Feature.NETWORK),
     Change(pins.pin_uploads, only=Feature.IMAGES_OR_FILES),
     Change(pins.keep_migration_basis, only=Feature.UPDATE),
     Change(pins.keep_pins, only=Feature.IMAGES_OR_FILES),
@@ -104,6 +106,7 @@ ADMISSION_STEPS: tuple[Step, ...] = (
     Check(env_steps.check_values),
     Check(env_steps.check_hidden_values),
     Check(network_steps.check_network, only=Feature.NETWORK),
+    Check(network_steps.check_shared_settings, only=Feature.NETWORK),
     Check(network_steps.check_gathering, only=Feature.UPDATE),
     Check(job_steps.check_kind, only=Feature.UPDATE),
     Guard(job_steps.refuse_change_of_run, tuple(Purpose), only=Feature.UPDATE),

@@ -21,6 +21,7 @@ from daemon.server.controllers.heartbeats.liveness import is_starting_too_long, 
 from daemon.server.endpoints.base import Endpoints, Parts
 from daemon.server.nodes import evals
 from daemon.server.nodes.duplicate_agents import takeover_after_s
+from daemon.server.nodes.public_addresses import with_source_address
 from daemon.state.commands import NodeRegister, NodeStatusUpdate
 
 log = logging.getLogger("encamp.server")
@@ -41,7 +42,7 @@ class HeartbeatEndpoints(Endpoints):
     @handles(api.NODE_REGISTER)
     async def register(self, request: api.NodeRegisterRequest, call: Call) -> api.NodeHeartbeatResponse:
         """Register a node. It becomes ready, unless it must report on unknown allocations first."""
-        node = request.node
+        node = with_source_address(request.node, call.caller.address)
         require(node.id, "a node id")
         require(node.secret_id, "the node's secret")
         if node.node_pool == ALL:
@@ -157,6 +158,18 @@ class HeartbeatEndpoints(Endpoints):
             report_interval_ns=round(report_s * NS_PER_S),
             report_all=report_all or not ready,
             servers=tuple(filter(None, servers)),
+            addresses_version=self._parts.public_addresses.current.version,
+        )
+
+    @handles(api.NODE_PUBLIC_ADDRESSES)
+    async def public_addresses(
+        self, request: api.PublicAddressesRequest, call: Call
+    ) -> api.PublicAddressesResponse:
+        """The addresses that the node's private ports admit."""
+        state, listed = self._context.state, self._parts.public_addresses.current
+        identify(state, request.node_id, request.secret_id)
+        return api.PublicAddressesResponse(
+            index=state.index, addresses=listed.addresses, version=listed.version
         )
 
     @handles(api.NODE_HEARTBEAT)

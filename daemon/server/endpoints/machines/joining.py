@@ -16,6 +16,7 @@ from daemon.config.generated import WILDCARD
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.levels import OLDEST_VERSION
+from daemon.model.networking.addresses import is_public
 from daemon.model.security import join_token as tokens
 from daemon.model.security.armor import armor
 from daemon.model.security.join_token import JoinTicket, JoinToken, hash_secret
@@ -134,10 +135,15 @@ class JoinEndpoints(Endpoints):
     async def features(self, request: api.Query, call: Call) -> api.Features:
         """The feature level that all agents have, and whether ports are private, going by this server's setting."""
         state = self._context.state
-        levels = (node.feature_level for node in state.nodes() if not node.lost and not node.is_too_old)
+        nodes = [node for node in state.nodes() if not node.lost and not node.is_too_old]
+        levels = (node.feature_level for node in nodes)
         return api.Features(
             index=state.index,
             has_private_ports=WILDCARD in self._config.inherited,
+            guards_ports=state.guards_ports,
+            has_public_nodes=any(
+                is_public(node.attributes.get("unique.network.ip-address", "")) for node in nodes
+            ),
             has_private_network=state.private_network.settings is not None,
             common_level=min([state.feature_level, *levels]),
             feature_level=state.feature_level,

@@ -23,7 +23,7 @@ job "pay" {
 COMPOSE = """
 name: pay
 services:
-  web: {image: "pay:1", ports: ["8080:80"], environment: {DB_HOST: db}, depends_on: [db]}
+  web: {image: "pay:1", ports: ["0.0.0.0:8080:80"], environment: {DB_HOST: db}, depends_on: [db]}
   db: {image: "db:1"}
 """
 

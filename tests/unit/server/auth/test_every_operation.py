@@ -47,6 +47,7 @@ LEAST = {
         Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
         Node.ReportUnlistedVolume
         Agent.SuspendTasks ClientNetwork.Check ClientNetwork.Status Node.ReportNetwork Node.WatchNetwork
+        Node.PublicAddresses
         Node.RegistryCredentials Node.ReadEncryptedEnv Node.WriteResult
         Node.GetUpload Node.ReadBlob Server.BlobBacklog Server.HoldBlobs Server.ReadBlob Server.WriteBlobs
         Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
@@ -135,6 +136,7 @@ NEEDS = {name: least for least, names in LEAST.items() for name in names.split()
 #: what only a node's own role calls: the agent of a node does not forward it.
 OF_NODES = """HTTPS.Sign HTTPS.Watch Node.IssueCertificate Node.ReadCatalog
     Node.LogOwners Node.ReportNetwork Node.WatchNetwork
+        Node.PublicAddresses
     Node.GetUpload Node.ReadBlob Node.WriteResult
     Node.RegistryCredentials Node.ReadEncryptedEnv
     Alloc.GetAllocs Node.FetchDisk Node.GetClientAllocs Node.ReadSources Node.Register Node.ReportVolume

@@ -50,6 +50,15 @@ def stored(kit):
     return kit.server.context.state.job("red", "web")
 
 
+@pytest.mark.parametrize("config", [{}, {"network_mode": "bridge"}])
+async def test_a_container_gets_a_network_of_its_own_in_place_of_the_engines(kit, config):
+    await kit.run(red(task={"driver": "docker", "config": {"image": "app:1", **config}}))
+    [group] = stored(kit).task_groups
+    assert (group.networks[0].mode, group.tasks[0].config) == ("bridge", {"image": "app:1"})
+    with pytest.raises(InvalidInput, match="set hostname and dns in the network block"):
+        await kit.run(red(task={"driver": "docker", "config": {"image": "app:1", "hostname": "a", **config}}))
+
+
 async def test_a_job_is_checked_after_its_resources_are_preserved(kit):
     await restrict(kit, restricted=False)
     await kit.run(red(task={"resources": Resources(devices=(DeviceRequest(name="gpu"),))}))
@@ -167,7 +176,10 @@ async def test_a_bind_of_its_own_files_runs_only_in_a_version_that_is_confined(k
     drivers = {"docker": DriverInfo(detected=True, healthy=True)}
     await kit.node(drivers=drivers)
     mount = {"type": "bind", "source": "local/nginx.conf", "target": "/etc/nginx.conf"}
-    job = red(count=4, task={"driver": "docker", "config": {"image": "nginx", "mount": [mount]}})
+    job = red(
+        count=4,
+        task={"driver": "docker", "config": {"image": "nginx", "mount": [mount], "network_mode": "none"}},
+    )
     await kit.run_and_settle(job)
     assert len(list(kit.server.context.state.allocs_by_job("red", "web"))) == 4
 

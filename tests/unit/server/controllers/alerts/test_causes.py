@@ -173,7 +173,7 @@ async def test_the_alerts_of_a_machine_follow_from_its_loss_unless_it_has_a_succ
 
 async def test_a_blocked_bridge_explains_the_jobs_in_it(kit):
     node = await kit.node()
-    attributes = node.attributes | {"encamp.feature_level": "6", "plugins.cni.version.bridge": "1.0.0"}
+    attributes = node.attributes | {"plugins.cni.version.bridge": "1.0.0"}
     networks = (*node.node_resources.networks, replace(node.node_resources.networks[0], mode="bridge"))
     resources = replace(node.node_resources, networks=networks)
     await kit.node(attributes=attributes, node_resources=resources)
