@@ -161,7 +161,7 @@ class Builder:
         """As in Compose, an image is built if the engine lacks it and cannot pull it."""
         if self._engine.problem:
             if all(task.pin is not None for task in self._users(build.image)) or build.tries_pull:
-                self._console.warn(f"the image {build.image} is not built: {self._engine.problem}")
+                self._console.note(f"The image {build.image} is not built: {self._engine.problem}")
                 return False
             return True
         if _inspected(build.tag) is not None:

@@ -174,17 +174,24 @@ class Pinner:
         return None
 
     def _confirmed(self, known: TaskImage, pin: ImagePin) -> ImagePin | None:
-        """An image from no registry was loaded or built on each node, so the nodes may have different ones."""
+        """An image from no registry was loaded or built on each node, so the nodes may have different ones.
+
+        Raises NoImage for that, unless the task runs already.
+        """
         pins = [pin]
         for host in known.hosts[: known.running_hosts or None]:
             with suppress(NoImage, *AWAY):
                 pins.append(self._look_up(known, host, "never"))
-        if (common := _common(pins)) is None:
-            self._warn(
-                f"the image {pin.image} is not pinned, because the nodes have different ones of that name; "
-                f"`encamp image push {pin.image}` uploads yours, as {UPLOAD_SCHEME}{pin.image}"
-            )
-        return common
+        if (common := _common(pins)) is not None:
+            return common
+        problem = (
+            f"the nodes have different images named {pin.image}; `encamp image push {pin.image}` uploads yours, as "
+            f"{UPLOAD_SCHEME}{pin.image}"
+        )
+        if not (known.containers or known.is_unpinned):
+            raise NoImage(problem)
+        self._warn(f'"{known.task}" is not pinned, because {problem}')
+        return None
 
     def _look_up(self, known: TaskImage, host: ImageHost, policy: str) -> ImagePin:
         key = host.id, self._task(known).pinnable_image, policy

@@ -29,19 +29,20 @@ def push(session: Session, name: str, image: LocalImage) -> str:
     return digests[0]
 
 
-def keep(session: Session, name: str, image_id: str, digest: str) -> None:
-    """Give an image that was just pushed its lasting tag."""
+def keep(name: str, image_id: str, digest: str) -> None:
+    """Give an image that was just pushed its lasting tag. Raises: Conflict."""
     tag = _lasting_tag(name, digest)
     docker("tag", image_id, tag)
     try:
         docker("push", "--quiet", "--", tag, timeout_s=TRANSFER_S)
     except Conflict as error:
-        session.console.warn(
+        raise Conflict(
             clean(
-                f"the registry may delete this image once {name} has moved; let it accept tags that begin with "
-                f"encamp-. {error.message}"
+                f"the registry has not accepted the tag {tag}, without which it may delete the image that the job "
+                f"runs; the job was not submitted ({error.message}). Let the registry accept tags that begin with "
+                "encamp-, or remove its host from the image's name, to upload the image to the cluster"
             )
-        )
+        ) from None
     finally:
         remove_tag(tag)
 

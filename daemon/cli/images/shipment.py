@@ -99,7 +99,7 @@ class Shipment:
         for kept in sorted(earlier - {"", digest}):
             if is_kept(name, kept):
                 return kept
-        keep(self._session, name, image.id, digest)
+        keep(name, image.id, digest)
         return digest
 
     def _upload(self, built: Built, name: str) -> str:

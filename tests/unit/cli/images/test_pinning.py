@@ -102,7 +102,9 @@ def test_all_nodes_of_a_job_get_its_new_image_first_unless_they_are_away():
 def test_an_image_that_was_loaded_by_hand_is_pinned_only_if_the_nodes_agree():
     assert Cluster({"a": None, "b": "by hand"}).submit(RUN) == pin("by hand", node_id="b")
     cluster = Cluster({"a": "by hand 1", "b": "by hand 2"})
-    assert cluster.submit(RUN) is None and "encamp image push db:1" in cluster.warnings[0]
+    with pytest.raises(InvalidInput, match="encamp image push db:1"):
+        cluster.submit(RUN)
+    assert cluster.submit(RUN, is_unpinned=True) is None and "encamp image push db:1" in cluster.warnings[0]
 
 
 def test_a_missing_image_stops_a_submission():
