@@ -1,5 +1,7 @@
 """Messages about dynamic host volumes. Pure."""
 
+from typing import ClassVar
+
 from daemon.api.access import Filtered, InNamespace, OwnNode
 from daemon.api.base import Answer, Empty, IdQuery, IdWrite, Query, Write
 from daemon.api.operation import Kind, Operation
@@ -12,6 +14,8 @@ from daemon.model.storage.volume import DynamicVolume, VolumeClaim, VolumeOutcom
 class VolumePutRequest(Write, frozen=True, kw_only=True):
     """Create, register or change a volume. `is_new`: the caller has made up its id."""
 
+    newer: ClassVar[dict[str, int]] = {"is_another": 7}
+
     volume: DynamicVolume
     is_new: bool = False
     #: the client does not know the `backup` block, so the stored one stays.
@@ -22,6 +26,8 @@ class VolumePutRequest(Write, frozen=True, kw_only=True):
     needs_known_node: bool = False
     #: it is for groups in the private network, so its node must be able to take them.
     is_private: bool = False
+    #: other nodes may have volumes of its name.
+    is_another: bool = False
 
 
 class VolumeDeleteRequest(Write, frozen=True, kw_only=True):

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Iterator
+from pathlib import PurePosixPath
 
 from msgspec.structs import replace
 
@@ -34,7 +35,7 @@ def abandoned(job: Job, plan: ProjectPlan) -> Iterator[str]:
             paths[plan.place.volume] = plan.place.directory
         old = [_by_path(mount, paths) for mount in mounts_of(before)]
         new = [_by_path(mount, paths) for mount in plan.mounts]
-        yield from _of_mounts(old, new)
+        yield from _of_mounts(old, new, {task.name for task in job.tasks})
         yield from _of_anonymous(before, job, cluster)
 
 
@@ -138,7 +139,8 @@ def _of_purged(job: Job, plan: ProjectPlan) -> Iterator[str]:
                 yield f'the anonymous volumes of a former service would stay unused in the volume "{name}"'
 
 
-def _of_mounts(before: list[Mount], after: list[Mount]) -> Iterator[str]:
+def _of_mounts(before: list[Mount], after: list[Mount], services: set[str]) -> Iterator[str]:
+    """`services`: those of the new version, also without mounts."""
     known = {mount.service for mount in before}
     staying = {mount.service for mount in after}
     for old in filter(_may_have_data, before):
@@ -146,12 +148,25 @@ def _of_mounts(before: list[Mount], after: list[Mount]) -> Iterator[str]:
         same = [new for new in after if new.target == old.target and new.service in heirs]
         if old.kind is MountKind.COPY:
             is_kept = any(new.is_seeded or new.kind is MountKind.COPY for new in same)
+        elif same:
+            is_kept = any(new.origin == old.origin or _is_link(old, new) for new in same)
         else:
-            # a volume or a path that is merely no longer mounted stays where it is, and nothing takes its place
-            is_kept = not same or any(new.origin == old.origin or _is_link(old, new) for new in same)
+            # the data of a service that is removed stays where it is, and nobody misses it
+            own = [new for new in after if new.service == old.service]
+            is_kept = old.service not in services or _is_in_outer_mount(old, own)
         if not is_kept:
-            instead = f"would get {_in_words(same[0])}" if same else "would lose it"
+            instead = f"would get {_in_words(same[0])}" if same else "would start without it"
             yield f'"{old.service}" has {_in_words(old)} at {old.target}, and {instead}'
+
+
+def _is_in_outer_mount(old: Mount, mounts: list[Mount]) -> bool:
+    """Whether the innermost mount above its target shows the same data there."""
+    above = (mount for mount in mounts if PurePosixPath(old.target).is_relative_to(mount.target))
+    outer = max(above, key=lambda mount: len(mount.target), default=None)
+    if outer is None or outer.kind is not old.kind:
+        return False
+    inner = os.path.relpath(old.target, outer.target)
+    return PurePosixPath(outer.source, outer.subpath, inner) == PurePosixPath(old.source, old.subpath)
 
 
 def _is_link(old: Mount, new: Mount) -> bool:

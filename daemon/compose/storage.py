@@ -25,6 +25,7 @@ from daemon.jobspec.writer import Writer, literal
 from daemon.model.storage.local_data import OF_THE_SYSTEM
 from daemon.model.storage.mounts import Mount, MountKind
 from daemon.model.storage.seeds import mount_blocks, sent_digests, verbatim
+from daemon.model.template import project_secret_path
 
 
 def allowing(paths: list[str]) -> str:
@@ -421,7 +422,7 @@ class Storage:
         key = (data is None and self._own_name(self._declared("secrets", entry, name))) or name
         item = f"index . {json.dumps(key)} | print{decoding}"
         template = f"{{{{ with nomadVar {json.dumps(path)} }}}}{{{{ {item} }}}}{{{{ end }}}}"
-        destination = f"secrets/{len(self.blocks)}-secret"
+        destination = project_secret_path(len(self.blocks))
         access = _access(grant, self.service.get("user", ""))
         attributes = {"destination": destination, **access, "data": template}
         # a changed secret restarts the replicas within the disruption budget

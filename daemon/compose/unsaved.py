@@ -7,7 +7,7 @@ import shlex
 from pathlib import PurePath
 
 from daemon.compose.facts import ClusterFacts
-from daemon.model.storage.volume import BackupPolicy
+from daemon.model.storage.volume import NEVER, BackupPolicy
 
 
 def backup_advice(path: str, project: str, policy: BackupPolicy, cluster: ClusterFacts) -> str:
@@ -41,7 +41,7 @@ def backup_advice(path: str, project: str, policy: BackupPolicy, cluster: Cluste
 def _register_command(name: str, node_id: str, path: str, policy: BackupPolicy, options: list[str]) -> str:
     settings = {
         "target": policy.target,
-        "cron": policy.cron,
+        "cron": policy.cron or NEVER,
         "time_zone": policy.time_zone,
         "keep": policy.keep,
     }

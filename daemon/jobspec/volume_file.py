@@ -2,6 +2,8 @@
 
 import re
 
+from msgspec.structs import replace
+
 from daemon.jobspec import csi_volume_file as csi
 from daemon.jobspec.csi_volume_file import CSIVolumeFile
 from daemon.jobspec.diagnostics import Diagnostic, ordered
@@ -18,9 +20,12 @@ from daemon.model.storage.volume import (
     ACCESS_MODES,
     ATTACHMENT_MODES,
     MKDIR,
+    NO_BACKUP,
     USUAL_CAPABILITIES,
     BackupPolicy,
     DynamicVolume,
+    backup_after,
+    stored_cron,
 )
 from plugins.sizes import bytes_of
 
@@ -29,6 +34,7 @@ _CAPABILITY = BlockDef("capability", keys(access_mode="string", attachment_mode=
 _BACKUP = BlockDef(
     "backup",
     keys(
+        enabled="bool",
         target="string",
         cron="string",
         time_zone="string",
@@ -69,7 +75,7 @@ def read_volume(
         broken = check_csi_volume(*volume)
     else:
         volume = _volume(fields, reader, new_id, register)
-        broken = check_volume(volume)
+        broken = check_volume(replace(volume, backup=backup_after(None, volume.backup)))
     problems = filter(None, (place_problem(each, reader) for each in broken))
     found = [*document.found, *reader.found, *problems]
     if any(each.is_error for each in found):
@@ -114,12 +120,16 @@ def _volume(fields: Fields, reader: Reader, new_id: str, register: bool) -> Dyna
 
 
 def _backup(fields: Fields, reader: Reader) -> BackupPolicy:
+    given = dict(fields.values)
+    if not given.pop("enabled", True):
+        return NO_BACKUP
+    given["cron"] = stored_cron(given.get("cron"))
     # a text that is not a number becomes 0, which `check_volume` then reports
     keep = {
         key: int(text) if re.fullmatch("[0-9]{1,9}", text) else 0
         for key, text in reader.text_map(fields, "keep").items()
     }
-    return BackupPolicy(**fields.values, keep=keep)
+    return BackupPolicy(**given, keep=keep)
 
 
 def _bytes(fields: Fields, key: str, reader: Reader) -> int:

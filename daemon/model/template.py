@@ -1,6 +1,15 @@
 """Templates: files that a node renders for a task. Pure."""
 
+import re
+
 from daemon.model.base import NS_PER_S, Wire
+
+_PROJECT_SECRET = re.compile(r"secrets/[0-9]+-secret")
+
+
+def project_secret_path(number: int) -> str:
+    """The destination of a Compose service's secret."""
+    return f"secrets/{number}-secret"
 
 
 class ChangeScript(Wire, frozen=True, kw_only=True):
@@ -52,3 +61,8 @@ class Template(Wire, frozen=True, kw_only=True):
     error_on_missing_key: bool = False
     #: not in Nomad: it has no text, and creates a directory.
     directory: bool = False
+
+    @property
+    def is_project_secret(self) -> bool:
+        """Whether it writes one of the `secrets` of a Compose service, which must never be empty by mistake."""
+        return _PROJECT_SECRET.fullmatch(self.destination) is not None

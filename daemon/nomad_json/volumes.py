@@ -12,6 +12,7 @@ from daemon.model.storage.volume import (
     MKDIR,
     USUAL_CAPABILITIES,
     DynamicVolume,
+    stored_cron,
 )
 from daemon.nomad_json.read import from_nomad, member
 from daemon.nomad_json.shapes import shape
@@ -60,6 +61,9 @@ def wanted_volume(value: dict[str, Any], warnings: list[str], *, register: bool)
     )
     # in an update, a client sends back the path and capacity that the plugin has reported; ignore them
     is_plugin_update = bool(volume.id) and not register
+    # a client that has read a volume sends "" for a backup on request
+    if volume.backup is not None and member(member(value, "Backup"), "Cron") != "":
+        volume = replace(volume, backup=replace(volume.backup, cron=stored_cron(volume.backup.cron)))
     return replace(
         volume,
         plugin_id="" if register else volume.plugin_id or MKDIR,

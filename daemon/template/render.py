@@ -78,6 +78,8 @@ class Options:
     right: str = ""
     strict: bool = False
     denied: Sequence[str] = DENIED
+    #: `index` waits for an item that a variable lacks.
+    awaits_items: bool = False
 
 
 def read(text: str, options: Options) -> Tree:
@@ -113,6 +115,8 @@ def render(template: Tree, sources: Sources, options: Options) -> str:
         "executeTemplate": execute_template,
         **dict.fromkeys(("plugin", "writeToFile"), _denied),
     }
+    if options.awaits_items:
+        functions["index"] = lookups.awaited_item
     functions.update(dict.fromkeys(_matching(tuple(options.denied)), _denied))
     run = Run(template, functions, strict=options.strict)
     try:

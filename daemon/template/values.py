@@ -136,12 +136,12 @@ class Items(dict[str, Object]):
     def __init__(self, values: Mapping[str, str], path: str, facts: Mapping[str, Any]) -> None:
         super().__init__({key: item(key, value) for key, value in values.items()})
         self._values = values
-        self._path = path
+        self.path = path
         self._facts = facts
 
     def method(self, name: str) -> Callable[..., Any] | None:
         """One of its methods; None: it has no such method."""
-        texts, about = self._values, {"Path": self._path, **self._facts}
+        texts, about = self._values, {"Path": self.path, **self._facts}
         match name:
             case "Keys":
                 return lambda: Strings(sorted(texts))
@@ -152,7 +152,7 @@ class Items(dict[str, Object]):
             case "ItemsMap":
                 return lambda: {key: texts[key] for key in sorted(texts)}
             case "Metadata":
-                return always(Object("NomadVarMeta", about, text=self._path))
+                return always(Object("NomadVarMeta", about, text=self.path))
             case "Parent":
                 return lambda: Object("NomadVar", {**about, "Items": self})
         return None

@@ -161,7 +161,7 @@ def _clean_up(cluster: Cluster) -> None:
             cluster.insist(f"job stop -yes -purge {job['ID']}")
     for volume in cluster.read("volume list"):
         if volume["Name"].startswith(JOB):
-            cluster.insist(f"volume delete {volume['ID']}")
+            cluster.insist(f"volume delete -yes {volume['ID']}")
     for token in cluster.read("acl token list"):
         if token["Name"] in (USER, "ci", "reviewer"):
             cluster.encamp(f"acl token delete {token['AccessorID']}")

@@ -14,7 +14,7 @@ from daemon.cli.commands.volume import csi as csi_command
 from daemon.cli.commands.volume import lifecycle as volume_command
 from daemon.cli.connection.session import Session
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
-from daemon.model.storage.volume import MKDIR, DynamicVolume, node_changes
+from daemon.model.storage.volume import MKDIR, DynamicVolume, backup_after, node_changes
 lazy from daemon.cli.compose.mount_data import archive_of
 lazy from daemon.cli.volumes.archives import upload
 
@@ -86,7 +86,8 @@ class HostVolume(Resource):
         if found is None or (self.upload and found.is_unfilled):
             return Difference(CREATE)
         if not self.beside:
-            return changed_fields(found, self.spec, (*node_changes(found, self.spec), "backup"))
+            spec = replace(self.spec, backup=backup_after(found.backup, self.spec.backup))
+            return changed_fields(found, spec, (*node_changes(found, self.spec), "backup"))
         if self.spec.backup is None:
             return Difference()
         if (
@@ -97,7 +98,8 @@ class HostVolume(Resource):
                 f'{count} nodes have a volume "{found.name}", one for each replica, and only one of them is backed '
                 "up; keep that data in a named volume, or set `x-encamp: {stateless: true}`"
             )
-        difference = changed_fields(found, self.spec, ("backup",))
+        spec = replace(self.spec, backup=backup_after(found.backup, self.spec.backup))
+        difference = changed_fields(found, spec, ("backup",))
         if difference.action and found.backup is not None and self._is_of_others(found):
             session.console.warn(
                 f'the volume "{found.name}" keeps its backup block, because the project "{self.project}" has not '

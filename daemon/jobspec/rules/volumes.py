@@ -91,11 +91,9 @@ def _check_backup(policy: BackupPolicy, report: Report) -> None:
     report.need(
         bool(policy.target), "target", "a backup needs a target", "`encamp backup-target list` lists them"
     )
-    if not policy.cron:
-        report.warn("cron", "without cron, only `encamp volume backup` takes backups")
-    elif problem := cron.spec_problem(policy.cron):
+    if policy.cron and (problem := cron.spec_problem(policy.cron)):
         report.error("cron", problem)
-    elif doubt := cron.spec_doubt(policy.cron):
+    elif policy.cron and (doubt := cron.spec_doubt(policy.cron)):
         report.warn("cron", doubt)
     if policy.rehearse and (problem := cron.spec_problem(policy.rehearse)):
         report.error("rehearse", problem)

@@ -211,6 +211,23 @@ class BackupPolicy(Wire, frozen=True, kw_only=True):
         return needed
 
 
+#: the `cron` of a file that wants backups only on request.
+NEVER = "never"
+_DAILY = "0 3 * * *"
+#: stands for `backup { enabled = false }` in a volume that was read from a file. No request has it.
+NO_BACKUP = BackupPolicy(cron=NEVER)
+
+
+def stored_cron(written: str | None) -> str:
+    """The `cron` of a backup policy, from that of a file. Whoever asks for a backup gets one every day."""
+    return "" if written == NEVER else written or _DAILY
+
+
+def backup_after(stored: BackupPolicy | None, written: BackupPolicy | None) -> BackupPolicy | None:
+    """A volume's policy once a file is applied. A file without the block ends no backups."""
+    return None if written == NO_BACKUP else written or stored
+
+
 class DynamicVolume(Wire, frozen=True, kw_only=True):
     """One volume. `capabilities`: the pairs of access mode and attachment mode that it supports."""
 

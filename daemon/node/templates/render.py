@@ -349,7 +349,10 @@ def _text(template: Template, inputs: RenderInputs, data: Data) -> str:
         if template.source:
             source = read_file(inputs.layout, inputs.task, template.source)
         options = Options(
-            left=template.left_delimiter, right=template.right_delimiter, strict=template.error_on_missing_key
+            left=template.left_delimiter,
+            right=template.right_delimiter,
+            strict=template.error_on_missing_key,
+            awaits_items=template.is_project_secret,
         )
         tree = read(source, options)
     except TemplateFault as fault:

@@ -197,17 +197,22 @@ class Backups:
         self._warn_of_snapshot(await self._writers_through_links(member.record.namespace, path))
         if not member.record.plugin_id:
             member.inner_disks = await asyncio.to_thread(inner_disks, path, [""])
-            self._warn_of_snapshot(
-                [
-                    f"the disk at {path}/{subpath} is backed up, but no restore can put the data back on it; "
-                    f"{INNER_DISK_ADVICE}"
-                    for subpath in member.inner_disks
-                ]
-            )
         if await member.restic.prepare():
             self.listings[member.record.storage_id] = ()
         elif Step.PAUSED_BACKUP in self._operation.steps:
             await member.restic.check(with_cache=member.order.checks_with_cache)
+        if member.inner_disks:
+            await self._refuse_inner_disks(member, path)
+
+    async def _refuse_inner_disks(self, member: _Member, path: str) -> None:
+        """No series of backups begins that cannot be restored. One that has begun is better than none, and goes on."""
+        problems = [
+            f"no restore can put data back on the disk at {path}/{subpath}; {INNER_DISK_ADVICE}"
+            for subpath in member.inner_disks
+        ]
+        if not await member.restic.snapshots():
+            raise Conflict(problems[0])
+        self._warn_of_snapshot(problems)
 
     async def _run_actions(self) -> None:
         """Run the `before` actions of the volumes.

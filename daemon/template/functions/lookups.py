@@ -14,6 +14,7 @@ from daemon.template.budget import bounded
 from daemon.template.calls import Functions
 from daemon.template.functions.maps import Scratch
 from daemon.template.functions.times import RFC_3339, written
+from daemon.template.operations import index
 from daemon.template.sources import Machine, Service, Sources
 from daemon.template.values import (
     Int64,
@@ -183,6 +184,12 @@ class Lookups:
         if found is None:
             self._lack(f"nomad.var.block({path}@{namespace}.{region})")
         return Items(found or {}, path, self._sources.metadata(path, namespace, region))
+
+    def awaited_item(self, variable: Any, *keys: Any) -> Any:
+        """Like `index`, but an item that a variable lacks is missing, as the variable itself would be."""
+        if isinstance(variable, Items) and keys and keys[0] not in variable and not self.missing:
+            self._lack(f"kv.block({variable.path}/{keys[0]})")
+        return index(variable, *keys)
 
     def _variable_exists(self, text: str) -> bool:
         path, namespace, region = self._place(text)

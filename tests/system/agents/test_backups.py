@@ -52,7 +52,7 @@ job "db" {
   }
 }
 """
-BLOCK = 'backup {\ntarget = "nas"\nstop_tasks = true\nkeep = { last = 1 }\n}'
+BLOCK = 'backup {\ntarget = "nas"\ncron = "never"\nstop_tasks = true\nkeep = { last = 1 }\n}'
 
 
 @pytest.fixture

@@ -290,7 +290,7 @@ def test_backups_outlast_another_project_and_the_deletion_of_the_volumes(agent, 
     for job in ("reader", "shop"):
         agent.run("job", "stop", "-purge", job, limit_s=60)
     for volume in ("shop-named", "shop.app.anonymous"):
-        agent.run("volume", "delete", volume, limit_s=60)
+        agent.run("volume", "delete", "-yes", volume, limit_s=60)
     project.run()
     agent.run("volume", "restore", "-job", "shop", "-snapshot", snapshot, limit_s=300)
     project.check_and_write("restored")

@@ -90,8 +90,8 @@ def test_a_volume_from_its_file_to_its_end_with_a_job_that_is_found_by_name(make
         wait_for("its name", lambda: dns.query.udp(query, "127.0.202.1", 30, 4653).answer)
     )
     assert agent.running("web")[0]["ID"][:8] in agent.run("volume", "status", "data").stdout
-    refused = agent.run("volume", "delete", "data", check=False)
+    refused = agent.run("volume", "delete", "-yes", "data", check=False)
     assert refused.returncode == 1 and "stop job web first" in refused.stderr
     agent.run("job", "stop", "web")
-    agent.run("volume", "delete", volume["ID"][:8])
+    agent.run("volume", "delete", "-yes", volume["ID"][:8])
     assert not Path(volume["HostPath"]).exists() and "No dynamic" in agent.run("volume", "status").stdout

@@ -295,7 +295,7 @@ def test_a_dump_is_read_by_plain_restic_and_failed_backups_change_nothing(place)
     with disk(place / "small", 2), running(place / "c", nodes=1) as site, site:
         site.deploy()
         site.target(site.backups)
-        site.backup_block('before = "dump"\nkeep = { last = 1 }')
+        site.backup_block('before = "dump"\nkeep = { last = 1 }\ncron = "never"')
         site.type("volume", "backup", "pg")
         saved, started = set(site.rows), site.sql("select pg_postmaster_start_time()")
         site.type("volume", "backup", "pg")
@@ -362,7 +362,7 @@ def test_an_archive_passes_between_two_nodes(place):
             stdout=subprocess.PIPE,
         ) as export:
             export.stdout.read(1)
-            site.type("volume", "delete", "pg", fails="an export is in progress")
+            site.type("volume", "delete", "-yes", "pg", fails="an export is in progress")
             assert len(export.stdout.read()) > 46 << 20
 
 
@@ -377,7 +377,7 @@ def test_a_failed_action_leaves_its_output_and_an_empty_volume_displaces_no_back
         site.type("volume", "backup", "pg", fails="backup-action.log")
         assert "dump.sql" in next(site.home().place.rglob("backup-action.log")).read_text()
         site.type("job", "stop", json.loads(site.type("job", "status", "-json"))[0]["ID"])
-        site.backup_block("keep = { last = 1 }")
+        site.backup_block('keep = { last = 1 }\ncron = "never"')
         site.type("volume", "backup", "pg")
         subprocess.run(["find", folder, "-mindepth", "1", "-delete"], check=True)
         site.type("volume", "backup", "pg")

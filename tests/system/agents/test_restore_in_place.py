@@ -403,8 +403,7 @@ def test_a_disk_inside_a_project_is_missed_and_no_advice_hides_data_below_it(hom
         second.place.chmod(0o777)
         home.deploy(["./media:/media"], settings=BACKUP | {"node": "m2", "directory": str(home.folder)})
         home.shell("echo 1 >/media/row")
-        assert "no restore can put the data back" in home.run("volume", "backup", "-job", "photos")
-        refusal = home.run("volume", "restore", "-in-place", "-job", "photos", code=1)
+        refusal = home.run("volume", "backup", "-job", "photos", code=1)
         assert "mount that disk outside" in refusal and "unmount" not in refusal
         home.run("job", "stop", "photos")
         machine.kill()

@@ -17,9 +17,9 @@ def test_a_volume_from_its_creation_to_its_deletion(site, storage):
     assert storage.lines("volumes/vol-data/log") == ["n1"]
     assert storage.lines("staged/vol-data/n1") == ["ext4 hard"]
     assert alloc["ID"][:8] in site.do("volume", "status", "data")
-    assert "is in use by allocation" in site.do("volume", "delete", "data", code=1)
+    assert "is in use by allocation" in site.do("volume", "delete", "-yes", "data", code=1)
     site.do("job", "stop", "db")
-    site.do("volume", "delete", "data")
+    site.do("volume", "delete", "-yes", "data")
     steps = (
         "Create ControllerPublish NodeStage NodePublish NodeUnpublish NodeUnstage ControllerUnpublish Delete"
     )

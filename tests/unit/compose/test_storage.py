@@ -201,9 +201,28 @@ def test_two_projects_share_a_volume_only_on_purpose(tmp_path, is_purged, declar
     assert ('belongs to the project "p-db"' in render(result.errors)) == is_refused
 
 
+@pytest.mark.parametrize(
+    ("before", "after", "is_refused"),
+    [
+        ("[data:/a]", "[]", True),
+        ("[data:/a]", "[data:/b]", True),
+        ("[/srv/a:/a]", "[]", True),
+        ("[/a]", "[/b]", True),
+        ("[/srv/a/b:/a/b]", "[/srv/other:/a]", True),
+        ("[/srv/a/b:/a/b]", "[/srv/a:/a]", False),
+        ("['data:/a:ro', /run/docker.sock:/s]", "[]", False),
+    ],
+)
+def test_a_service_does_not_start_without_the_data_of_a_removed_mount(tmp_path, before, after, is_refused):
+    deployed = ClusterFacts(job=read(tmp_path, project(before, "volumes: {data: {}}")).job)
+    text = project(after, "volumes: {data: {}}")
+    assert ("add -discard" in render(read(tmp_path, text, lambda *_: deployed).errors)) == is_refused
+    assert read(tmp_path, text, lambda *_: deployed, discards=True).job is not None
+
+
 def test_a_volume_inside_a_former_copy_stays_through_updates(tmp_path):
     def run(job, *volumes):
-        text = project(f"[./conf:/conf, ./conf/db:/db, /v{len(volumes)}]", "--- conf/a\nx\n")
+        text = project(f"[./conf:/conf, ./conf/db:/db, '/dev/null:/v{len(volumes)}']", "--- conf/a\nx\n")
         deployed = ClusterFacts(job=job, volumes=frozenset(volumes))
         return canonicalize(read(tmp_path, text, lambda *_: deployed).job)
 

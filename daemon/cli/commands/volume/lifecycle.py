@@ -11,14 +11,15 @@ from msgspec.structs import replace
 from daemon.api.backups import REPOSITORY_LIST
 from daemon.api.csi import CSI_GET, CSI_LIST, CSIVolumeResponse
 from daemon.api.volume_data import VOLUME_RESTORE
-from daemon.api.volumes import VOLUME_DELETE, VOLUME_GET, VOLUME_PUT
+from daemon.api.volumes import VOLUME_DELETE, VOLUME_GET, VOLUME_PUT, VolumeResponse
 from daemon.cli.commands.volume import csi
 from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
 from daemon.cli.following.volume_follow import await_deletion, await_node, follow, node_label
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.lookup import complete, resolve
-from daemon.cli.terminal.text import clean, short
+from daemon.cli.terminal.confirm import confirm
+from daemon.cli.terminal.text import clean
 from daemon.cli.views import csi as csi_view
 from daemon.cli.views import volumes as view
 from daemon.cli.volumes.vacant import vacant_ids
@@ -30,7 +31,7 @@ from daemon.model.errors import (
     PermissionDenied,
 )
 from daemon.model.storage.directories import is_stable
-from daemon.model.storage.volume import READY, UNFILLED, DynamicVolume
+from daemon.model.storage.volume import READY, UNFILLED, DynamicVolume, Role, backup_after
 lazy from daemon.cli.job_file import read_file
 lazy from daemon.cli.volumes import archives as volume_archives
 lazy from daemon.cli.volumes.superseded import delete_superseded
@@ -61,17 +62,24 @@ _id_option = option(
 @option(
     "-archive", type=click.File("rb"), default=None, metavar="FILE", help="Fill it from this tar archive."
 )
+@option("-another", is_flag=True, help="Create it although other nodes have a volume of its name.")
 @_detach_option
 @with_session
 def create(
-    session: Session, file: str, volume_id: str, snapshot: str, archive: BinaryIO | None, detach: bool
+    session: Session,
+    file: str,
+    volume_id: str,
+    snapshot: str,
+    archive: BinaryIO | None,
+    another: bool,
+    detach: bool,
 ) -> None:
     """Create a host volume on a node, or a CSI volume in its storage, and wait until jobs can use it.
 
     A file with the `id` of an existing volume changes it. `encamp help volumes` and `encamp help csi` explain the file.
     """
     if not snapshot and archive is None:
-        _put(session, file, volume_id, detach=detach, register=False)
+        _put(session, file, volume_id, detach=detach, register=False, is_another=another)
         return
     if volume_id or detach or (snapshot and archive is not None):
         raise InvalidInput(
@@ -82,8 +90,7 @@ def create(
     if not isinstance(wanted, DynamicVolume) or wanted.id != new_id:
         raise InvalidInput("-snapshot and -archive only fill a new host volume")
     namespace = wanted.namespace or session.namespace
-    put_host_volume(session, replace(wanted, is_unfilled=True), namespace, is_new=True)
-    _warn_of_same_name(session, wanted, namespace)
+    put_host_volume(session, replace(wanted, is_unfilled=True), namespace, is_new=True, is_another=another)
     try:
         _fill(session, new_id, namespace, snapshot, archive)
     except EncampError:
@@ -122,7 +129,9 @@ def _read(session: Session, file: str, new_id: str, *, register: bool) -> Dynami
     return wanted
 
 
-def _put(session: Session, file: str, volume_id: str, *, detach: bool, register: bool) -> None:
+def _put(
+    session: Session, file: str, volume_id: str, *, detach: bool, register: bool, is_another: bool = False
+) -> None:
     new_id = str(uuid.uuid4())
     wanted = _read(session, file, new_id, register=register)
     if not isinstance(wanted, DynamicVolume):
@@ -133,19 +142,9 @@ def _put(session: Session, file: str, volume_id: str, *, detach: bool, register:
     namespace = wanted.namespace or session.namespace
     if volume_id:
         wanted = replace(wanted, id=session.call(VOLUME_GET, id=volume_id, namespace=namespace).volume.id)
-    put_host_volume(session, wanted, namespace, is_new=wanted.id == new_id, detach=detach)
-    if wanted.id == new_id:
-        _warn_of_same_name(session, wanted, namespace)
-
-
-def _warn_of_same_name(session: Session, new: DynamicVolume, namespace: str) -> None:
-    with suppress(PermissionDenied):
-        rows = session.volumes(namespace=namespace)
-        if other := next((each for each in rows if each.name == new.name and each.id != new.id), None):
-            session.console.warn(
-                f'node {short(other.node_id)} has another volume "{new.name}", and no data is copied from it. '
-                f"`encamp volume delete {short(new.id)}` removes the new one, and -id changes an existing volume"
-            )
+    put_host_volume(
+        session, wanted, namespace, is_new=wanted.id == new_id, detach=detach, is_another=is_another
+    )
 
 
 def _warn_of_backups(session: Session, new: DynamicVolume, namespace: str) -> None:
@@ -168,12 +167,16 @@ def put_host_volume(
     **more: Any,
 ) -> None:
     """Create or change a host volume, and wait until it is ready. `more`: fields of the request. Raises: Conflict."""
-    before = None if is_new else session.call(VOLUME_GET, id=wanted.id, namespace=namespace).volume
-    session.call(VOLUME_PUT, volume=wanted, is_new=is_new, namespace=namespace, **more)
+    session.call(
+        VOLUME_PUT,
+        volume=replace(wanted, backup=backup_after(None, wanted.backup)),
+        keeps_backup=wanted.backup is None,
+        is_new=is_new,
+        namespace=namespace,
+        **more,
+    )
     if is_new and wanted.plugin_id and not wanted.is_unfilled:
         _warn_of_backups(session, wanted, namespace)
-    if before is not None:
-        _warn_of_differences(session, before, wanted)
     if detach:
         session.console.line(f'Volume "{wanted.name}" with ID {wanted.id} is pending.')
         return
@@ -186,18 +189,6 @@ def put_host_volume(
         session.call(VOLUME_DELETE, id=volume.id, force=True, namespace=namespace)
     state = "was not created" if is_new else f"is {volume.state}"
     raise Conflict(f'volume "{volume.name}" {state}: {clean(volume.state_description)}')
-
-
-def _warn_of_differences(session: Session, before: DynamicVolume, wanted: DynamicVolume) -> None:
-    """Warn if the file of an existing volume ends its backups, or names another node."""
-    if before.backup and not wanted.backup:
-        session.console.warn(
-            f'volume "{wanted.name}" is no longer backed up, because its file has no backup block'
-        )
-    if not before.node_id.startswith(wanted.node_id):
-        session.console.warn(
-            f'node_id has no effect: volume "{wanted.name}" has moved to node {short(before.node_id)}'
-        )
 
 
 def _report_ready(session: Session, volume: DynamicVolume, namespace: str) -> None:
@@ -308,7 +299,7 @@ def status(session: Session, volume: str, kind: str | None, verbose: bool, as_js
     help="Instead, delete the copies that moves and restores have left: of VOLUME, of -job, or of all volumes.",
 )
 @complete.job_option("With -superseded.")
-@option("-yes", is_flag=True, help="With -superseded: do not ask.")
+@option("-yes", is_flag=True, help="Do not ask before data without a backup is deleted.")
 @option(
     "-force",
     is_flag=True,
@@ -327,7 +318,10 @@ def delete(
     kind: str | None,
     detach: bool,
 ) -> None:
-    """Remove a volume that no allocation uses, with its data. The directory of a registered volume stays."""
+    """Remove a volume that no allocation uses, with its data. The directory of a registered volume stays.
+
+    It asks for confirmation, unless the volume has a backup.
+    """
     if superseded:
         session, job = resolve.in_namespace(session, job)
         delete_superseded(session, volume, job, force=force, yes=yes)
@@ -337,9 +331,14 @@ def delete(
     if _csi_volume(session, volume, kind):
         if force:
             raise InvalidInput("-force is only for host volumes; use `encamp volume deregister -force`")
+        if not yes:
+            _confirm_loss(volume)
         csi.delete(session, volume, detach=detach)
         return
-    found = session.call(VOLUME_GET, id=volume).volume
+    details = session.call(VOLUME_GET, id=volume)
+    found = details.volume
+    if not (yes or force) and _is_only_copy(details):
+        _confirm_loss(found.name)
     session.call(VOLUME_DELETE, id=found.id, force=force)
     if detach and not force:
         session.console.line(f'Volume "{found.name}" is being deleted.')
@@ -349,3 +348,16 @@ def delete(
     directory_stays = found.host_path and (force or not found.plugin_id)
     rest = f"; {clean(found.host_path)} stays on its node" if directory_stays else ""
     session.console.line(f'Deleted volume "{found.name}"{rest}.')
+
+
+def _is_only_copy(details: VolumeResponse) -> bool:
+    """Whether its deletion destroys data that encamp could not bring back."""
+    volume = details.volume
+    has_backup = details.repository is not None and bool(details.repository.snapshots)
+    return bool(volume.plugin_id) and volume.role in (Role.ACTIVE, Role.FOUND) and not has_backup
+
+
+def _confirm_loss(name: str) -> None:
+    """Raises: InvalidInput, click.Abort."""
+    fact = f'volume "{clean(name)}" has no backup'
+    confirm(f"The {fact}. Delete its data for good?", f"the {fact}; add -yes to delete its data for good")

@@ -82,6 +82,16 @@ def placed(
     return replace(record, adoption=Adoption.ANY) if lacks_identity(record) else record
 
 
+def require_new_name(state: State, wanted: DynamicVolume) -> None:
+    """A job might get the new, empty volume in place of the one with its data. Raises: Conflict."""
+    for other in state.volumes.all():
+        if (other.namespace, other.name) == (wanted.namespace, wanted.name) and other.state != DELETING:
+            raise Conflict(
+                f'the volume "{other.name}" exists already; `-id {other.id[:_ID_MIN]}` changes it. For another, empty '
+                "one of that name on another node, set `node_id`, or add -another"
+            )
+
+
 def is_remote(node: Node) -> bool:
     """Whether others may not reach it. Data stays where it is put, so such a node gets it last."""
     return BEHIND_NAT in node.attributes or PRIVATE_NETWORK_PROBLEM in node.attributes

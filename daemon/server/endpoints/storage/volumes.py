@@ -30,7 +30,13 @@ from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.controllers.volumes.moves import NO_RESTIC, backed_up_together
 from daemon.server.controllers.volumes.ownership import volumes_of_job
-from daemon.server.controllers.volumes.placement import changed, find_volume, out_of_reach, placed
+from daemon.server.controllers.volumes.placement import (
+    changed,
+    find_volume,
+    out_of_reach,
+    placed,
+    require_new_name,
+)
 from daemon.server.controllers.volumes.repositories import find_target, stored_repository
 from daemon.server.endpoints.base import Endpoints, Parts, blocks_on
 from daemon.server.nodes import evals
@@ -129,6 +135,8 @@ class VolumeEndpoints(Endpoints):
                         f"{wanted.host_path} belongs to another volume or project, perhaps in another namespace; "
                         "`x-encamp: {in_place: false}` gives this project a copy"
                     )
+            if not (wanted.node_id or request.is_another):
+                require_new_name(state, wanted)
             if request.job_id and not wanted.node_id:
                 # use the node that has the job's host paths, if any; a binding to those names no volume
                 bindings = state.volumes.bindings(wanted.namespace, request.job_id)

@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.model.storage.backup import BackupRepository
 from daemon.model.storage.volume import DynamicVolume
 from tests.support.cli.records import make_job, running
 
@@ -24,11 +25,48 @@ def volumes(agent):
     return rows
 
 
-@pytest.mark.parametrize("name", ["pg", "other"])
-def test_a_second_volume_of_one_name_causes_a_warning(encamp, tmp_path, name):
-    (file := tmp_path / "v.hcl").write_text(f'name = "{name}"')
-    result = encamp("volume", "create", str(file))
-    assert result.code == 0 and ("node bbbbbbbb has another volume" in result.err) == (name == "pg")
+@pytest.mark.parametrize(
+    ("block", "cron", "keeps_backup"),
+    [
+        ("", None, True),
+        ("backup { enabled = false }", None, False),
+        ('backup { target = "nas" }', "0 3 * * *", False),
+        ('backup {\ntarget = "nas"\ncron = ""\n}', "0 3 * * *", False),
+        ('backup {\ntarget = "nas"\ncron = "never"\n}', "", False),
+    ],
+)
+def test_backups_end_only_if_the_file_says_so(agent, encamp, tmp_path, block, cron, keeps_backup):
+    requests = []
+    agent.on(api.VOLUME_PUT, lambda request: requests.append(request) or api.Empty())
+    (file := tmp_path / "v.hcl").write_text(f'name = "pg"\n{block}')
+    assert encamp("volume", "create", "-id", "pg", str(file)).code == 0
+    [request] = requests
+    assert (request.volume.backup and request.volume.backup.cron, request.keeps_backup) == (
+        cron,
+        keeps_backup,
+    )
+
+
+@pytest.mark.parametrize(
+    ("plugin_id", "snapshots", "options", "is_deleted"),
+    [
+        ("mkdir", {}, (), False),
+        ("mkdir", {}, ("-yes",), True),
+        ("mkdir", {"a": 1}, (), True),
+        ("", {}, (), True),
+    ],
+)
+def test_the_only_copy_is_deleted_only_after_a_confirmation(
+    agent, encamp, plugin_id, snapshots, options, is_deleted
+):
+    deleted = []
+    repository = BackupRepository(target="nas", folder="pg", snapshots=snapshots)
+    agent.on(
+        api.VOLUME_GET, api.VolumeResponse(volume=replace(OLD, plugin_id=plugin_id), repository=repository)
+    )
+    agent.on(api.VOLUME_DELETE, lambda request: deleted.append(request.id) or api.Empty())
+    result = encamp("volume", "delete", "-type", "host", "-detach", *options, "pg")
+    assert (bool(deleted), "add -yes" in result.err) == (is_deleted, not is_deleted)
 
 
 def test_the_first_volume_of_a_running_project_is_created_on_its_node(agent, encamp, tmp_path, volumes):

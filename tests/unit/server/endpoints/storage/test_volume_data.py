@@ -625,6 +625,16 @@ async def test_no_node_may_continue_an_operation_as_version_0_4_has_planned_it(s
     assert site.volumes() == [("pg", "a", "ready")]
 
 
+async def test_a_second_volume_of_one_name_must_be_asked_for(site):
+    first = await site.volume()
+    again = replace(first, id=str(uuid.uuid4()), node_id="")
+    with pytest.raises(Conflict, match="exists already"):
+        await site.call(api.VOLUME_PUT, volume=again, is_new=True)
+    await site.volume(node="b")
+    await site.call(api.VOLUME_PUT, volume=again, is_new=True, is_another=True)
+    assert [node for _, node, _ in site.volumes()] == ["a", "b", "c"]
+
+
 async def test_a_new_target_verifies_its_data_and_an_existing_one_keeps_its_choice(site):
     for said, expected in ((None, True), (False, False), (None, False)):
         await site.call(api.TARGET_PUT, target=BackupTarget(name="new", repository="/new", verify_data=said))

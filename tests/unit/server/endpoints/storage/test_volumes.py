@@ -81,7 +81,9 @@ class Site:
         """The record, when the node has reported. `of`: the volume that is changed."""
         volume, found = read(f'name = "{name}"\n{text}' + (f'\nid = "{of.id}"' if of else ""), register)
         assert volume is not None, render(found)
-        await self.kit.call(api.VOLUME_PUT, api.VolumePutRequest(volume=volume, is_new=of is None))
+        await self.kit.call(
+            api.VOLUME_PUT, api.VolumePutRequest(volume=volume, is_new=of is None, is_another=True)
+        )
         return await self.record(volume, lambda row: row.state != "pending")
 
     async def register(self, path, name="data"):
