@@ -171,23 +171,18 @@ class Homes:
         return Home(path, name, Filling.NONE)
 
     def _new(self, mount: RelativeMount) -> Home | None:
-        path, source = mount.path, mount.values["source"]
+        path = mount.path
         has_copy = mount.values["target"] in self._copies
         is_plain = not (has_files(path) or has_copy) or (self._adopts and os.path.isdir(path))
         if is_plain and mount.values.get("bind", {}).get("create_host_path", True):
-            name = volume_name(self._project, path)
-            if not self._adopts:
-                mount.service.warn(
-                    mount.entry,
-                    f'{source} has no files, so it becomes the volume "{name}" on the node',
-                    _IN_PLACE,
-                )
-            return Home(path, name, Filling.NONE)
+            return Home(path, volume_name(self._project, path), Filling.NONE)
         if mount.service.get("x-encamp.stateless") or not (os.path.exists(path) or has_copy):
             return None
         name = seeded_name(self._project, path)
-        advice = f"what the service writes stays there; add :ro if it only reads. {_IN_PLACE}"
-        mount.service.warn(mount.entry, f'{source} is copied into the volume "{name}" on the node', advice)
+        if os.path.isdir(path):
+            message = f'{mount.values["source"]} is copied into the volume "{name}" on the node'
+            advice = f"what the service writes stays there; add :ro if it only reads. {_IN_PLACE}"
+            mount.service.warn(mount.entry, message, advice)
         return self._seeded(mount, path, name)
 
     def _seeded(self, mount: RelativeMount, path: Path, name: str) -> Home:

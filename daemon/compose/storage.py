@@ -214,9 +214,6 @@ class Storage:
         if not OF_THE_SYSTEM.fullmatch(source):
             self.data_paths.append(source)
             self._warn_of_no_backup(entry, mount, source)
-        if self.plan.cluster.is_offline:
-            advice = f"its agent must allow that: {' '.join(allowing([source]).split())}"
-            self.service.warn(entry, f"{source} is a path on the node", advice)
 
     def _use(self, label: str, name: str, source: str, *, is_own: bool) -> None:
         """`name`: that of the volume in the cluster. `source`: where Compose has its data."""

@@ -22,7 +22,7 @@ _BACKUPS = "photo-backups"
 _COMPOSE = "chaos/compose/bin/docker-compose"
 #: those of stack/photos/photos.py. The second loses data, and the third cannot migrate.
 _VERSIONS = (1, 2, 3)
-_QUESTIONS = ("node allow", "rollback -with-data", "delete -superseded", "snapshot restore", "cluster remove")
+_QUESTIONS = ("node allow", "rollback -with-data", "delete -superseded", "cluster recover", "cluster remove")
 _DIFFERENCES = {
     "/mnt/backups/encamp": f"/mnt/share/{_BACKUPS}",
     "example/photos": f"{REGISTRY}/photos",

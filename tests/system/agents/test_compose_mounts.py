@@ -171,8 +171,10 @@ def test_a_project_is_backed_up_and_restored_as_a_whole(agent, private_engine, t
     project.check_and_write("later")
     project.mounts.append("newer:/newer")
     project.run()
-    assert "-exclude" in agent.run("volume", "restore", "-job", "shop", limit_s=300, check=False).stderr
-    agent.run("volume", "restore", "-job", "shop", "-exclude", "shop-newer", limit_s=300)
+    assert (
+        "-exclude" in agent.run("volume", "restore", "-yes", "-job", "shop", limit_s=300, check=False).stderr
+    )
+    agent.run("volume", "restore", "-yes", "-job", "shop", "-exclude", "shop-newer", limit_s=300)
     project.written = saved
     project.check_and_write("restored")
     project.update()
@@ -209,7 +211,8 @@ def test_a_backup_says_that_it_lacks_the_data_behind_a_link(agent, private_engin
     project.settings = {"backup": {"target": "nas"}}
     project.run()
     assert (
-        "never backed up" in agent.run("volume", "restore", "-job", "shop", check=False, limit_s=300).stderr
+        "never backed up"
+        in agent.run("volume", "restore", "-yes", "-job", "shop", check=False, limit_s=300).stderr
     )
     (project.folder / "empty").symlink_to((project.folder / "empty").rename(tmp_path / "stacks/disk"))
     assert "lacks the data of empty" in agent.run("volume", "backup", "-job", "shop", limit_s=300).stderr
@@ -262,7 +265,7 @@ def test_links_and_a_replaced_folder_do_not_stop_a_project_in_place(agent, priva
     agent.run("volume", "backup", "-job", "shop", limit_s=300)
     for _ in range(2):
         project.shell("echo later >/own/app.conf")
-        agent.run("volume", "restore", "-job", "shop", limit_s=300)
+        agent.run("volume", "restore", "-yes", "-job", "shop", limit_s=300)
         assert project.shell("cat /near /own/app.conf") == "shared0"
 
 
@@ -292,7 +295,7 @@ def test_backups_outlast_another_project_and_the_deletion_of_the_volumes(agent, 
     for volume in ("shop-named", "shop.app.anonymous"):
         agent.run("volume", "delete", "-yes", volume, limit_s=60)
     project.run()
-    agent.run("volume", "restore", "-job", "shop", "-snapshot", snapshot, limit_s=300)
+    agent.run("volume", "restore", "-yes", "-job", "shop", "-snapshot", snapshot, limit_s=300)
     project.check_and_write("restored")
 
 
@@ -318,7 +321,7 @@ def test_anonymous_volumes_without_data_hinder_no_rename_and_no_restore(agent, p
     project.shell("touch /data/row", "store")
     project.check_and_write("saved")
     agent.run("volume", "backup", "-job", "shop", limit_s=300)
-    agent.run("volume", "restore", "-job", "shop", limit_s=300)
+    agent.run("volume", "restore", "-yes", "-job", "shop", limit_s=300)
     project.check_and_write("restored")
 
     agent.run("job", "stop", "-purge", "shop", limit_s=60)

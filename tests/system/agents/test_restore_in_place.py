@@ -352,7 +352,8 @@ def test_the_steps_that_change_the_folder_of_a_project(home, was_restored):
     home.shell("echo old >/data/row")
     home.run("volume", "backup", "-job", "photos")
     if was_restored:
-        home.run("volume", "restore", "-job", "photos")
+        assert "add -in-place" in home.run("volume", "restore", "-job", "photos", code=1)
+        home.run("volume", "restore", "-yes", "-job", "photos")
         assert "has left its folder" in home.run("volume", "restore", "-in-place", "-job", "photos")
     home.shell("echo new >/data/row")
     home.run("job", "stop", "photos")

@@ -24,8 +24,8 @@ def project(mounts, rest=""):
 @pytest.mark.parametrize(
     ("files", "existing", "volumes", "words"),
     [
-        ("", [], ["p.data"], "becomes the volume"),
-        ("--- data/.gitkeep\n", [], ["p.data"], "becomes the volume"),
+        ("", [], ["p.data"], ""),
+        ("--- data/.gitkeep\n", [], ["p.data"], ""),
         ("--- data/file\nx\n", [], ["p.data..seeded"], "is copied into the volume"),
         ("--- data/file\nx\n", ["p.data"], ["p.data"], "is now the volume"),
     ],
@@ -36,7 +36,9 @@ def test_a_relative_folder_is_a_volume_if_it_is_empty_or_was_one_before(
     result = read(
         tmp_path, project("[./data:/data]", files), lambda *_: ClusterFacts(volumes=frozenset(existing))
     )
-    assert list(result.plan.volumes) == volumes and words in render(result.warnings)
+    assert list(result.plan.volumes) == volumes
+    about_data = [warning.summary for warning in result.warnings if "./data" in warning.summary]
+    assert [words in summary for summary in about_data] == ([True] if words else [])
 
 
 def test_no_two_folders_share_a_volume(tmp_path):
@@ -77,9 +79,9 @@ def test_a_purged_project_does_not_leave_its_data_for_a_directory(tmp_path):
 
 def test_equal_warnings_are_counted_and_those_about_data_come_first(tmp_path):
     mounts = ["/a:/a:z", "/a:/b:z", "/a:/c:z", "./data:/data"]
-    warnings = read(tmp_path, project(mounts)).warnings
-    assert "becomes the volume" in warnings[0].summary
-    assert [each.detail for each in warnings[1:]] == ["and at 2 other places"] * 2
+    warnings = read(tmp_path, project(mounts, "--- data/file\nx\n")).warnings
+    assert "is copied into the volume" in warnings[0].summary
+    assert [each.detail for each in warnings[1:]] == ["and at 2 other places"]
 
 
 @pytest.mark.parametrize("mount", ["./files", "../a-shared"])
@@ -301,6 +303,6 @@ def test_a_folder_that_has_become_a_volume_is_mentioned_again_only_after_an_edit
     assert volume in render(read(tmp_path, project("[./data:/a]"), lambda *_: deployed).warnings)
 
 
-@pytest.mark.parametrize("files", ["", "--- data/file\nx\n"])
-def test_the_warning_about_a_new_volume_says_how_a_folder_stays(tmp_path, files):
+def test_the_warning_about_a_new_volume_says_how_a_folder_stays(tmp_path):
+    files = "--- data/file\nx\n"
     assert "node allow -in-place" in render(read(tmp_path, project("[./data:/a]", files)).warnings)

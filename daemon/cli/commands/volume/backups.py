@@ -1,6 +1,5 @@
 """`encamp volume backup|backups|restore|confirm`."""
 
-import sys
 import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack
@@ -20,6 +19,7 @@ from daemon.cli.connection.with_session import with_session
 from daemon.cli.following.volume_follow import follow
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.lookup import complete, resolve
+from daemon.cli.terminal.confirm import confirm as confirm_step
 from daemon.cli.terminal.text import clean, iso, pairs
 from daemon.cli.views import volumes as view
 from daemon.cli.views.rehearsals import last_starts
@@ -212,11 +212,11 @@ def restore(
         if not with_linked:
             _require_unlinked(session, job, own)
         _warn_of_lost_exclusions(session, options["excluded"])
-        _warn_of_other_folder(session, wanted, in_place=options["in_place"], yes=yes)
+        _check_folders(session, wanted, in_place=options["in_place"], yes=yes)
         _run_one_at_a_time(_one_of_each_set(session, volumes), restore_set)
         return
     details = session.call(VOLUME_GET, id=volume)
-    _warn_of_other_folder(session, [details.volume], in_place=options["in_place"], yes=yes)
+    _check_folders(session, [details.volume], in_place=options["in_place"], yes=yes)
     session.call(api.VOLUME_RESTORE, id=volume, **options)
     if others := details.backed_up_with:
         session.console.warn(
@@ -258,7 +258,7 @@ def _restore_set(
 
 
 def _check_restore_options(session: Session, options: dict[str, Any], *, job: str, lost: bool) -> None:
-    """Refuse options that do not go together, and warn of risky ones. Raises: InvalidInput."""
+    """Refuse options that do not go together. Raises: InvalidInput."""
     if options["excluded"] and not job:
         raise InvalidInput("-exclude needs -job")
     if options["snapshot"] and (lost or options["cluster"]):
@@ -268,10 +268,6 @@ def _check_restore_options(session: Session, options: dict[str, Any], *, job: st
             raise InvalidInput("add -force; in this rehearsal, that does not affect the real cluster")
         raise InvalidInput(
             "the lost nodes may have newer data, and may still write; power them off, and add -force"
-        )
-    if options["force"] and not _is_rehearsal(session):
-        session.console.warn(
-            "if the volume's old machine still has power, switch it off: its job may go on writing there"
         )
 
 
@@ -334,10 +330,11 @@ def _without_leftovers(
     return wanted
 
 
-def _warn_of_other_folder(
-    session: Session, volumes: Sequence[DynamicVolume], *, in_place: bool, yes: bool
-) -> None:
-    """A project that has left its folder does not return by itself, so a person is asked. Raises: click.Abort."""
+def _check_folders(session: Session, volumes: Sequence[DynamicVolume], *, in_place: bool, yes: bool) -> None:
+    """A project that has left its folder does not return by itself, so that needs a confirmation.
+
+    Raises: InvalidInput, click.Abort.
+    """
     for volume in (volume for volume in volumes if volume.kind is VolumeKind.FOLDER):
         path = clean(volume.host_path)
         if in_place and volume.plugin_id:
@@ -345,12 +342,12 @@ def _warn_of_other_folder(
                 f'the project has left its folder for {path}, and -in-place does not bring it back; see "Change the '
                 'folder of a project" in `encamp help compose`'
             )
-        elif not (in_place or volume.plugin_id):
-            session.console.warn(
-                f"without -in-place, the project leaves {path}, and edits there have no effect"
+        elif not (in_place or volume.plugin_id or yes):
+            effect = f"the project leaves {path}, and edits there have no effect"
+            confirm_step(
+                f"Without -in-place, {effect}. Continue?",
+                f"nothing was restored; add -in-place to get the data back at its paths. With -yes instead, {effect}",
             )
-            if sys.stdin.isatty() and not yes:
-                click.confirm("Continue?", abort=True, err=True)
 
 
 def _warn_of_lost_exclusions(session: Session, excluded: Sequence[str]) -> None:

@@ -30,7 +30,6 @@ from daemon.model.errors import (
     NotFound,
     PermissionDenied,
 )
-from daemon.model.storage.directories import is_stable
 from daemon.model.storage.volume import READY, UNFILLED, DynamicVolume, Role, backup_after
 lazy from daemon.cli.job_file import read_file
 lazy from daemon.cli.volumes import archives as volume_archives
@@ -192,9 +191,7 @@ def put_host_volume(
 
 
 def _report_ready(session: Session, volume: DynamicVolume, namespace: str) -> None:
-    """Print where the volume is, with any warnings about its file system and its backups."""
-    if volume.identity and not is_stable(volume.identity) and not volume.plugin_id:
-        session.console.warn(f'volume "{volume.name}": {view.weak_identity(volume)}')
+    """Print where the volume is, and warn if its backups cannot work."""
     place = f"node {node_label(session, volume.node_id)} at {clean(volume.host_path)}"
     session.console.progress([f'Volume "{volume.name}" with ID {volume.id} is {volume.state} on {place}.'])
     if volume.backup:
