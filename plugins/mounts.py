@@ -124,6 +124,19 @@ def file_system_of(folder: Folder) -> str:
     return line.partition(b" - ")[2].split()[0].decode(errors="replace")
 
 
+def file_systems() -> dict[str, str]:
+    """The type of the file system at each mount point. Of several mounts at one point, the last is on top."""
+    with open("/proc/self/mountinfo", "rb") as lines:
+        return {
+            _target(line): line.partition(b" - ")[2].split()[0].decode(errors="replace") for line in lines
+        }
+
+
+def _target(line: bytes) -> str:
+    """The mount point in a line of mountinfo."""
+    return os.fsdecode(line.split()[4].decode("unicode_escape").encode("latin-1"))
+
+
 def unmount(folder: Folder) -> None:
     """Detach the mount whose root this is. Raises OSError."""
     syscalls.umount(by_descriptor(folder.fd), _MNT_DETACH)
@@ -141,7 +154,7 @@ def mounts_below(root: Path, types: Collection[str] = ()) -> list[Path]:
                 continue
             if types and line.partition(b" - ")[2].split()[0].decode(errors="replace") not in types:
                 continue
-            target = os.fsdecode(line.split()[4].decode("unicode_escape").encode("latin-1"))
+            target = _target(line)
             if target == real or target.startswith(real + "/"):
                 found.append(target)
     # a mount on top of another one is later in the list, and must be removed first

@@ -45,6 +45,7 @@ from daemon.node.consul.front import ConsulFront
 from daemon.node.csi.manager import CSIManager
 from daemon.node.devices.manager import DeviceManager
 from daemon.node.disk.flush import Flusher
+from daemon.node.disk.localities import Localities
 from daemon.node.disk.space import DiskSpace
 from daemon.node.disk.volume_disks import VolumeDisks
 from daemon.node.dns.lookup import Lookup
@@ -194,6 +195,7 @@ class NodeAgent:
         )
         node = replace(node, meta=self._meta.current, attributes=node.attributes | self._vaults.attributes)
         node = self._addresses.advertise(self.volume_disks.advertise(self._space.advertise(node)))
+        node = self._localities.advertise(node)
         node = self._mesh.advertise(node) if self._mesh is not None else node
         node = self._consul.advertise(node) if self._consul is not None else node
         node = self._machine.networks.advertise(self._volumes.advertise(self._csi.advertise(node)))
@@ -299,6 +301,7 @@ class NodeAgent:
             ("kept images", self._kept_images.run),
             ("disk space", self._space.run),
             ("disks of volumes", self.volume_disks.run),
+            ("host paths", self._localities.run),
             ("addresses", self._addresses.run),
             ("driver health", self._drivers.run),
             ("probes", self._probes.run),
@@ -344,6 +347,9 @@ class NodeAgent:
             is_wanted=self._migration.is_wanted,
         )
         self._allocations = Allocations(self.runners, self._reporter, self._collector, self.faults)
+        self._localities = Localities(
+            self.runners, self._allocations.arrivals, self._view, self._heartbeat.changed
+        )
         site = Site(
             config,
             identity,

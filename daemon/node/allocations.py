@@ -7,6 +7,7 @@ from functools import partial
 
 from daemon.aio.faults import Faults
 from daemon.aio.scope import Scope
+from daemon.aio.signal import Signal
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, JobType
@@ -15,6 +16,7 @@ from daemon.model.job import KILL_TIMEOUT_MAX_S, Job
 from daemon.model.monitoring.fault import Subject
 from daemon.model.networking.route_changes import shared_resource
 from daemon.model.networking.service import ServiceInstance
+from daemon.model.storage.host_paths import may_be_bound
 from daemon.model.storage.volume import DynamicVolume
 from daemon.node import ordering
 from daemon.node.collector import Collector
@@ -51,6 +53,8 @@ class Allocations:
     ) -> None:
         self.runners = runners
         self.handover = Handover()
+        #: raised for each new runner.
+        self.arrivals = Signal()
         #: set before the first allocation comes; some of its parts need this object.
         self.deps: RunnerDeps
         self._reporter = reporter
@@ -114,6 +118,7 @@ class Allocations:
     def _add(self, placed: Placed, record: AllocRecord | None) -> AllocRunner:
         runner = AllocRunner(placed, self.deps, record)
         self.runners[runner.alloc_id] = runner
+        self.arrivals.notify()
         return runner
 
     def holds(self, driver_id: str) -> bool:
@@ -135,7 +140,7 @@ class Allocations:
             alloc, ((each.placed.alloc, each.is_leaving or each.alloc_id in self._stops) for each in living)
         )
         here = [self.runners[alloc_id].done for alloc_id in ids]
-        if placed.group.has_storage:
+        if may_be_bound(placed.group):
             here += [runner.done for runner in self.runners.values() if self._is_renamed_to(runner, placed)]
         return here + self.handover.wait_events(alloc.id, placed.group.stop_limit_ns / NS_PER_S)
 

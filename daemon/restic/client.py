@@ -47,7 +47,7 @@ _INHERITED = ("PATH", "HOME", "TMPDIR", "SSL_CERT_FILE", "SSL_CERT_DIR", "SSH_AU
 #: restic's exit codes. The first is that after a snapshot without some files.
 _INCOMPLETE, _NO_REPOSITORY, _LOCKED, _WRONG_PASSWORD = 3, 10, 11, 12
 #: earlier versions exit with 1 for some of those failures, and tell them apart only by these words.
-_EXIT_CODES_SINCE = (0, 17, 1)
+_FIRST_WITH_CODES = (0, 17, 1)
 _OLD_WORDS = {
     _WRONG_PASSWORD: "wrong password",
     _LOCKED: "already locked",
@@ -373,7 +373,7 @@ class Restic:
         if code == 0 or (code == _INCOMPLETE and run.folder):
             return run.result
         why = " ".join(dict.fromkeys(run.errors)) or f"exit code {code}"
-        if code == 1 and await _version(program) < _EXIT_CODES_SINCE:
+        if code == 1 and await _version(program) < _FIRST_WITH_CODES:
             code = next(
                 (meant for meant, words in _OLD_WORDS.items() if re.search(words, why, re.IGNORECASE)), code
             )

@@ -17,6 +17,7 @@ from daemon.model.resources import AllocatedResources
 from daemon.model.scheduling.budget import Budget
 from daemon.model.scheduling.metrics import AllocMetric
 from daemon.model.scheduling.plan import EvalInput
+from daemon.model.storage.host_paths import may_be_bound
 from daemon.scheduler.colocation import beside_parent, colocation
 from daemon.scheduler.context import PlanContext
 from daemon.scheduler.explain.nearest import explained, for_group
@@ -89,7 +90,7 @@ class Placer:
         checks = self._checks.get(group.name)
         if checks is None:
             checks = suited(self.plan.job, group, self.plan.fleet).checks
-            if group.has_storage and group.uses_private_network:
+            if may_be_bound(group) and group.uses_private_network:
                 checks = [self._open_for_data(check, group) for check in checks]
             checks = self._checks[group.name] = [*checks, *self.volumes.checks(group)]
         return checks
@@ -136,7 +137,7 @@ class Placer:
         """
         job, fleet, working = self.plan.job, self.plan.fleet, self.plan.working
         found: Suited | None = None
-        if only is None and not besides and not group.has_storage:
+        if only is None and not besides and not may_be_bound(group):
             found = suited(job, group, fleet)
             checks, mask, rows = found.checks, found.mask, found.rows
         else:
@@ -210,7 +211,7 @@ class Placer:
             placed.eligibility = [*self.location, *view.feasibility]
             is_all = placed.failed == len(decision.fresh) == decision.placements
             # writers and claims of volumes are known by the group's name, so such groups are never the same
-            if is_all and self.preemption is None and not self.plan.input.allocs and not group.has_storage:
+            if is_all and self.preemption is None and not self.plan.input.allocs and not may_be_bound(group):
                 self._in_vain = group, placed
         return placed
 

@@ -56,6 +56,7 @@ from daemon.server.controllers.revocations import Revocations
 from daemon.server.controllers.subscriptions import ChangeRouter, Subscription
 from daemon.server.controllers.unused_uploads import UnusedUploads
 from daemon.server.controllers.volumes.controller import VolumeController
+from daemon.server.controllers.volumes.host_paths import HostPathBinder
 from daemon.server.controllers.volumes.repositories import Repositories
 from daemon.server.controllers.volumes.state_backups import StateBackups
 from daemon.server.controllers.volumes.upload_backups import UploadRecovery
@@ -116,6 +117,7 @@ class Leader:
             VolumeController(context, repositories, lambda: self.evaluation.tracker.fleet, self.grants)
         )
         self.rehearsals = add(RehearsalController(context, self.volumes, encrypter, ask_action))
+        add(HostPathBinder(context))
         self._add_backups(repositories, encrypter, blobs)
         members = self.autopilot.health
         self.alerts = add(AlertController(context, members, pool, examine, routes, self.waits, encrypter))

@@ -3,10 +3,13 @@
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
+from msgspec.structs import replace
+
 from daemon.model.alloc import Allocation
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup, VolumeRequest
 from daemon.model.storage.backup import BackupRepository
+from daemon.model.storage.host_paths import stays_with_local_paths, writes_locally
 from daemon.model.storage.local_data import leaves_anonymous_volume_unused
 from daemon.model.storage.path_mounts import is_reached_by_path, written_by_path, written_subpaths
 from daemon.model.storage.snapshots import BackupWriter
@@ -295,9 +298,37 @@ class Volumes:
                     group=group.name, index=alloc.index, volume=name, node_id=alloc.node_id
                 )
         after = tuple(found.values())
-        if after == before:
-            return None
-        return JobBindings(namespace=job.namespace, job_id=self.bound_id(job), bindings=after)
+        return None if after == before else replace(self._bindings_row(job), bindings=after)
+
+    def _bindings_row(self, job: Job) -> JobBindings:
+        job_id = self.bound_id(job)
+        stored = self._tables.bindings.get((job.namespace, job_id))
+        return stored or JobBindings(namespace=job.namespace, job_id=job_id)
+
+    def with_local_paths(self, job: Job) -> JobBindings | None:
+        """The job's bindings, updated with what its nodes say about its host paths; None if nothing changes."""
+        row = self._bindings_row(job)
+        found = {(each.group, each.index, each.volume): each for each in row.bindings}
+        started = (alloc for alloc in self._tables.allocs.by_job(job.key) if alloc.began)
+        newest = {alloc.name: alloc for alloc in sorted(started, key=lambda alloc: alloc.create_index)}
+        for alloc in newest.values():
+            group = self.group_of(alloc)
+            current = job.group(alloc.task_group)
+            node = self._tables.nodes.get(alloc.node_id)
+            if group is None or current is None or node is None or alloc.create_index < row.released_index:
+                continue
+            if not stays_with_local_paths(job, current):
+                continue
+            key = group.name, alloc.index, ""
+            if alloc.terminal and key in found:
+                continue  # a restore may have taken the data to another node since
+            is_local = writes_locally(group, node.attributes)
+            if is_local:
+                found[key] = Binding(group=group.name, index=alloc.index, node_id=node.id, is_implied=True)
+            elif is_local is not None:
+                found.pop(key, None)
+        after = tuple(found.values())
+        return None if after == row.bindings else replace(row, bindings=after)
 
     def earlier_bindings(self) -> list[JobBindings]:
         """The bindings for allocations that were placed before the cluster recorded bindings.

@@ -41,6 +41,7 @@ ATTRIBUTES = {
         "attr.unique.storage.bytestotal": "Its size in bytes.",
         "attr.unique.storage.bytesfree": "Its free space in bytes.",
         "attr.unique.storage.problem": "Which disk is full, while the node accepts no new allocations for that reason.",
+        "attr.unique.storage.locality.<source>": "For a mount that a service writes: `local`, `share` or `no-data`.",
         "attr.unique.storage.volume-problem.<path>": "Why the volume in that directory cannot be written.",
     },
     "Operating system": {

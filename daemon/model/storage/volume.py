@@ -23,6 +23,7 @@ from msgspec.structs import replace
 from daemon.model.base import Wire
 from daemon.model.job import Job, TaskGroup, VolumeRequest
 from daemon.model.policies import Constraint
+from daemon.model.storage.host_paths import stays_with_local_paths
 from daemon.model.storage.local_data import may_have_anonymous_volume
 
 SINGLE_WRITER = "single-node-single-writer"
@@ -472,10 +473,14 @@ class VolumeClaim(Wire, frozen=True, kw_only=True):
 class Binding(Wire, frozen=True, kw_only=True):
     """An allocation index has data on a node: in the volume of this name or, without a name, in host paths."""
 
+    newer: ClassVar[dict[str, int]] = {"is_implied": 7}
+
     group: str
     index: int = 0
     volume: str = ""
     node_id: str
+    #: to host paths that the node has reported as local, in a group without `sticky_node`.
+    is_implied: bool = False
 
     def is_to(self, volume: DynamicVolume) -> bool:
         return self.volume == volume.name and self.node_id == volume.node_id
@@ -484,9 +489,13 @@ class Binding(Wire, frozen=True, kw_only=True):
 class JobBindings(Wire, frozen=True, kw_only=True):
     """The bindings of one job."""
 
+    newer: ClassVar[dict[str, int]] = {"released_index": 7}
+
     namespace: str
     job_id: str
     bindings: tuple[Binding, ...] = ()
+    #: when its host paths were released. The allocations from before that imply no new bindings.
+    released_index: int = 0
 
 
 class VolumeWriter(Wire, frozen=True, kw_only=True):
@@ -541,7 +550,8 @@ def bindings_in_force(job: Job, group: TaskGroup, bindings: Iterable[Binding]) -
         if binding.volume:
             is_used = any(source_of(request, binding.index) == binding.volume for request in requests)
         else:
-            is_used = group.sticky_node  # a binding without a volume is to host paths
+            # a binding without a volume is to host paths
+            is_used = group.sticky_node or (binding.is_implied and stays_with_local_paths(job, group))
         if not is_used:
             continue
         is_own_or_orphaned = binding.group == group.name or job.group(binding.group) is None

@@ -17,6 +17,7 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.resources import AllocatedResources
 from daemon.model.scheduling.budget import Budget
 from daemon.model.scheduling.plan import AllocMark, AllocStop, InPlaceUpdate
+from daemon.model.storage.host_paths import may_be_bound
 from daemon.state import since
 from daemon.state.allocs.block_columns import column_faults, has_repeats, node_rows, only_rows
 from daemon.state.allocs.node_codes import GONE
@@ -213,7 +214,7 @@ def _within_volumes(run: _Pass, block: AllocBlock) -> AllocBlock:
     """The block with only those rows that may use the dynamic volumes of their nodes."""
     draft, job = run.draft, run.versions[block.job_version]
     group = job.group(block.task_group)
-    if group is None or not group.has_storage:
+    if group is None or not may_be_bound(group):
         return block
     keep = np.ones(block.count, dtype=np.bool_)
     for row, position in enumerate(node_rows(block).tolist()):
@@ -259,7 +260,7 @@ def _without_volumes(run: _Pass, alloc: Allocation) -> str:
     """Why it may not use its dynamic host volumes or CSI volumes; "" when it may."""
     job = run.versions[alloc.job_version]
     group = job.group(alloc.task_group)
-    if group is None or not group.has_storage:
+    if group is None or not may_be_bound(group):
         return ""
     of_csi = csi.refused(run.draft, job, group, alloc, run.command.stops) if group.csi_requests else ""
     return of_csi or refused(run.draft, job, group, alloc.node_id, alloc.index)

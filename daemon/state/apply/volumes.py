@@ -22,6 +22,7 @@ from daemon.model.storage.volume import (
     VOLUME_STATES,
     Binding,
     DynamicVolume,
+    JobBindings,
     VolumeClaim,
     bindings_in_force,
     shut_out,
@@ -32,6 +33,7 @@ from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.volume_operations import fail
 from daemon.state.commands import (
     BindingsRelease,
+    HostPathsBind,
     VolumeClaimRemove,
     VolumesForget,
     VolumesPut,
@@ -137,6 +139,9 @@ def apply_claim_remove(draft: Draft, command: VolumeClaimRemove) -> None:
 def apply_release(draft: Draft, command: BindingsRelease) -> None:
     """Let the job's next allocations start on any node. Those that run continue."""
     key = command.namespace, command.job_id
+    row = draft.tables.bindings.get(key)
+    if row is not None and not command.volume and any(each.is_implied for each in row.bindings):
+        draft.put(draft.tables.bindings, replace(row, released_index=draft.index))
     _unbind(draft, key, lambda each: each.volume == command.volume)
     if claims := draft.tables.claims.get(key):
         ids = {each.id for each in draft.tables.volumes.values() if each.name == command.volume}
@@ -144,15 +149,28 @@ def apply_release(draft: Draft, command: BindingsRelease) -> None:
     draft.put_evals(command.evaluations)
 
 
+@applies(HostPathsBind)
+def apply_host_paths_bind(draft: Draft, command: HostPathsBind) -> None:
+    """Bind the allocation indexes that write to local paths, and free those that write only to shares."""
+    job = draft.tables.jobs.get((command.namespace, command.job_id))
+    if job is not None and (row := Volumes(draft.tables).with_local_paths(job)) is not None:
+        _put_bindings(draft, row)
+
+
+def _put_bindings(draft: Draft, row: JobBindings) -> None:
+    if row.bindings or row.released_index:
+        draft.put(draft.tables.bindings, row)
+    else:
+        draft.remove(draft.tables.bindings, (row.namespace, row.job_id))
+
+
 def _unbind(draft: Draft, key: tuple[str, str], ends: Callable[[Binding], bool]) -> None:
     """Remove those bindings of a job for which `ends` is true."""
     if (row := draft.tables.bindings.get(key)) is None:
         return
     kept = tuple(each for each in row.bindings if not ends(each))
-    if not kept:
-        draft.remove(draft.tables.bindings, key)
-    elif kept != row.bindings:
-        draft.put(draft.tables.bindings, replace(row, bindings=kept))
+    if kept != row.bindings:
+        _put_bindings(draft, replace(row, bindings=kept))
 
 
 def bind(draft: Draft, job: Job, allocs: Iterable[Allocation]) -> None:

@@ -1,5 +1,7 @@
 """Commands about dynamic host volumes. Pure."""
 
+from typing import ClassVar
+
 from daemon.model.scheduling.evaluation import Evaluation
 from daemon.model.storage.backup import BackupRepository
 from daemon.model.storage.snapshots import Snapshot
@@ -44,6 +46,15 @@ class BindingsRelease(Command, frozen=True, kw_only=True):
     job_id: str
     volume: str = ""
     evaluations: tuple[Evaluation, ...] = ()
+
+
+class HostPathsBind(Command, frozen=True, kw_only=True):
+    """Bring a job's bindings in line with what its nodes say about the host paths that it writes to."""
+
+    since: ClassVar[int] = 7
+
+    namespace: str
+    job_id: str
 
 
 class VolumeOperationBegin(Command, frozen=True, kw_only=True):

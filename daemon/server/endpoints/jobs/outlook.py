@@ -127,7 +127,7 @@ def _of_group(
     is_on_one_node = len(set(node_ids)) == 1
     if not is_on_one_node:
         on_loss = OnLoss.CONTINUES
-    elif holding or group.sticky_node or not has_other_node:
+    elif holding or bindings or group.sticky_node or not has_other_node:
         on_loss = OnLoss.WAITS
     else:
         on_loss = OnLoss.REPLACED
