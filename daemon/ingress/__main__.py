@@ -26,7 +26,7 @@ from daemon.ingress.first_probes import FirstProbes
 from daemon.ingress.forwarding import CLIENT_FILE, instance_name, without_kind
 from daemon.ingress.loader import CertificateFilter, Loader
 from daemon.ingress.outliers import TICK_S, Outliers
-from daemon.ingress.probe import send_probe
+from daemon.ingress.probe import ask, send_probe
 from daemon.ingress.recent import RecentRequests
 from daemon.ingress.site import Site
 from daemon.ingress.table import Report, Table
@@ -67,7 +67,7 @@ class Ingress:
         #: the Caddy of a predecessor, and why it runs in place of the configured one.
         self._fallback = self._fallback_reason = ""
         self._outliers = Outliers(scope, lambda: self._table, send_probe)
-        self._first_probes = FirstProbes(scope, lambda: self._table, send_probe)
+        self._first_probes = FirstProbes(scope, lambda: self._table, ask)
         self._windows: dict[str, ErrorWindow] = {}
         upstreams.is_ejected = self._outliers.is_ejected
         self._changed = Signal()
@@ -125,6 +125,7 @@ class Ingress:
             hanging=self._outliers.hanging(),
             failed_probes=self._outliers.failed_probes(),
             first_probes=self._first_probes.results,
+            front_pages=self._first_probes.front_pages,
             release=encamp.__version__,
         )
         if with_statistics:

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import aclosing, suppress
+from typing import NamedTuple
 
 import h11
 
@@ -18,31 +19,43 @@ _ERRORS = (OSError, ValueError, OverflowError, h11.ProtocolError)
 _HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes.fromhex("000000 04 00 00000000")
 
 
+class Outcome(NamedTuple):
+    result: ProbeResult
+    #: 0 without a response, and for HTTP/2.
+    status: int = 0
+
+
 async def send_probe(
     instance: Upstream, request: ProbeRequest, transport: Transport, config: IngressConfig
 ) -> ProbeResult:
-    """Any status counts as a response. An HTTP/2 server is only greeted."""
+    """Any status counts as a response."""
+    return (await ask(instance, request, transport, config)).result
+
+
+async def ask(
+    instance: Upstream, request: ProbeRequest, transport: Transport, config: IngressConfig
+) -> Outcome:
+    """An HTTP/2 server is only greeted."""
     try:
         async with asyncio.timeout(_CONNECT_S):
             reader, writer = await asyncio.open_connection(instance.address, instance.port)
     except ConnectionRefusedError:
-        return ProbeResult.REFUSED
+        return Outcome(ProbeResult.REFUSED)
     except OSError:
-        return ProbeResult.UNREACHABLE
+        return Outcome(ProbeResult.UNREACHABLE)
     try:
         async with asyncio.timeout(_RESPONSE_S):
             if transport.authority:
                 await _start_tls(writer, transport, config)
             if transport.is_http2:
                 writer.write(_HTTP2_PREFACE)
-                has_responded = bool(await reader.read(1))
-            else:
-                has_responded = await _exchange(reader, writer, request)
-        return ProbeResult.RESPONDED if has_responded else ProbeResult.CLOSED
+                return Outcome(ProbeResult.RESPONDED if await reader.read(1) else ProbeResult.CLOSED)
+            status = await _exchange(reader, writer, request)
+        return Outcome(ProbeResult.RESPONDED if status else ProbeResult.CLOSED, status)
     except TimeoutError:
-        return ProbeResult.TIMED_OUT
+        return Outcome(ProbeResult.TIMED_OUT)
     except _ERRORS:
-        return ProbeResult.CLOSED
+        return Outcome(ProbeResult.CLOSED)
     finally:
         writer.transport.abort()
 
@@ -54,9 +67,8 @@ async def _start_tls(writer: asyncio.StreamWriter, transport: Transport, config:
     await writer.start_tls(context, server_hostname=transport.server_name)
 
 
-async def _exchange(
-    reader: asyncio.StreamReader, writer: asyncio.StreamWriter, request: ProbeRequest
-) -> bool:
+async def _exchange(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, request: ProbeRequest) -> int:
+    """Returns the status; 0: the connection was closed without one."""
     headers = {
         "Host": request.host,
         "User-Agent": f"encamp/{encamp.__version__} (route probe)",
@@ -69,7 +81,7 @@ async def _exchange(
     async with aclosing(read_response(connection, reader, bytes_max=_RESPONSE_MAX)) as parts:
         head = await anext(parts, None)
         await _skip_body(parts)
-    return head is not None
+    return head.status_code if isinstance(head, h11.Response) else 0
 
 
 async def _skip_body(parts: AsyncIterator[object]) -> None:

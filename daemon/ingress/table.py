@@ -5,6 +5,7 @@ from daemon.model.base import Wire
 from daemon.model.networking.ingress import (
     ErrorRate,
     FirstProbe,
+    FrontPage,
     IngressConfig,
     ProbeRequest,
     ProbeResult,
@@ -49,6 +50,7 @@ class Report(Wire, frozen=True, kw_only=True):
     hanging: dict[str, tuple[str, ...]] = {}
     failed_probes: dict[str, dict[str, ProbeResult]] = {}
     first_probes: dict[str, ProbeResult] = {}
+    front_pages: dict[str, FrontPage] = {}
     #: the rest, but for `release`, comes only with the statistics.
     error_rates: dict[str, ErrorRate] = {}
     #: by route, since the agent has last asked for statistics.

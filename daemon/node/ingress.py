@@ -23,7 +23,7 @@ from daemon.ingress.table import Report, Table
 from daemon.model.errors import EncampError, Unavailable
 from daemon.model.monitoring.usage import Bucket, route_series
 from daemon.model.networking.addresses import host_port, is_loopback
-from daemon.model.networking.ingress import IngressReport, Upstream
+from daemon.model.networking.ingress import FirstProbe, IngressReport, Upstream
 from daemon.model.networking.route_log import LogPage
 from daemon.node.detached import DetachedProcess
 from daemon.node.identity import Identity
@@ -138,7 +138,17 @@ class NodeIngress:
             },
             suspected=news.suspected,
             checks=news.checks,
-            first_probes=tuple(replace(probe, instance=self._detoured(probe.instance)) for probe in probes),
+            first_probes=tuple(map(self._detoured_probe, probes)),
+        )
+
+    def _detoured_probe(self, probe: FirstProbe) -> FirstProbe:
+        reference = probe.reference
+        return replace(
+            probe,
+            instance=self._detoured(probe.instance),
+            reference=self._detoured(reference)
+            if reference is not None and self._can_reach(reference)
+            else None,
         )
 
     def _detoured(self, instance: Upstream) -> Upstream:
@@ -248,6 +258,7 @@ class NodeIngress:
                 for route_id, results in status.failed_probes.items()
             },
             first_probes=status.first_probes,
+            front_pages=status.front_pages,
         )
 
     def _choose_program(self, program: str | None) -> None:

@@ -161,14 +161,14 @@ class Leader:
 
     def _add_route_watchers(self, routes: RouteController) -> None:
         self._add(RouteFailureController(self._context, routes))
-        self._add(FirstProbeController(self._context, routes))
+        probes = self._add(FirstProbeController(self._context, routes))
+        self._add(ProbationController(self._context, probes.responses_of))
 
     def _add_planned_work(self) -> None:
         """The controllers that go by the availability of instances."""
         self._add(DrainController(self._context, self.waits))
         self._add(BudgetController(self._context, self.waits))
         self._add(DeploymentController(self._context))
-        self._add(ProbationController(self._context))
         self._add(DependencyController(self._context))
 
     def _add_housekeeping(self, config: ServerConfig, regions: RegionRouter, tokens: TokenStore) -> None:

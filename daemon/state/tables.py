@@ -23,7 +23,7 @@ from daemon.model.monitoring.alert import LostNode, Reported, Silence, StoredNot
 from daemon.model.monitoring.failure import JobFailures
 from daemon.model.monitoring.log_archive import JobLogs
 from daemon.model.monitoring.usage import FormerNodes
-from daemon.model.networking.ingress import FailingRoutes, HostCertificate, IngressSettings
+from daemon.model.networking.ingress import FailingRoutes, HostCertificate, IngressSettings, ServedPages
 from daemon.model.networking.intention import Intention
 from daemon.model.networking.private_network import EnabledNetwork, Member
 from daemon.model.networking.service import ServiceInstance
@@ -194,6 +194,7 @@ class Tables:
         self.lost_nodes = table("lost_nodes", LostNode, lambda row: row.id, "alerts", _FEW)
         self.removed_nodes = table("removed_nodes", RemovedNode, lambda row: row.id, "keys", _FEW)
         self.failing_routes = table("failing_routes", FailingRoutes, _job_key, "jobs", _FEW)
+        self.served_pages = table("served_pages", ServedPages, _job_key, "ingress", _FEW)
         self.uptime = table("uptime", Uptime, lambda row: "", "uptime", _FEW)
         self.ingress = table("ingress", IngressSettings, lambda row: "", "ingress", _FEW)
         self.network = table("network", EnabledNetwork, lambda row: "", "network", _FEW)

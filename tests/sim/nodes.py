@@ -15,6 +15,8 @@ from daemon.node.config import NodeConfig
 from daemon.node.connect.routing import endpoints
 from daemon.node.identity import Identity
 from daemon.node.logs.archive import LogArchive
+from daemon.node.network.plan import Bridge
+from daemon.node.network.private_ports import PrivatePorts
 from daemon.node.restart import starting
 from daemon.node.services.probes import Result
 from daemon.node.templates.watcher import Key, Reader
@@ -145,6 +147,12 @@ class SimProber:
 
 class NoNetworks:
     """As daemon.node.network.networks.Networks, on a machine that cannot have them."""
+
+    def __init__(self):
+        self.private_ports = PrivatePorts(Bridge(), Path("/nonexistent"))
+
+    async def guard_ports(self, alloc, group):
+        pass
 
     def open(self):
         pass

@@ -4,7 +4,7 @@ import asyncio
 
 from daemon.api import catalog as api
 from daemon.model.errors import EncampError
-from daemon.model.networking.ingress import IngressReport, ProbeResult
+from daemon.model.networking.ingress import ErrorRate, FrontPage, IngressReport, ProbeResult
 from daemon.model.policies import SECOND
 
 _WAIT_S = 10
@@ -43,7 +43,12 @@ class SimProxy:
                 secret_id=self._identity.secret_id,
                 config_version=table.config_version,
                 pools_version=table.pools_version,
-                report=IngressReport(version=table.config_version, first_probes=results),
+                report=IngressReport(
+                    version=table.config_version,
+                    first_probes=results,
+                    front_pages=self._front_pages(),
+                    error_rates=self._error_rates(),
+                ),
                 max_query_time_ns=int(wait_s * SECOND),
             )
             try:
@@ -64,6 +69,28 @@ class SimProxy:
         if task is None:
             return ProbeResult.REFUSED
         return ProbeResult.RESPONDED if task.responds else ProbeResult.TIMED_OUT
+
+    def _status(self, instance, key):
+        """The status that a task's variable of this name says, 200 without one; 0: there is no response."""
+        if instance is None or self._probe(instance) is not ProbeResult.RESPONDED:
+            return 0
+        return int(self._world.port_owners[instance.address, instance.port].config.env.get(key, 200))
+
+    def _front_pages(self):
+        return {
+            probe.id: FrontPage(status=status, reference_status=self._status(probe.reference, "FRONT_PAGE"))
+            for probe in self._first_probes
+            if probe.front_page is not None and (status := self._status(probe.instance, "FRONT_PAGE"))
+        }
+
+    def _error_rates(self):
+        """Visitors come all the time."""
+        failing = ErrorRate(requests=100, errors=100, is_failing=True, error_ages_s=(30.0, 0.0))
+        return {
+            frontend.route.id: failing
+            for frontend in self._frontends
+            if {self._status(each, "OTHER_PAGES") for each in self._pools.get(frontend.pool, ())} == {500}
+        }
 
     def frontend(self, host, path):
         """The one that gets a request, or None."""

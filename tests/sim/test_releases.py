@@ -359,3 +359,71 @@ async def test_the_volume_of_an_image_counts_as_data(user):
     [description] = await failures(user)
     assert 'convert the data in the volume "shop.group.anonymous"' in description
     assert images(user) == ["converting"]
+
+
+# ---- responses ----
+
+
+def without_http_check(job, **statuses):
+    """`statuses`: those of its FRONT_PAGE and its OTHER_PAGES."""
+    [group] = job.task_groups
+    [task], [service] = group.tasks, group.services
+    task = replace(task, env=task.env | {key: str(status) for key, status in statuses.items()})
+    checks = tuple(replace(check, type="tcp", path="") for check in service.checks)
+    group = replace(group, tasks=(task,), services=(replace(service, checks=checks),))
+    return replace(job, task_groups=(group,))
+
+
+async def release_twice(user, before, after, **options):
+    await user.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id=user.app.name, purge=True))
+    await asyncio.sleep(30)
+    await user.run_job(without_http_check(release(user.app, "old", **options), **before))
+    await user.until_deployed()
+    await asyncio.sleep(PROBATION_S)
+    user.fewest = user.app.count
+    await user.run_job(without_http_check(release(user.app, "new", **options), **after))
+    await asyncio.sleep(PROBATION_S)
+
+
+def running_images(user):
+    return [task.config.env["IMAGE"] for task in user.tasks if task.responds]
+
+
+@story(ONE)
+async def test_a_release_whose_front_page_fails_never_replaces_the_one_that_works(user):
+    await release_twice(user, {}, {"FRONT_PAGE": 500})
+    [description] = await failures(user)
+    assert "responds with status 500" in description
+    assert (running_images(user), user.fewest) == (["old"], 1)
+
+
+@thorough
+@story(ONE)
+async def test_the_front_page_of_an_instance_that_has_stopped_first_is_remembered(user):
+    await release_twice(user, {}, {"FRONT_PAGE": 500}, update={"prefer_start_first": False})
+    assert len(await failures(user)) == 1 and running_images(user) == ["old"]
+
+
+@thorough
+@story(ONE)
+async def test_a_release_whose_requests_fail_during_its_probation_is_reverted(user):
+    await release_twice(user, {}, {"OTHER_PAGES": 500})
+    [description] = await failures(user)
+    assert "100% of the requests" in description
+    assert running_images(user) == ["old"]
+
+
+@thorough
+@pytest.mark.parametrize("pages", ["FRONT_PAGE", "OTHER_PAGES"])
+@pytest.mark.parametrize("starts_first", [True, False])
+@story(ONE)
+async def test_an_error_that_the_previous_version_has_too_fails_no_release(user, pages, starts_first):
+    await release_twice(user, {pages: 500}, {pages: 500}, update={"prefer_start_first": starts_first})
+    assert (await failures(user), running_images(user)) == ([], ["new"])
+
+
+@thorough
+@story(ONE)
+async def test_an_instance_that_says_it_is_unavailable_has_until_its_deadline(user):
+    await release_twice(user, {}, {"FRONT_PAGE": 503})
+    assert (await failures(user), sorted(running_images(user))) == ([], ["new", "old"])

@@ -5,6 +5,8 @@ from collections.abc import Sequence
 from enum import StrEnum
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from daemon.model.base import Wire
 from daemon.model.networking.route import NO_TLS, Route
 from daemon.model.networking.service import Check, Service
@@ -159,6 +161,13 @@ def probe_request(route: Route, service: Service | None) -> ProbeRequest:
     return ProbeRequest(method=method, target=target, host=route.host, scheme=scheme)
 
 
+def front_page_request(route: Route) -> ProbeRequest | None:
+    """`GET /`, if anybody may send that to the route, so that it has no effect that the job must not expect."""
+    if route.path != "/" or route.is_protected:
+        return None
+    return replace(probe_request(route, None), method="GET")
+
+
 def _can_be_repeated(check: Check, service: Service) -> bool:
     """Whether an ingress node can send it. That reaches only the service's port, and interpolates nothing."""
     is_plain = check.type == "http" and check.protocol == "http" and check.method.upper() in ("GET", "HEAD")
@@ -185,6 +194,25 @@ class FirstProbe(Wire, frozen=True, kw_only=True):
     instance: Upstream
     request: ProbeRequest
     transport: Transport = Transport()
+    #: if there is one, its status is reported.
+    front_page: ProbeRequest | None = None
+    #: a healthy instance, which is asked for that page too if the new one gives an error.
+    reference: Upstream | None = None
+
+
+class FrontPage(Wire, frozen=True, kw_only=True):
+    """The statuses of `FirstProbe.front_page`; 0: there was no response."""
+
+    status: int = 0
+    reference_status: int = 0
+
+
+class ServedPages(Wire, frozen=True, kw_only=True):
+    """The routes of a job whose newest instance has served its front page: a reference that outlasts the instance."""
+
+    namespace: str
+    job_id: str
+    routes: tuple[str, ...] = ()
 
 
 class Requests(NamedTuple):
@@ -274,3 +302,5 @@ class IngressReport(Wire, frozen=True, kw_only=True):
     failed_probes: dict[str, dict[str, ProbeResult]] = {}
     #: the latest result of each `FirstProbe`, by its id.
     first_probes: dict[str, ProbeResult] = {}
+    #: by the same id, of those that have responded.
+    front_pages: dict[str, FrontPage] = {}

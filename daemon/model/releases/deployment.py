@@ -67,6 +67,8 @@ class Deployment(Wire, frozen=True, kw_only=True):
     probation_until_ns: int = 0
     #: not in Nomad: it has failed, and was not reverted for the sake of this data. None of its allocations is stopped.
     kept_data: tuple[KeptData, ...] = ()
+    #: not in Nomad: the routes that were failing when it began, so that their errors say nothing about it.
+    failing_routes: tuple[str, ...] = ()
     eval_priority: int = 50
     create_index: int = 0
     modify_index: int = 0

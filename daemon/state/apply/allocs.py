@@ -197,6 +197,9 @@ def apply_probed(draft: Draft, command: AllocsProbed) -> None:
                 before, awaits_probe=False, modify_index=draft.index, alloc_modify_index=draft.index
             )
             draft.put_alloc(before, after)
+    for row in command.served_pages:
+        if draft.tables.jobs.get((row.namespace, row.job_id)) is not None:
+            draft.put(draft.tables.served_pages, row)
 
 
 @applies(EvalsUpsert)

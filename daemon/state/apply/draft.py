@@ -116,6 +116,7 @@ class Draft(PlainDraft):
         before = self.tables.deployments.get(row.id)
         after = replace(
             row,
+            failing_routes=before.failing_routes if before else self._failing_routes(row),
             create_index=before.create_index if before else self.index,
             create_time_ns=before.create_time_ns if before else self.time_ns,
             modify_index=self.index,
@@ -124,6 +125,12 @@ class Draft(PlainDraft):
         _note(self._deployments, row.id, before, after)
         self.tables.deployments.put(after)
         self.touch((row.namespace, row.job_id))
+
+    def _failing_routes(self, deployment: Deployment) -> tuple[str, ...]:
+        row = self.tables.failing_routes.get((deployment.namespace, deployment.job_id))
+        if row is None or self.tables.feature_level < since.ROUTE_ERRORS:
+            return ()
+        return tuple(sorted(row.routes))
 
     def remove_deployment(self, row: Deployment) -> None:
         _note(self._deployments, row.id, row, None)

@@ -1,9 +1,12 @@
 """Commands about allocations and their services. Pure."""
 
+from typing import ClassVar
+
 from daemon.model.alloc import AllocHealth, DesiredTransition, NetworkStatus
 from daemon.model.base import Strict
 from daemon.model.enums import ClientStatus
 from daemon.model.monitoring.condition import Condition
+from daemon.model.networking.ingress import ServedPages
 from daemon.model.networking.service import ServiceInstance
 from daemon.model.scheduling.disruption import Grant
 from daemon.model.scheduling.evaluation import Evaluation
@@ -46,6 +49,10 @@ class AllocsProbed(Command, frozen=True, kw_only=True):
     """These allocations have responded to an ingress node, or none can ask them."""
 
     alloc_ids: tuple[str, ...]
+    #: the rows that their responses have changed.
+    served_pages: tuple[ServedPages, ...] = ()
+
+    newer: ClassVar[dict[str, int]] = {"served_pages": 7}
 
 
 class DisruptionGrant(Command, frozen=True, kw_only=True):

@@ -3,12 +3,14 @@
 Theory: the node of each instance counts its crashes in the deployment, and says when a check has used up its chances.
 That fails the release only if the release is to blame: it has changed the group, the node can observe the instance,
 and the unchanged groups on which it depends have been ready all along.
+The errors that ingress nodes see count in the same way.
 
 Not here: what follows from a failure (rollback.py).
 """
 
 import signal
 from collections import Counter
+from collections.abc import Mapping, Sequence
 from functools import cached_property
 
 from daemon.health.conditions import condition_of
@@ -16,10 +18,12 @@ from daemon.health.deadlines import Deadlines
 from daemon.health.doubts import why_in_doubt
 from daemon.jobspec.updates import leaves_alone
 from daemon.model.alloc import Allocation, AllocOutline
+from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus
 from daemon.model.job import Job, TaskGroup
 from daemon.model.monitoring.condition import Phase
 from daemon.model.releases.deployment import Deployment
+from daemon.model.releases.responses import CriticalErrors, PageError, Responses
 from daemon.model.releases.start_order import starts_first
 from daemon.scheduler.explain.explain import explain_metric
 from daemon.scheduler.reconcile.reschedule import due_at_ns
@@ -29,6 +33,10 @@ from daemon.state.state import State
 
 #: so many crashes of one instance fail its release.
 CRASHES_MAX = 3
+#: for so long a new instance may give an error at its front page, or its route may still report earlier errors.
+_ERRORS_NS = 15 * NS_PER_S
+#: a program that is still starting gives these, or no response. Only its `healthy_deadline` ends that.
+_STARTING_STATUSES = (0, 502, 503, 504)
 
 
 class Release:
@@ -55,7 +63,7 @@ class Release:
         """Of all allocations of the job."""
         return list(self._state.alloc_outlines(*self.job.key))
 
-    def failure(self) -> Fail | None:
+    def failure(self, responses: Responses) -> Fail | None:
         """None: nothing shows so far that it has failed."""
         is_running = self.deployment.status is DeploymentStatus.RUNNING
         if not (is_running or self.deployment.is_on_probation(self._now_ns)):
@@ -64,7 +72,12 @@ class Release:
             rules = group.update
             if rules is None or not rules.probation_ns or group.once or group.name in self.job.excused_groups:
                 continue
-            problem = self._fault(group) or (self._lack_of_room(group) if is_running else "")
+            problem = (
+                self._fault(group)
+                or self._page_error(group, responses.page_errors)
+                or self._route_errors(group, responses.critical_errors)
+                or (self._lack_of_room(group) if is_running else "")
+            )
             if problem:
                 return Fail(
                     f"group {group.name!r}: {problem}", rules.auto_revert or self.job.is_undone_on_failure
@@ -88,10 +101,7 @@ class Release:
     def _fault(self, group: TaskGroup) -> str:
         """How an instance has shown that the release is broken; "": none has."""
         troubled = [alloc for alloc in self._of(group) if self._has_trouble(alloc)]
-        if not troubled or not self._has_changed(group):
-            return ""
-        began_ns = self.deployment.create_time_ns
-        if not all(self._is_ready(needed, began_ns) for needed in self._unchanged_dependencies(group)):
+        if not (troubled and self._has_changed(group) and self._has_had_its_dependencies(group)):
             return ""
         observed = (
             self._state.whole_alloc(alloc) for alloc in troubled if not self._is_in_doubt(alloc, group)
@@ -123,6 +133,42 @@ class Release:
             return False
         is_later_replacement = not alloc.deployment_id and alloc.create_index > self.deployment.create_index
         return alloc.deployment_id == self.deployment.id or is_later_replacement
+
+    # ---- responses ----
+
+    def _page_error(self, group: TaskGroup, errors: Mapping[str, PageError]) -> str:
+        """How a new instance keeps failing at its front page; "": none does."""
+        for alloc in self._of(group) if errors else ():
+            error = errors.get(alloc.id)
+            if error is None or alloc.job_version != self.job.version or error.status in _STARTING_STATUSES:
+                continue
+            has_lasted = self._now_ns - error.since_ns >= _ERRORS_NS
+            if has_lasted and self._has_changed(group) and self._has_had_its_dependencies(group):
+                return f"allocation {alloc.id[:8]} {error.text}"
+        return ""
+
+    def _route_errors(self, group: TaskGroup, reported: Sequence[CriticalErrors]) -> str:
+        """How a route of the group fails since the release; "": none does. The cause may be in a group behind it."""
+        for errors in reported:
+            is_new = errors.route_id not in self.deployment.failing_routes
+            if errors.group != group.name or not is_new or self.fallback is None:
+                continue
+            if self._has_served_since(errors.last_error_ns - _ERRORS_NS) and self._has_had_its_dependencies(
+                group
+            ):
+                return errors.text
+        return ""
+
+    def _has_served_since(self, time_ns: int) -> bool:
+        """Whether the release has instances, and all were ready by then. One that is starting may well give errors."""
+        new = [
+            (alloc, group)
+            for group in self.job.task_groups
+            if not group.once and self._has_changed(group)
+            for alloc in self._of(group)
+            if alloc.job_version == self.job.version and not alloc.terminal
+        ]
+        return bool(new) and all(self._is_instance_ready(alloc, group, time_ns) for alloc, group in new)
 
     # ---- room ----
 
@@ -189,15 +235,19 @@ class Release:
         services = (needed for needed in reached.values() if not (needed.once or needed.may_complete))
         return [needed for needed in services if not self._has_changed(needed)]
 
+    def _has_had_its_dependencies(self, group: TaskGroup) -> bool:
+        began_ns = self.deployment.create_time_ns
+        return all(self._is_ready(needed, began_ns) for needed in self._unchanged_dependencies(group))
+
     def _is_ready(self, group: TaskGroup, since_ns: int) -> bool:
         """Whether one of its instances has been ready from that time until now."""
-        for alloc in self._of(group):
-            if alloc.terminal or self._is_in_doubt(alloc, group):
-                continue
-            condition = condition_of(self._state, alloc, group)
-            if condition.phase is Phase.READY and condition.since_ns <= since_ns:
-                return True
-        return False
+        return any(self._is_instance_ready(alloc, group, since_ns) for alloc in self._of(group))
+
+    def _is_instance_ready(self, alloc: AllocOutline, group: TaskGroup, since_ns: int) -> bool:
+        if alloc.terminal or self._is_in_doubt(alloc, group):
+            return False
+        condition = condition_of(self._state, alloc, group)
+        return condition.phase is Phase.READY and condition.since_ns <= since_ns
 
 
 def _stays_down(alloc: Allocation, group: TaskGroup) -> bool:

@@ -5,9 +5,12 @@ evaluations. The end of a probation needs no log entry: the deployment has its t
 """
 
 import logging
+from collections.abc import Callable
 
+from daemon.model.job import Job
 from daemon.model.monitoring.fault import Subject
 from daemon.model.releases.deployment import Deployment
+from daemon.model.releases.responses import Responses
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.deployments.probation import Release
@@ -25,8 +28,9 @@ class ProbationController(Controller):
     failure = "failing a release was refused and will be re-evaluated"
     pause_s = 0.01
 
-    def __init__(self, context: ServerContext) -> None:
+    def __init__(self, context: ServerContext, responses_of: Callable[[Job], Responses]) -> None:
         super().__init__(context)
+        self._responses_of = responses_of
         self._watched: set[str] = set()
 
     def reset(self) -> None:
@@ -56,7 +60,9 @@ class ProbationController(Controller):
         context = self._context
         now_ns = context.clock.now_ns()
         job = context.state.job_version(row.namespace, row.job_id, row.job_version)
-        fail = Release(context.state, row, job, now_ns).failure() if job is not None else None
+        if job is None:
+            return
+        fail = Release(context.state, row, job, now_ns).failure(self._responses_of(job))
         if fail is not None:
             self.log.warning(
                 "release %s of job %s/%s fails: %s", row.id, row.namespace, row.job_id, fail.description

@@ -11,6 +11,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.networking.addresses import host_port
 from daemon.model.networking.ingress import ErrorRate, IngressReport, ProbeResult, RouteFailure, keep_failing
 from daemon.model.networking.route import Route
+from daemon.model.releases.responses import CriticalErrors
 from daemon.server.controllers.ingress.backends import Backend
 
 #: a route with this share of errors is unavailable.
@@ -52,6 +53,16 @@ def current_failure(
         return failure
     has_become_total = failure.is_total and not stored.is_total
     return failure if has_become_total or now_ns >= stored.time_ns + _UPDATE_NS else stored
+
+
+def critical_errors(backend: Backend, reports: Sequence[IngressReport], now_ns: int) -> CriticalErrors | None:
+    """The errors for which the route's alert is critical; None if it has none."""
+    route = backend.claim.route
+    failure = _errors(route, reports, now_ns)
+    ages_s = [age_s for rate in _rates(route.id, reports) for age_s in rate.error_ages_s]
+    if failure is None or not failure.is_total or not ages_s:
+        return None
+    return CriticalErrors(route.id, backend.claim.group, failure.text, now_ns - int(min(ages_s) * NS_PER_S))
 
 
 def hangs(backend: Backend, reports: Sequence[IngressReport]) -> bool:

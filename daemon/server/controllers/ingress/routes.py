@@ -240,7 +240,7 @@ class RouteController(Controller):
         state = self._context.state
         job = state.job(*key)
         backends = [] if job is None or job.stop else backends_of(state, job)
-        instances = new_instances(state, job) if job is not None and backends else []
+        instances = new_instances(state, job, backends) if job is not None and backends else []
         self._of_jobs.pop(key, None)
         self.new_instances.pop(key, None)
         if backends:

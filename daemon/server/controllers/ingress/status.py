@@ -2,6 +2,7 @@
 
 import shlex
 from collections.abc import Iterator, Mapping
+from itertools import starmap
 from typing import NamedTuple
 
 from daemon.api.ingress import CertificateStatus, IngressNode, RouteStatus
@@ -14,10 +15,12 @@ from daemon.model.networking.addresses import host_port, is_loopback
 from daemon.model.networking.ingress import CHALLENGE_PATH, HostCertificate, IngressReport, ProbeResult
 from daemon.model.networking.route import ACME, NO_TLS, TLS_MODES, Claim, Route
 from daemon.model.node import Node
+from daemon.model.releases.responses import PageError
 from daemon.model.suggestions import in_namespace
 from daemon.model.wording import some_names
 from daemon.server.controllers.ingress.backends import Backend, address_of
 from daemon.server.controllers.ingress.failures import error_share, failed_probes, hanging_instances
+from daemon.server.controllers.ingress.first_probes import served_routes
 from daemon.server.controllers.ingress.routes import RouteController
 from daemon.state.job_index import JobKey
 from daemon.state.state import State
@@ -300,6 +303,11 @@ class Status:
                     self._state, self._failed_first_probes(backend, needs_response=True)
                 ):
                     yield f"An instance of {backend.claim.route.id} is not ready before it responds: {problem}."
+        reports = [report for _, report in self._reports]
+        served = served_routes(self._state, job.key)
+        for instance in self._routes.new_instances.get(job.key, ()):
+            for error in starmap(PageError, instance.new_errors(reports, served).items()):
+                yield f"Allocation {instance.alloc_id[:8]} is not ready: it {error.text}; see its logs."
 
     def _unreachable(self, backend: Backend) -> list[str]:
         """Why some ingress nodes cannot reach the route's instances; at most one problem."""
