@@ -11,7 +11,7 @@ from daemon.compose.facts import ClusterFacts
 from daemon.compose.folders import Homes, folder_name, relative_mounts, seeded_name, volume_name
 from daemon.compose.in_place import choose_place
 from daemon.compose.keys import REFUSED
-from daemon.compose.lifetime import CONDITIONS, is_once, may_end, restart_policy, write_restart
+from daemon.compose.lifetime import CONDITIONS, is_once, may_end, write_restart
 from daemon.compose.network import Network
 from daemon.compose.plan import ProjectPlan
 from daemon.compose.project import Project
@@ -48,9 +48,7 @@ def convert(
     plan = _empty_plan(project, services, cluster, arguments)
     found += differences.of_project(project)
     if cluster.is_first:
-        differences.on_arrival(
-            services, [each for each in services if not restart_policy(each, once=_ends(each, services))]
-        )
+        differences.on_arrival(services)
     for service in services:
         _check(service)
         check_schedule(service, services)
@@ -121,6 +119,7 @@ def _empty_plan(
     return ProjectPlan(
         cluster=cluster,
         arguments=arguments,
+        files=tuple(map(os.path.abspath, project.paths)),
         place=place,
         backup=_backup(project),
         homes={} if is_in_place else Homes(project, services, cluster).by_path,
@@ -261,11 +260,6 @@ def _check_guest(service: Service, services: list[Service]) -> None:
     elif any(each.replicas != 1 or is_once(each, services) for each in (service, owner)):
         message = "services that share a network have one replica, and cannot run once"
         service.error(where, message, "give this service a network of its own")
-    else:
-        message = (
-            f'"{service.name}" is a task in the group "{owner.name}": both are replaced and fail together'
-        )
-        service.warn(where, message)
     for key in ("ports", "networks", "hostname", "dns", "dns_search", "dns_opt", "deploy.update_config"):
         if service.get(key):
             service.error(key, f"{key} belongs to the owner of the network", f'move it to "{service.group}"')
@@ -295,12 +289,16 @@ def _dependencies(out: Writer, service: Service, known: dict[str, str], *, is_re
         elif known.get(name) == service.group and service.group != service.name:
             if name != service.group:
                 service.warn(
-                    where, f'the services in the network of "{service.group}" start at the same time'
+                    where,
+                    f'the services in the network of "{service.group}" start at the same time',
+                    "remove it",
                 )
         elif name in known:
             if not (wanted or {}).get("required", True):
                 service.warn(
-                    where, f'despite required: false, the service does not start while "{name}" fails'
+                    where,
+                    f'despite required: false, the service does not start while "{name}" fails',
+                    "remove the dependency, or `required`",
                 )
             with out.block("depends_on", place=service.at(where)):
                 out.set(group=known[name], condition=CONDITIONS[condition])
@@ -310,3 +308,6 @@ def _dependencies(out: Writer, service: Service, known: dict[str, str], *, is_re
             service.error(
                 where, f'there is no service "{name}", or its profile is not enabled', nearest(name, known)
             )
+        elif name not in service.project.disabled:
+            message = f'Compose refuses a dependency on "{name}", because there is no such service'
+            service.warn(where, message, nearest(name, known) or "remove it")

@@ -40,11 +40,6 @@ def placement(out: Writer, service: Service) -> None:
     """Write the constraints of a service."""
     if arch := [*service.get("platform", "").split("/"), ""][1]:
         constraint(out, service.at("platform"), _ARCH, arch)
-        service.warn(
-            "platform",
-            f"the service runs only on nodes with the architecture {arch}: encamp does not emulate one",
-            "remove the key if the image exists for the architecture of your nodes",
-        )
     where = "deploy.placement.constraints"
     for text in service.get(where, []):
         if (found := _CONSTRAINT.fullmatch(text)) is None:

@@ -13,49 +13,39 @@ from daemon.compose.traefik import is_routed, labels_of
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import Diagnostic, warning
 from daemon.jobspec.source import Range
-from daemon.model.base import NS_PER_S
-from daemon.model.job import KILL_TIMEOUT_MAX_S
 
 #: the path of a mapping, in which `*` is any entry; its keys that have no effect; and what to do instead.
 _NO_EFFECT = (
     ("services.*", IGNORED, ""),
-    ("services.*.deploy", "endpoint_mode rollback_config", ""),
     (
         "services.*.deploy.placement",
         "preferences max_replicas_per_node",
         "convert the file, and use a spread block",
     ),
-    ("services.*.deploy.update_config", "max_failure_ratio", ""),
-    ("services.*.deploy.restart_policy", "window", ""),
     ("services.*.deploy.resources.limits", "devices", "move it to reservations"),
     ("services.*.deploy.resources.reservations", "pids", "move it to limits"),
     ("services.*.deploy.resources.reservations.devices.*", "device_ids options", ""),
     ("services.*.gpus.*", "device_ids options", ""),
     ("services.*.networks.*", "priority gw_priority driver_opts interface_name", ""),
     ("services.*.volumes.*", "image", ""),
-    (
-        "services.*.volumes.*.bind",
-        "selinux",
-        "for a host path, set volumes.selinuxlabel in the agent's docker plugin",
-    ),
     ("services.*.volumes.*.bind", "recursive", ""),
     ("services.*.build", IGNORED_IN_BUILD, "build the image yourself"),
-    ("services.*.volumes.*.volume", "labels", ""),
-    ("volumes.*", "labels", ""),
-    ("networks.*", "driver driver_opts labels ipam attachable enable_ipv4 enable_ipv6", ""),
-    ("secrets.*", "driver driver_opts labels template_driver", ""),
-    ("configs.*", "name driver driver_opts labels template_driver", ""),
+    ("networks.*", "driver driver_opts ipam enable_ipv4 enable_ipv6", ""),
+    ("secrets.*", "driver driver_opts template_driver", ""),
+    ("configs.*", "driver driver_opts template_driver", ""),
+)
+#: two keys for one setting. The second one counts.
+_TWINS = (
+    ("scale", "deploy.replicas"),
+    ("cpus", "deploy.resources.limits.cpus"),
+    ("mem_limit", "deploy.resources.limits.memory"),
+    ("mem_reservation", "deploy.resources.reservations.memory"),
+    ("deploy.resources.limits.pids", "pids_limit"),
 )
 #: it does not know the label `loadbalancer.server.url`.
 _OLD_TRAEFIK = re.compile(r"(.*/)?traefik:v?([12]|3\.[0-3])\b.*")
 #: values that ask for what happens anyway.
-_NEUTRAL = {
-    "restart": False,
-    "create_host_path": True,
-    "driver": "bridge",
-    "enable_ipv4": True,
-    "enable_ipv6": False,
-}
+_NEUTRAL = {"driver": ("bridge", "overlay"), "enable_ipv4": (True,), "enable_ipv6": (False,)}
 
 
 def of_project(project: Project) -> Iterator[Diagnostic]:
@@ -64,9 +54,9 @@ def of_project(project: Project) -> Iterator[Diagnostic]:
         named = [word for word in path.split(".")[2:] if word != "*"]
         for mapping in _mappings(project.whole, path.split(".")):
             for key in keys.split():
-                if key in mapping.data and mapping.data[key].data != _NEUTRAL.get(key):
+                if key in mapping.data and mapping.data[key].data not in _NEUTRAL.get(key, ()):
                     message = f"{'.'.join([*named, key])} has no effect"
-                    yield warning(message, _place(mapping, key), suggestion=advice)
+                    yield warning(message, _place(mapping, key), suggestion=advice or "remove it")
 
 
 def _place(mapping: Value, key: str) -> Range:
@@ -86,16 +76,23 @@ def _mappings(value: Value, path: list[str]) -> Iterator[Value]:
 def check_service(service: Service) -> None:
     """Add the warnings about keys that have another effect."""
     if service.get("domainname") and not service.get("hostname"):
-        service.warn("domainname", "domainname has no effect without hostname")
-    if (
-        service.get("healthcheck.start_interval")
-        and service.get("healthcheck.test")
-        and not service.get("healthcheck.start_period")
-    ):
-        service.warn("healthcheck.start_interval", "start_interval has no effect without start_period")
+        service.warn("domainname", "domainname has no effect without hostname", "set hostname")
+    for first, second in _TWINS:
+        if len({service.get(first), service.get(second)} - {None}) > 1:
+            message = f"Compose refuses different values in {first} and {second}; encamp takes the latter"
+            service.warn(first, message, "remove one of them")
+    if service.get("container_name") and service.replicas > 1:
+        service.warn("container_name", "Compose refuses container_name with several replicas", "remove it")
+    for mount in service.listed("volumes"):
+        plain = mount.plain()
+        if plain.get("bind", {}).get("selinux") and plain.get("source", "").startswith(("/", "~")):
+            advice = "remove it; with SELinux, set volumes.selinuxlabel in the agent's docker plugin"
+            service.warn(mount, "the option for selinux has no effect on a host path", advice)
     if any(key.lower().startswith(("traefik.tcp.", "traefik.udp.")) for key in labels_of(service)):
         service.warn(
-            "labels", "only Traefik's Nomad provider gets TCP and UDP routers, not its Docker provider"
+            "labels",
+            "only Traefik's Nomad provider gets TCP and UDP routers, not its Docker provider",
+            "use that provider, or remove these labels",
         )
     has_socket = any(each.get("source", "").endswith("docker.sock") for each in service.get("volumes", []))
     if has_socket and _OLD_TRAEFIK.fullmatch(service.get("image", "")):
@@ -103,11 +100,13 @@ def check_service(service: Service) -> None:
         service.warn("image", message, "use Traefik 3.4 or newer, or its Nomad provider")
 
 
-def on_arrival(services: list[Service], without_policy: list[Service]) -> None:
-    """Add the warnings for a project's first deployment. The file is not wrong, so updates do not repeat them."""
+def on_arrival(services: list[Service]) -> None:
+    """Add the messages for a project's first deployment, which chooses its node."""
 
     def warn(concerned: Iterable[Service], key: str, message: str, advice: str) -> None:
-        if found := list(concerned):
+        found = list(concerned)
+        # before the first deployment, only a cluster of one node has such a node
+        if found and not found[0].cluster.running_nodes():
             found[0].warn(key, f"{', '.join(each.name for each in found)}: {message}", advice)
 
     def is_shared(service: Service) -> bool:
@@ -117,37 +116,27 @@ def on_arrival(services: list[Service], without_policy: list[Service]) -> None:
             for each in networks.keys() & (service.get("networks") or ["default"])
         )
 
-    warn(
-        without_policy,
-        "restart",
-        "without `restart`, encamp restarts a service, even after the exit code 0",
-        'if it is meant to end, set `restart: "no"`',
-    )
-    warn(
-        (each for each in services if each.get("container_name")),
-        "container_name",
-        "container_name is only a host name, which the command `docker` does not know",
-        "use `encamp alloc exec -job PROJECT -group SERVICE`",
-    )
     for service in services:
         _check_network_drivers(service)
+    project = services[0].project
+    if project.is_spread or project.settings.get("node"):
+        return
     warn(
         filter(is_shared, services),
         "networks",
-        "an external network connects only to encamp's projects in this namespace and on this node",
-        "with several nodes, set the same `x-encamp: {node: NAME}` in these projects",
+        "an external network connects only projects on the same node, and the cluster has several",
+        "set the same `x-encamp: {node: NAME}` in these projects",
     )
+    has_traefik = any("traefik" in each.get("image", "") for each in services)
     warn(
-        (each for each in services if is_routed(each) and not each.get("ports")),
+        (
+            each
+            for each in services
+            if is_routed(each) and not (has_traefik or each.get("ports") or is_shared(each))
+        ),
         "labels",
-        "Traefik must run on this node, in the host's network or in one that it shares with the service",
-        "for a Traefik on another node, publish the port with `ports`",
-    )
-    warn(
-        (each for each in services if each.get("stop_grace_period", 0) > KILL_TIMEOUT_MAX_S * NS_PER_S),
-        "stop_grace_period",
-        "stop_grace_period is cut short in a restricted namespace, and on a node that sets a lower max_kill_timeout",
-        "",
+        "Traefik reaches this service only from the same node, and the cluster has several",
+        "name Traefik's node with `x-encamp: {node: NAME}`, or publish the port with `ports`",
     )
 
 

@@ -7,7 +7,7 @@ import os
 import re
 import shlex
 from collections.abc import Callable
-from typing import Any, NoReturn
+from typing import Any, NamedTuple, NoReturn
 
 from daemon.compose.variables import Private
 from daemon.jobspec.body import Value, wrap
@@ -15,8 +15,21 @@ from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, neare
 from plugins.durations import parse_duration
 from plugins.sizes import bytes_of
 
-#: takes a value and the folder of its file. Raises: DiagnosticError.
-Form = Callable[[Value, str], Any]
+
+class Origin(NamedTuple):
+    """What the paths of a file are relative to."""
+
+    folder: str
+    #: what `~` stands for; "": it is not known.
+    home: str
+
+
+class Listed(Value):
+    """A mapping that Compose holds as a list of strings, and treats differently in a few cases."""
+
+
+#: Raises: DiagnosticError.
+Form = Callable[[Value, Origin], Any]
 #: of one range. Each port is a block of the job.
 PORTS_MAX = 2048
 
@@ -32,16 +45,16 @@ def refuse(value: Value, message: str, advice: str = "") -> NoReturn:
     raise DiagnosticError(error(message, value.range, suggestion=advice))
 
 
-def apply(form: Form, value: Value, folder: str) -> Value:
-    """The long form of a value. It keeps its place, and its tag for merging."""
+def apply(form: Form, value: Value, origin: Origin) -> Value:
+    """The long form of a value. It keeps its place."""
     if value.data is None:
         return value
-    result = form(value, folder)
+    result = form(value, origin)
     result = result if isinstance(result, Value) else wrap(result, value.range)
-    return type(value)(result.data, value.range, result.keys)
+    return type(result)(result.data, value.range, result.keys)
 
 
-def text(value: Value, _: str = "") -> str:
+def text(value: Value, _: Origin | None = None) -> str:
     """A string; numbers and booleans as Compose prints them."""
     data = value.data
     if isinstance(data, dict | list) or data is None:
@@ -51,13 +64,13 @@ def text(value: Value, _: str = "") -> str:
     return str(data).lower() if isinstance(data, bool) else str(data)
 
 
-def flag(value: Value, _: str = "") -> bool:
+def flag(value: Value, _: Origin | None = None) -> bool:
     """A boolean, which a variable may have provided."""
     found = _TRUTH.get(text(value).lower())
     return refuse(value, "expected true or false") if found is None else found
 
 
-def number(value: Value, _: str = "") -> float:
+def number(value: Value, _: Origin | None = None) -> float:
     """A number that is not negative."""
     word = text(value)
     return (
@@ -67,25 +80,25 @@ def number(value: Value, _: str = "") -> float:
     )
 
 
-def integer(value: Value, _: str = "") -> int:
+def integer(value: Value, _: Origin | None = None) -> int:
     """A whole number."""
     word = text(value)
     return int(word) if re.fullmatch(r"-?[0-9]{1,18}", word) else refuse(value, "expected a whole number")
 
 
-def mode(value: Value, _: str = "") -> int:
+def mode(value: Value, _: Origin | None = None) -> int:
     """Permissions; in a string they are octal."""
     is_octal = isinstance(value.data, str) and re.fullmatch(r"[0-7]{1,5}", value.data)
     return int(value.data, 8) if is_octal else integer(value)
 
 
-def size(value: Value, _: str = "") -> int:
+def size(value: Value, _: Origin | None = None) -> int:
     """Bytes."""
     count = bytes_of(text(value))
     return refuse(value, "expected a size such as 512m") if count is None else count
 
 
-def duration(value: Value, _: str = "") -> int:
+def duration(value: Value, _: Origin | None = None) -> int:
     """Nanoseconds."""
     try:
         return parse_duration(text(value))
@@ -93,27 +106,31 @@ def duration(value: Value, _: str = "") -> int:
         refuse(value, "expected a duration such as 1m30s")
 
 
-def path(value: Value, folder: str) -> str:
+def path(value: Value, origin: Origin) -> str:
     """A path on the machine of the command."""
-    return os.path.normpath(os.path.join(folder, text(value)))
+    written = text(value)
+    if written.startswith("~"):
+        home = origin.home or refuse(value, "the variable HOME is not set, so ~ has no meaning")
+        return os.path.normpath(f"{home}/{written[1:]}")
+    return os.path.normpath(os.path.join(origin.folder, written))
 
 
 def is_remote(context: str) -> bool:
     """Whether the context of a build is a URL, an image or a service, and not a path."""
-    return bool(re.match(r"[a-z-]+://|git@|service:", context))
+    return bool(re.match(r"[a-z-]+://|git@|github\.com/|service:", context))
 
 
-def context(value: Value, folder: str) -> str:
+def context(value: Value, origin: Origin) -> str:
     """The context of a build."""
-    return text(value) if is_remote(text(value)) else path(value, folder)
+    return text(value) if is_remote(text(value)) else path(value, origin)
 
 
-def anything(value: Value, _: str = "") -> Value:
+def anything(value: Value, _: Origin | None = None) -> Value:
     """A value that is not used."""
     return value
 
 
-def words(value: Value, _: str = "") -> list[str]:
+def words(value: Value, _: Origin | None = None) -> list[str]:
     """A command line."""
     if isinstance(value.data, list):
         return [text(each) for each in value.data]
@@ -134,12 +151,12 @@ def _without_escapes(found: re.Match[str]) -> str:
 def each_of(form: Form, *, or_one: bool = False) -> Form:
     """A list. An entry may stand for several, which its form returns as a tuple."""
 
-    def read(value: Value, folder: str) -> Value:
+    def read(value: Value, origin: Origin) -> Value:
         if not isinstance(value.data, list) and not or_one:
             refuse(value, f"expected a list, found {value.kind}")
         entries = []
         for entry in value.data if isinstance(value.data, list) else [value]:
-            result = form(entry, folder)
+            result = form(entry, origin)
             for each in result if isinstance(result, tuple) else (result,):
                 entries.append(each if isinstance(each, Value) else wrap(each, entry.range))
         return Value(entries, value.range)
@@ -150,36 +167,36 @@ def each_of(form: Form, *, or_one: bool = False) -> Form:
 def named(form: Form, short: Callable[[str], tuple[str, Any]] | None = None) -> Form:
     """A mapping of names. `short`: the name and the value of a string, if a list of strings may replace the mapping."""
 
-    def read(value: Value, folder: str) -> Value:
+    def read(value: Value, origin: Origin) -> Value:
         if isinstance(value.data, list) and short is not None:
             pairs = [(*short(text(each)), each.range) for each in value.data]
             data = {name: wrap(inner, place) for name, inner, place in pairs}
-            value = Value(data, value.range, {name: place for name, _, place in pairs})
+            value = Listed(data, value.range, {name: place for name, _, place in pairs})
         if not isinstance(value.data, dict):
             refuse(value, f"expected a mapping, found {value.kind}")
-        return Value(_all(value, dict.fromkeys(value.data, form), folder), value.range, value.keys)
+        return type(value)(_all(value, dict.fromkeys(value.data, form), origin), value.range, value.keys)
 
     return read
 
 
-def keyed(forms: dict[str, Form], short: Callable[[Value, str], Any] | None = None) -> Form:
+def keyed(forms: dict[str, Form], short: Form | None = None) -> Form:
     """A mapping with known keys. `short`: the form of anything else."""
 
-    def read(value: Value, folder: str) -> Any:
+    def read(value: Value, origin: Origin) -> Any:
         if not isinstance(value.data, dict):
-            return short(value, folder) if short else refuse(value, f"expected a mapping, found {value.kind}")
-        return Value(_all(value, forms, folder), value.range, value.keys)
+            return short(value, origin) if short else refuse(value, f"expected a mapping, found {value.kind}")
+        return Value(_all(value, forms, origin), value.range, value.keys)
 
     return read
 
 
-def _all(value: Value, forms: dict[str, Form], folder: str) -> dict[str, Value]:
+def _all(value: Value, forms: dict[str, Form], origin: Origin) -> dict[str, Value]:
     """Reports all errors together."""
     result, found = {}, list[Diagnostic]()
     for key, inner in value.data.items():
         if key in forms:
             try:
-                result[key] = apply(forms[key], inner, folder)
+                result[key] = apply(forms[key], inner, origin)
             except DiagnosticError as failure:
                 found += failure.diagnostics
         elif not key.startswith("x-"):
@@ -201,9 +218,9 @@ def assignment(word: str) -> tuple[str, str | None]:
     return name, value if sign else None
 
 
-def environment(value: Value, folder: str) -> Value:
+def environment(value: Value, origin: Origin) -> Value:
     """A mapping, or a list of assignments. Unlike with other forms, a `Private` text stays one."""
-    pairs: Value = named(text, assignment)(value, folder)
+    pairs: Value = named(text, assignment)(value, origin)
     is_list = isinstance(value.data, list)
     written = {assignment(text(entry))[0]: entry for entry in value.data} if is_list else value.data
     for name, pair in pairs.data.items():
@@ -223,7 +240,7 @@ def numbers(value: Value, span: str) -> range:
     return found
 
 
-def ports(value: Value, _: str) -> tuple[dict[str, Any], ...]:
+def ports(value: Value, _: Origin) -> tuple[dict[str, Any], ...]:
     """`[[IP:]PUBLISHED:]TARGET[/PROTOCOL]`."""
     found = _PORT.fullmatch(text(value)) or refuse(
         value, 'expected ports such as "8080:80" or "127.0.0.1:53:53/udp"'
@@ -241,7 +258,7 @@ def ports(value: Value, _: str) -> tuple[dict[str, Any], ...]:
     return tuple({"target": to, "published": at, **rest} for at, to in zip(published, targets, strict=True))
 
 
-def mount(value: Value, _: str) -> dict[str, Any]:
+def mount(value: Value, _: Origin) -> dict[str, Any]:
     """`[SOURCE:]TARGET[:OPTIONS]`."""
     parts = text(value).split(":")
     if len(parts) > 3 or not all(parts):
@@ -251,13 +268,17 @@ def mount(value: Value, _: str) -> dict[str, Any]:
     flags = options.split(",")
     result |= {"target": target, "read_only": "ro" in flags, "volume": {"nocopy": "nocopy" in flags}}
     propagation = next((each for each in flags if each.endswith(("shared", "slave", "private"))), "")
-    selinux = next((each for each in flags if each in ("z", "Z")), None)
+    selinux = next((each for each in flags if each in ("z", "Z")), "")
     return result | {"bind": {"propagation": propagation, "selinux": selinux}}
 
 
-def hosts(value: Value, _: str) -> list[str]:
+def hosts(value: Value, origin: Origin) -> list[str]:
     """`NAME=ADDRESS` for each entry of `extra_hosts`."""
     if isinstance(value.data, dict):
         listed = each_of(text, or_one=True)
-        return [f"{name}={each}" for name, inner in value.data.items() for each in listed(inner, "").plain()]
-    return [each if "=" in each else each.replace(":", "=", 1) for each in each_of(text)(value, "").plain()]
+        return [
+            f"{name}={each}" for name, inner in value.data.items() for each in listed(inner, origin).plain()
+        ]
+    return [
+        each if "=" in each else each.replace(":", "=", 1) for each in each_of(text)(value, origin).plain()
+    ]

@@ -6,11 +6,13 @@ Source: the Compose Specification.
 from typing import Any
 
 from daemon.compose import forms as f
-from daemon.compose.forms import Form, each_of, forms, keyed, named
+from daemon.compose.forms import Form, Origin, each_of, forms, keyed, named
 from daemon.jobspec.body import Value, wrap
 
+#: keys of a service that do nothing to a container under `docker compose up -d` on Linux either.
+IDLE = "attach develop isolation"
 #: keys of a service that have no meaning in a cluster.
-IGNORED = """attach develop annotations isolation cgroup_parent blkio_config memswap_limit mem_swappiness
+IGNORED = """annotations pull_refresh_after cgroup_parent blkio_config memswap_limit mem_swappiness
 oom_kill_disable cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares"""
 IGNORED_IN_BUILD = "entitlements isolation privileged provenance sbom ulimits no_cache_filter"
 #: key -> what to do instead.
@@ -19,6 +21,8 @@ REFUSED = {
     "external_links": "put both services into an external network, and use the other one's name",
     "label_file": "write the labels into the file",
     "use_api_socket": "mount /var/run/docker.sock",
+    "umask": "set it in the command, as in sh -c 'umask 027; exec PROGRAM'",
+    "pre_start": "make it a service, and wait for that with service_completed_successfully",
     "post_start": "remove it, convert the file, and add a task with a lifecycle block",
     "pre_stop": "remove it, convert the file, and add a pre_stop block to the task",
     **dict.fromkeys(
@@ -38,27 +42,45 @@ _ROUTE = keyed(
 )
 
 
-def _mount(value: Value, folder: str) -> Value:
+def _mount(value: Value, origin: Origin) -> Value:
     """A relative path becomes `local`: a path on the machine of the command, and not of the node."""
-    found = _MOUNT(value, folder)
+    found = _MOUNT(value, origin)
     found = found if isinstance(found, Value) else wrap(found, value.range)
     plain = found.plain()
     if not plain.get("target") or not plain.get("type"):
         f.refuse(value, "a mount needs a type and a target")
     found.data["target"] = Value(plain["target"].rstrip("/") or "/", value.range)
     if plain["type"] == "bind" and not (plain.get("source") or "/").startswith(("/", "~")):
-        found.data["local"] = Value(f.path(found.data["source"], folder), value.range)
+        found.data["local"] = Value(f.path(found.data["source"], origin), value.range)
     return found
 
 
-def _device(value: Value, _: str) -> dict[str, Any]:
+def _env_file(value: Value, origin: Origin) -> dict[str, Any]:
+    """It keeps the `spelling` of its path, because Compose reads a file again that is spelt in another way."""
+    found = f.apply(_ENV_FILE, value, origin).plain() or {}
+    if not found.get("path"):
+        f.refuse(value, "an env_file needs a path")
+    if found.get("format") not in (None, "", "raw"):
+        f.refuse(value, "the only `format` of an env_file is raw")
+    return {**found, "spelling": f.text(value.data["path"] if isinstance(value.data, dict) else value)}
+
+
+def _unless_empty(value: Value, _: Origin) -> tuple[str, ...]:
+    return (word,) if (word := f.text(value)) else ()
+
+
+def _unsupported(advice: str) -> Form:
+    return lambda value, _: f.refuse(value, "this section is not supported", advice)
+
+
+def _device(value: Value, _: Origin) -> dict[str, Any]:
     source, target, access = [*f.text(value).split(":"), "", ""][:3]
     target, access = (target, access) if target.startswith("/") else (source, target)
     return {"source": source, "target": target, "permissions": access or "rwm"}
 
 
-def _test(value: Value, folder: str) -> Any:
-    return _TEXTS(value, folder) if isinstance(value.data, list) else ["CMD-SHELL", f.text(value)]
+def _test(value: Value, origin: Origin) -> Any:
+    return _TEXTS(value, origin) if isinstance(value.data, list) else ["CMD-SHELL", f.text(value)]
 
 
 _MOUNT = keyed(
@@ -81,7 +103,7 @@ _GRANT = keyed(
 )
 _ENV_FILE = keyed(
     {"path": f.path, "required": f.flag, "format": f.text},
-    lambda value, folder: {"path": f.path(value, folder)},
+    lambda value, origin: {"path": f.path(value, origin)},
 )
 _HEALTHCHECK = keyed(
     {"test": _test, "retries": f.integer, "disable": f.flag}
@@ -126,15 +148,16 @@ _BUILD = keyed(
         "secrets": each_of(_GRANT),
         **forms(f.text, "dockerfile dockerfile_inline target network shm_size"),
         **forms(_TEXTS, "cache_from cache_to tags platforms"),
-        **forms(_PAIRS, "args labels ssh"),
+        **forms(_PAIRS, "args labels"),
+        "ssh": named(f.path, f.assignment),
         **forms(f.flag, "no_cache pull"),
         **forms(f.anything, IGNORED_IN_BUILD),
     },
-    lambda value, folder: {"context": f.context(value, folder)},
+    lambda value, origin: {"context": f.context(value, origin)},
 )
 SERVICE: dict[str, Form] = {
     "build": _BUILD,
-    **forms(f.anything, f"{IGNORED} {' '.join(REFUSED)}"),
+    **forms(f.anything, f"{IDLE} {IGNORED} {' '.join(REFUSED)}"),
     **forms(
         f.text, "image restart container_name hostname domainname network_mode user working_dir stop_signal"
     ),
@@ -144,20 +167,21 @@ SERVICE: dict[str, Form] = {
     **forms(f.size, "mem_limit mem_reservation shm_size"),
     **forms(f.words, "command entrypoint"),
     **forms(_TEXTS, "expose links cap_add cap_drop security_opt dns_opt group_add profiles"),
-    **forms(_TEXT_OR_MORE, "dns dns_search tmpfs"),
+    **forms(_TEXT_OR_MORE, "dns_search tmpfs"),
+    "dns": each_of(_unless_empty, or_one=True),
     **forms(_PAIRS, "labels sysctls storage_opt"),
     "environment": f.environment,
     **forms(each_of(_GRANT), "secrets configs"),
     "cpus": f.number,
-    "gpus": each_of(lambda value, folder: {} if value.data == "all" else _GPU(value, folder), or_one=True),
+    "gpus": each_of(lambda value, origin: {} if value.data == "all" else _GPU(value, origin), or_one=True),
     "stop_grace_period": f.duration,
-    "env_file": each_of(_ENV_FILE, or_one=True),
+    "env_file": each_of(_env_file, or_one=True),
     "ports": each_of(_PORT),
     "volumes": each_of(_mount),
     "devices": each_of(keyed(forms(f.text, "source target permissions"), _device)),
     "extra_hosts": f.hosts,
     "healthcheck": _HEALTHCHECK,
-    "depends_on": named(_DEPENDENCY, lambda name: (name, {"condition": "service_started"})),
+    "depends_on": named(_DEPENDENCY, lambda name: (name, {"condition": "service_started", "required": True})),
     "networks": named(_ATTACHMENT, lambda name: (name, None)),
     "deploy": _DEPLOY,
     "ulimits": named(_LIMIT),
@@ -190,16 +214,19 @@ FILE = keyed(
             )
         ),
         **forms(named(_CONTENT), "secrets configs"),
+        "jobs": _unsupported("make each job a service with `x-encamp: {once: true}`, or with `cron`"),
+        "models": _unsupported("run the model as a service"),
         "include": each_of(
             keyed(
                 {"path": _PATHS, "env_file": _PATHS, "project_directory": f.path},
-                lambda value, folder: {"path": [f.path(value, folder)]},
+                lambda value, origin: {"path": [f.path(value, origin)]},
             )
         ),
         "x-encamp": keyed(
             {
                 "spread": f.flag,
                 "in_place": f.flag,
+                "override": f.flag,
                 "backup": _BACKUP,
                 "edition": f.integer,
                 "datacenters": _TEXTS,

@@ -20,6 +20,8 @@ class ProjectPlan:
     cluster: ClusterFacts
     #: the words that name the project's files on a command line.
     arguments: tuple[str, ...]
+    #: the absolute paths of the Compose files that were merged. The first is the main file.
+    files: tuple[str, ...]
     builds: list[Build]
     #: for all its own volumes.
     backup: BackupPolicy | None

@@ -49,16 +49,8 @@ def read_compose(data: bytes, name: str, options: Options, look_up: LookUp = off
     source, found = decode_text(data, name)
     try:
         if not found:
-            if (at := source.text.find("\u00a0")) >= 0:
-                advice = "if the text was copied from a web page, replace all of them with spaces"
-                found.append(
-                    warning(
-                        "a no-break space does not separate words",
-                        source.range(at, at + 1),
-                        suggestion=advice,
-                    )
-                )
             project, cluster = _load(source, options, look_up, found)
+            _require_settled(project)
             found += _obsolete_settings(project)
             files = files_of(project, name, data)
             if files.is_too_large:
@@ -101,6 +93,25 @@ def _binds(project: Project) -> Iterator[tuple[str, bool]]:
         options = volume.plain().get("driver_opts")
         if isinstance(options, dict) and str(options.get("device")).startswith("/"):
             yield options["device"], True
+
+
+def _require_settled(project: Project) -> None:
+    """An override file is usually for development, so leaving it out is right if the user could have named it.
+
+    Raises: DiagnosticError.
+    """
+    beside = project.unsettled
+    if beside is None or not (beside.is_listed or project.options.must_settle_override):
+        return
+    names = ", ".join(beside.paths)
+    reason = "COMPOSE_FILE lists it" if beside.is_listed else "it is beside it"
+    message = (
+        f"Compose would merge {names} into {project.paths[0]}, because {reason}; say whether it counts here"
+    )
+    advice = (
+        f"in {project.paths[0]}, set `x-encamp: {{override: false}}` to leave it out, or `true` to read it"
+    )
+    raise DiagnosticError(error(message, None, suggestion=advice))
 
 
 def _obsolete_settings(project: Project) -> Iterator[Diagnostic]:
@@ -207,8 +218,7 @@ def _converted(project: Project, cluster: ClusterFacts, name: str, found: list[D
         line = min(each.range.line, len(out.places)) if each.range else 1
         return replace(each, range=out.places[line - 1])
 
-    # warnings would be about keys that a Compose file cannot set
-    diagnostics = ordered([*found, *map(moved, result.errors)])
+    diagnostics = ordered([*found, *map(moved, result.diagnostics)])
     enclosure = Enclosure(tasks=tuple(plan.encrypted), env_file_tasks=project.with_env_file)
     job = result.job and replace(result.job, enclosure=enclosure, mounts=tuple(plan.mounts))
     included = frozenset(project.files.included)
@@ -220,12 +230,6 @@ def _load(
 ) -> tuple[Project, ClusterFacts]:
     before = len(found)
     project = load(source, options, found)
-    if project.unread and options.finds_overrides:
-        del found[before:]
-        whole = dataclasses.replace(
-            options, overrides=[*options.overrides, *project.unread], finds_overrides=False
-        )
-        return _load(source, whole, look_up, found)
     cluster = look_up(project.settings.get("namespace", ""), project.name)
     if kept := _kept_services(project, options, cluster.running_job):
         del found[before:]
@@ -233,8 +237,4 @@ def _load(
         advice = "to stop them, name other profiles, or set COMPOSE_PROFILES to an empty value"
         found.append(warning(message, None, suggestion=advice))
         return _load(source, dataclasses.replace(options, kept_services=kept), look_up, found)
-    found += [
-        warning(f"{each} is not read, although Compose would read it", None, suggestion="add it with -f")
-        for each in project.unread
-    ]
     return project, cluster

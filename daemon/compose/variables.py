@@ -15,13 +15,15 @@ _NEXT = re.compile(r"\$(?:(\$)|([A-Za-z_]\w*)|\{)", re.ASCII)
 _BRACED = re.compile(r"([A-Za-z_]\w*)(?:(:?[-+?])(.*))?", re.ASCII | re.DOTALL)
 _BRACE = re.compile(r"[{}]")
 _BLANK = re.compile(r"(?:\s|#[^\n]*+)*+")
+_SPACE = r"[ \t\u00a0]"
 _ASSIGNMENT = re.compile(
-    r"""(?:export[ \t]++)?(?P<name>[\w.\[\]-]++)[ \t]*+
-    (?:[=:][ \t]*+(?:'(?P<single>(?:\\.|[^'\\])*+)'|"(?P<double>(?:\\.|[^"\\])*+)"
+    rf"""(?:export{_SPACE}++)?(?P<name>[\w.\[\]-]++){_SPACE}*+
+    (?:[=:]{_SPACE}*+(?:'(?P<single>(?:\\.|[^'\\])*+)'|"(?P<double>(?:\\.|[^"\\])*+)"
     |(?P<plain>(?!['"])[^\n]*+))|(?=\n|\Z))""",
     re.VERBOSE | re.DOTALL,
 )
-_ESCAPES = {"n": "\n", "r": "\r", "t": "\t", "\\": "\\", '"': '"', "$": "$$"}
+_ESCAPE = re.compile(r'\\(?:0([0-3][0-7]{2})|([abfnrtv\\"$]))')
+_ESCAPED = dict(zip('abfnrtv\\"', '\a\b\f\n\r\t\v\\"', strict=True)) | {"$": "$$"}
 
 
 class Private(str):
@@ -48,7 +50,7 @@ class Variables:
             has_variable = any(not sign[1] for sign in _NEXT.finditer(data))
             data = self.text(data, value.range)
             data = Private(data) if has_variable else data
-        return type(value)(data, value.range, value.keys)
+        return Value(data, value.range, value.keys)
 
     def text(self, text: str, place: Range, depth: int = 0) -> str:
         """One string. Raises: DiagnosticError, for a text that grows beyond all use."""
@@ -103,34 +105,64 @@ def _closing(text: str, at: int) -> int:
     return -1
 
 
-def read_env_file(source: Source, outer: Mapping[str, str], found: list[Diagnostic]) -> dict[str, str]:
-    """The assignments in a file. In their values, `outer` wins over earlier lines. Raises: DiagnosticError."""
+def read_env_file(
+    source: Source, outer: Mapping[str, str], found: list[Diagnostic], earlier: Mapping[str, str] = {}
+) -> dict[str, str]:
+    """The assignments in a file. A variable in them comes from `outer`, an earlier line, or `earlier`, in this order.
+
+    Raises: DiagnosticError.
+    """
     values: dict[str, str] = {}
-    variables, text, at, size = Variables(ChainMap(dict(outer), values), found), source.text, 0, 0
+    variables = Variables(ChainMap(dict(outer), values, dict(earlier)), found)
+    text, at, size = source.text, 0, 0
     while (blank := _BLANK.match(text, at)) and (at := blank.end()) < len(text):
         line = _ASSIGNMENT.match(text, at)
-        # the place has only the file's name and the line's number, since the line may have a password
-        place = (
-            Source(source.name, "\n" * (source.position(at)[0] - 1)).range(len(text), len(text))
-            if line is None or "$" in line[0]
-            else source.whole()
-        )
-        if line is None or size > TEXT_MAX:
-            problem = (
-                "expected NAME=VALUE, with all quotes closed" if line is None else "the values are too long"
-            )
-            raise DiagnosticError(error(problem, place if line is None else None))
+        # finding a line's number is slow
+        may_be_reported = line is None or "$" in line[0] or "\u00a0" in line[0]
+        place = _line(source, source.position(at)[0]) if may_be_reported else source.whole()
+        if line is None:
+            raise DiagnosticError(error("expected NAME=VALUE, with all quotes closed", place))
+        if size > TEXT_MAX:
+            raise DiagnosticError(error("the values are too long", None))
         name, at = line["name"], line.end()
         if line["single"] is not None:
             values[name] = line["single"].replace("\\'", "'")
-        elif line["double"] is not None:
-            plain = re.sub(
-                r"\\(.)", lambda each: _ESCAPES.get(each[1], each[0]), line["double"], flags=re.DOTALL
-            )
-            values[name] = variables.text(plain, place)
-        elif line["plain"] is not None:
-            values[name] = variables.text(line["plain"].partition(" #")[0].strip(), place)
+        elif (written := _template(line)) is not None:
+            values[name] = variables.text(written, place)
+            if "\u00a0" in written:
+                advice = "replace it with a space; if you mean it, put the value in single quotes"
+                found.append(warning(f"the value of {name} has a no-break space", place, suggestion=advice))
         elif name in outer:
             values[name] = outer[name]
         size += len(values.get(name, "")) + 100
     return values
+
+
+def _template(line: re.Match[str]) -> str | None:
+    """The value of a line before its variables are substituted. None: the line has only a name."""
+    if line["double"] is not None:
+        return _ESCAPE.sub(
+            lambda each: chr(int(each[1], 8)) if each[1] else _ESCAPED[each[2]], line["double"]
+        )
+    return None if line["plain"] is None else line["plain"].partition(" #")[0].strip()
+
+
+def read_raw_env_file(source: Source, outer: Mapping[str, str]) -> dict[str, str]:
+    """A file as `docker run --env-file` reads it: without quotes and variables. Raises: DiagnosticError."""
+    values = {}
+    for number, line in enumerate(map(str.lstrip, source.text.split("\n")), 1):
+        if not line or line.startswith("#"):
+            continue
+        name, sign, value = line.partition("=")
+        if not re.fullmatch(r"[^ \t]+", name):
+            raise DiagnosticError(
+                error("expected NAME=VALUE, with no space in the name", _line(source, number))
+            )
+        if sign or name in outer:
+            values[name] = value if sign else outer[name]
+    return values
+
+
+def _line(source: Source, number: int) -> Range:
+    """A place that shows only the file's name and the line's number, since the line may have a password."""
+    return Source(source.name, "\n" * (number - 1)).range(number, number)

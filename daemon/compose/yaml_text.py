@@ -7,12 +7,12 @@ size of what it repeats, so a small text cannot expand beyond the limits.
 import re
 from collections.abc import Iterator
 from itertools import accumulate
-from typing import Any
+from typing import Any, NamedTuple
 
 import yaml
 
 from daemon.jobspec.body import Value
-from daemon.jobspec.diagnostics import DiagnosticError, error
+from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, warning
 from daemon.jobspec.source import Range, Source
 
 DEPTH_MAX = 32
@@ -25,24 +25,80 @@ _WORDS = {
     **dict.fromkeys(("false", "False", "FALSE"), False),
 }
 _INT = re.compile(r"[-+]?(0x[0-9a-fA-F]{1,16}|0o?[0-7]{1,22}|0b[01]{1,64}|0|[1-9][0-9]{0,98})")
+#: one outside of a comment.
+_NO_BREAK_SPACE = re.compile(r"^(?:[^#\n\u00a0]|(?<=\S)#)*+(\u00a0)", re.MULTILINE)
 _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]{1,2})?")
 
 
-class Replacing(Value):
-    """A value with the tag `!override`, or with `!reset`, which leaves None: it is not merged with earlier files."""
+class Tag(NamedTuple):
+    """A key whose value has `!reset` or `!override`: what earlier files have there does not count."""
+
+    keys: tuple[str, ...]
+    place: Range
+    is_reset: bool
 
 
-def read_yaml(source: Source) -> list[Value]:
+class Document(NamedTuple):
+    #: without the keys that have `!reset`.
+    value: Value
+    tags: list[Tag]
+    #: the places of the keys whose values define anchors.
+    anchoring: set[Range]
+
+
+class _Reset(Value):
+    pass
+
+
+class _Override(Value):
+    pass
+
+
+def ignored_tag(place: Range, reason: str, advice: str) -> Diagnostic:
+    """Compose overlooks some tags. What a file says should go must not reach production, so they count here."""
+    return warning(
+        f"encamp obeys this tag, but Compose ignores it, because {reason}", place, suggestion=advice
+    )
+
+
+def read_yaml(source: Source, found: list[Diagnostic]) -> list[Document]:
     """The documents of a text; at least one. Raises: DiagnosticError."""
-    reader = _Reader(source)
+    if space := _NO_BREAK_SPACE.search(source.text):
+        advice = "replace all of them with spaces; where you mean one, write \\_ in double quotes"
+        place = source.range(*space.span(1))
+        found.append(warning("a no-break space does not separate words", place, suggestion=advice))
+    reader = _Reader(source, found)
     try:
-        return reader.documents()
+        values = reader.documents()
     except yaml.YAMLError as failure:
         mark = getattr(failure, "problem_mark", None)
         problem = getattr(failure, "problem", None) or getattr(failure, "reason", "")
         place = reader.place(mark, mark) if mark else source.whole()
         advice = "indent with spaces, not with tabs" if "\t" in source.line(place.line) else ""
         raise DiagnosticError(error(f"this is not valid YAML: {problem}", place, suggestion=advice)) from None
+    documents = [
+        Document(_untagged(each, (), tags := list[Tag]()), tags, reader.anchoring) for each in values
+    ]
+    for document in documents:
+        tagged = {tag.keys for tag in document.tags}
+        for tag in document.tags:
+            if any(tag.keys[:length] in tagged for length in range(len(tag.keys))):
+                found.append(ignored_tag(tag.place, "it is inside of an !override", "remove one of the two"))
+    return documents
+
+
+def _untagged(value: Value, keys: tuple[str, ...], tags: list[Tag]) -> Value:
+    """Moves the tags from a value into `tags`."""
+    data = value.data
+    if isinstance(data, list):
+        data = [_untagged(each, keys, []) for each in data if not isinstance(each, _Reset)]
+    elif isinstance(data, dict):
+        for key, each in data.items():
+            if isinstance(each, _Reset | _Override):
+                tags.append(Tag((*keys, key), each.range, isinstance(each, _Reset)))
+        kept = {key: each for key, each in data.items() if not isinstance(each, _Reset)}
+        data = {key: _untagged(each, (*keys, key), tags) for key, each in kept.items()}
+    return Value(data, value.range, value.keys)
 
 
 def _scalar(text: str) -> Any:
@@ -55,13 +111,14 @@ def _scalar(text: str) -> Any:
 
 
 class _Reader:
-    def __init__(self, source: Source) -> None:
-        self._source = source
+    def __init__(self, source: Source, found: list[Diagnostic]) -> None:
+        self._source, self._found = source, found
         self._events: Iterator[Any] = yaml.parse(source.text, getattr(yaml, "CSafeLoader", yaml.SafeLoader))
         self._starts = [0, *accumulate(len(line) + 1 for line in source.text.split("\n"))]
         #: name -> the value, its size and its height.
         self._anchors: dict[str, tuple[Value, int, int]] = {}
-        self._size = self._deepest = 0
+        self._size = self._deepest = self._definitions = 0
+        self.anchoring: set[Range] = set()
 
     def place(self, start: Any, end: Any) -> Range:
         first, last = (
@@ -110,9 +167,12 @@ class _Reader:
             value = Value([self._value(each, depth + 1) for each in self._until_end()], place)
         else:
             value = self._mapping(place, depth + 1)
-        if event.tag in ("!reset", "!override"):
-            value = Replacing(None if event.tag == "!reset" else value.data, place, value.keys)
+        if event.tag == "!reset":
+            value = _Reset(None, place)
+        elif event.tag == "!override":
+            value = _Override(value.data, place, value.keys)
         if event.anchor:
+            self._definitions += 1
             self._anchors[event.anchor] = value, self._size - before, self._deepest - depth
         self._deepest = max(self._deepest, deepest)
         return value
@@ -124,7 +184,10 @@ class _Reader:
     def _mapping(self, place: Range, depth: int) -> Value:
         own, merged = Value({}, place, {}), list[Value]()
         for event in self._until_end():
+            definitions = self._definitions
             key, value = self._value(event, depth), self._value(next(self._events), depth)
+            if self._definitions > definitions:
+                self.anchoring.add(key.range)
             name = event.value if isinstance(event, yaml.ScalarEvent) else key.data
             if not isinstance(name, str):
                 raise DiagnosticError(error("a key must be a string", key.range))
@@ -137,5 +200,10 @@ class _Reader:
         for other in merged:
             if not isinstance(other.data, dict):
                 raise DiagnosticError(error("<< merges only mappings", other.range))
+            self._found += [
+                ignored_tag(each.range, "<< brings the key back", "use !override with an empty value")
+                for name, each in own.data.items()
+                if isinstance(each, _Reset) and other.data.get(name, each).data is not None
+            ]
             own.data, own.keys = other.data | own.data, other.keys | own.keys
         return own

@@ -109,6 +109,20 @@ TAG=loses
                           "    secrets: [{source: s, target: /run/secrets/s}]\n    logging: {driver: local}\n"),
     "spread": "x-encamp: {spread: true}\n" + one("ports: ['8080:80']\ndepends_on: [db]", f"{_DB}    expose: [5432]"),
 }
+_LATER = "--- override.yaml\nservices:\n  app:\n    "
+#: a project that Compose reads in another way, and the words of the warning. Only Compose keeps what is "unwanted".
+DIFFERENCES = {
+    "reset_in_list": (one("environment: [A=unwanted]", _LATER + "environment: {A: !reset null}"), "Compose ignores"),
+    "reset_beside_include": ("include: [a.yaml]\n" + one("", "  unwanted: !reset null\n--- a.yaml\nservices: {unwanted: {image: a}}"), "Compose ignores"),
+    "reset_beside_anchor": ("x-a: &a {user: unwanted}\n" + one("<<: *a\nuser: !reset null"), "Compose ignores"),
+    "reset_in_override": (one("", "--- override.yaml\nservices: {app: !override {image: a, user: !reset unwanted}}"), "Compose ignores"),
+    "repetition": (one("labels: [a=1]", "  b: {extends: app, labels: [a=unwanted], profiles: [p]}\n  c: {extends: b, labels: [a=1], profiles: !reset []}"), "Compose ignores"),
+    "no_value": (one("user:"), "Compose refuses"),
+    "no_dependency": (one("depends_on: {absent: {condition: service_started, required: false}}"), "Compose refuses"),
+    "two_counts": (one("scale: 2\ndeploy: {replicas: 3}"), "Compose refuses"),
+    "two_limits": (one("mem_limit: 1g\ndeploy: {resources: {limits: {memory: 2g}}}"), "Compose refuses"),
+    "named_replicas": (one("scale: 2\ncontainer_name: a"), "Compose refuses"),
+}
 # fmt: on
 
 

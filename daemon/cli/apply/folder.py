@@ -295,13 +295,9 @@ class Folder:
         return read_compose(self._data(file), str(file), options, self._facts)
 
     def _compose_options(self, file: Path, name: str) -> Options:
-        override = file.with_suffix(f".override{file.suffix}")
-        overrides = [str(override)] if os.path.lexists(override) else []
         # one name for all projects of the folder would merge them
         environment = {key: value for key, value in self.environment.items() if key != "COMPOSE_PROJECT_NAME"}
-        return Options(
-            overrides, default_name=name, environment=environment, root=self.root, finds_overrides=True
-        )
+        return Options(default_name=name, environment=environment, root=self.root, must_settle_override=True)
 
     def _facts(self, namespace: str, name: str) -> ClusterFacts:
         if self.session is None:

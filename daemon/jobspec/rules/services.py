@@ -38,6 +38,10 @@ def check_group_services(group: TaskGroup, report: Report) -> None:
             message = "wait_for_checks needs the hook poststart, and a check in the group or in a main task"
             inner.need(has_checks and task.lifecycle.hook == "poststart", "lifecycle", message)
         _check_script_tasks(task.services, [task.name], inner)
+
+
+def warn_of_sudden_stop(group: TaskGroup, report: Report) -> None:
+    """Not for a Compose project, which has no key for the delay."""
     has_shutdown_delay = group.shutdown_delay_ns or any(task.shutdown_delay_ns for task in group.tasks)
     if group.all_services and group.tasks and not has_shutdown_delay:
         message = "tasks are stopped as soon as their services are deregistered, while clients may still send requests"

@@ -5,7 +5,8 @@ import inspect
 import pytest
 
 from daemon.compose import forms
-from daemon.compose.keys import IGNORED, IGNORED_IN_BUILD, REFUSED
+from daemon.compose.facts import ClusterFacts
+from daemon.compose.keys import IDLE, IGNORED, IGNORED_IN_BUILD, REFUSED
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import render
 from tests.support.compose_projects import PROJECTS, one, read
@@ -18,10 +19,9 @@ RARE_KEYS = [
     one("ports: ['80:80']", "x-encamp: {ports: private}"),
     one("gpus: [{count: 1, device_ids: ['0'], options: {a: b}}]"),
     one("devices: [{source: /dev/a, target: /dev/b, permissions: r}]"),
-    one(
-        "ports: [{target: 1, host_ip: 127.0.0.1, protocol: udp}]\nhealthcheck: {test: x, start_interval: 1s}"
-    ),
+    one("ports: [{target: 1, host_ip: 127.0.0.1, protocol: udp}]\nhealthcheck: {start_interval: 1s}"),
     one("depends_on: {absent: {required: false}}"),
+    one("", "jobs: {}\nmodels: {}"),
     one("deploy: {mode: global, endpoint_mode: vip, rollback_config: {}}"),
     one("deploy: {placement: {constraints: [node.id == a], preferences: [], max_replicas_per_node: 1}}"),
     one("deploy: {update_config: {parallelism: 2, delay: 9s, order: start-first, max_failure_ratio: 1}}"),
@@ -82,6 +82,15 @@ EXEMPT = {
     ("host_ip", "mode"): "it matters only in Swarm",
     ("device_ids", "capabilities"): "Compose requires it for every GPU",
     ("template_driver", "external"): "a secret without content is external",
+    ("spread", "override"): "it is read before the other keys",
+    **{("image", key): "it does nothing to a container under Compose either" for key in IDLE.split()},
+    ("replicas", "endpoint_mode"): "it matters only in Swarm",
+    ("replicas", "rollback_config"): "it matters only in Swarm",
+    ("parallelism", "max_failure_ratio"): "it matters only in Swarm",
+    ("max_attempts", "window"): "it matters only in Swarm",
+    ("ipam", "attachable"): "it matters only in Swarm",
+    ("driver_opts", "labels"): "they only describe the volume, network, secret or config",
+    ("nocopy", "labels"): "they only describe the volume",
 }
 
 
@@ -126,10 +135,8 @@ _TRAEFIK = "labels:\n- traefik.enable=true\n- traefik.http.services.s.loadbalanc
         (one("volumes: ['/run/docker.sock:/s']").replace("app:1", "traefik:v2.11"), "Traefik 3.4"),
         (one("deploy: {placement: {constraints: [node.role == manager]}}"), "node.role has no effect"),
         (one("deploy: {update_config: {order: start-first}}\nnetwork_mode: host"), "uses stop-first"),
-        (one("platform: linux/amd64"), "only on nodes with the architecture amd64"),
         (one("pull_policy: daily"), "treated as always"),
-        (one("", "--- compose.override.yml\n"), "compose.override.yml is not read"),
-        (one("", "--- .env\nCOMPOSE_FILE=compose.yaml:more.yaml\n"), "more.yaml is not read"),
+        (one("x-encamp: {route: {host: a.b, port: 1, tls: none, basic_auth: a/b}}"), "passwords unencrypted"),
     ],
     ids=lambda value: "" if "\n" in value else value,
 )
@@ -146,11 +153,30 @@ def test_a_difference_causes_a_warning(tmp_path, project, words):
         one(_TRAEFIK + "\n- traefik.http.routers.r.service=api@internal\nports: ['80:80']"),
         one("labels: [traefik.enable=false]"),
         one("", "--- .env\nCOMPOSE_FILE=compose.yaml:override.yaml\n--- override.yaml\nservices: {}\n"),
+        one(
+            "container_name: a\nhostname: a\nexpose: [80]\nlabels: [a=b]\nlogging: {driver: local}\n"
+            "platform: linux/amd64\nstop_grace_period: 2m\nnetworks: [proxy, back]\nvolumes: ['d:/d:z']\n"
+            "develop: {watch: []}\ndeploy: {restart_policy: {condition: any, window: 1m}}",
+            "  b: {image: b, network_mode: 'service:app'}\nversion: '3'\nvolumes: {d: {labels: [a=b]}}\n"
+            "networks: {proxy: {external: true}, back: {driver: overlay, attachable: true}}",
+        ),
+        one(_TRAEFIK, "--- compose.override.yaml\n"),
     ],
-    ids=range(5),
+    ids=range(7),
 )
 def test_what_works_as_under_compose_causes_none(tmp_path, project):
-    assert not read(tmp_path, project).diagnostics
+    one_node = ClusterFacts(running_nodes=lambda: frozenset({"a"}), has_private_ports=True)
+    assert not read(tmp_path, project, lambda *_: one_node).diagnostics
+
+
+@pytest.mark.parametrize(
+    "project", [one("", "networks: {default: {external: true}}\n"), one(_TRAEFIK)], ids=["network", "traefik"]
+)
+def test_a_project_that_needs_a_neighbour_is_asked_for_its_node(tmp_path, project):
+    def said(text):
+        return render(read(tmp_path, text, lambda *_: ClusterFacts()).diagnostics)
+
+    assert "x-encamp: {node: NAME}" in said(project) and not said(project + "x-encamp: {node: a}")
 
 
 @pytest.mark.parametrize(

@@ -9,8 +9,6 @@ from daemon.cli.apply.folder import Folder
 from daemon.cli.connection.settings import Settings
 from daemon.cli.terminal.console import Console
 from daemon.compose.facts import ClusterFacts, Registered
-from daemon.compose.project import Options
-from daemon.compose.read import read_compose
 from daemon.jobspec.diagnostics import render
 from daemon.jobspec.updates import is_destructive
 from daemon.model.defaults import canonicalize
@@ -105,16 +103,6 @@ def test_apply_takes_no_upload_for_a_declaration(tmp_path, mount):
 def test_a_writable_host_path_keeps_its_group_on_the_node(tmp_path, mount, rest, path, stays):
     result = read(tmp_path, project([mount], rest))
     assert result.plan.host_paths == {path} and result.job.task_groups[0].sticky_node == stays
-
-
-@pytest.mark.parametrize(
-    "more", ["--- docker-compose.override.yml", "--- .env\nCOMPOSE_FILE=compose.yaml:b.yaml\n--- b.yaml"]
-)
-def test_apply_reads_the_overrides_that_compose_reads(tmp_path, more):
-    write(tmp_path, one("", f"{more}\nservices: {{b: {{image: b}}}}\n"))
-    file = tmp_path / "compose.yaml"
-    result = read_compose(file.read_bytes(), str(file), Options(finds_overrides=True))
-    assert len(result.job.task_groups) == 2 and "is not read" not in render(result.warnings)
 
 
 @pytest.mark.parametrize("existing", [[], ["p.a.anonymous"]])
