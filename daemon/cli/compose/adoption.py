@@ -63,6 +63,9 @@ class _Container(NamedTuple):
     stop_s: int
     mounts: list[dict[str, Any]]
     environment: list[str]
+    #: the Compose files from which it was made, and the folder of their project.
+    files: list[str]
+    folder: str
 
 
 def _containers(project: str) -> Iterator[_Container]:
@@ -79,7 +82,22 @@ def _containers(project: str) -> Iterator[_Container]:
             stop_s=max(each["Config"].get("StopTimeout") or 0, 10),
             mounts=each["Mounts"],
             environment=each["Config"].get("Env") or [],
+            files=[path for path in labels.get(f"{_LABEL}project.config_files", "").split(",") if path],
+            folder=labels.get(f"{_LABEL}project.working_dir", "/"),
         )
+
+
+def _require_named_files(container: _Container, named: tuple[str, ...]) -> None:
+    """A file that Compose reads by itself often has the volumes and ports. Raises: Conflict."""
+    known = set(map(os.path.realpath, named))
+    for path in container.files:
+        # the project's folder may have been moved or copied since
+        here = os.path.join(os.path.dirname(named[0]), os.path.relpath(path, container.folder))
+        if known.isdisjoint(map(os.path.realpath, (path, here))):
+            raise Conflict(
+                f"Compose has made the container {container.name} with {path}, which you have not named; add "
+                f"`-f {shlex.quote(path)}`, or first run `docker compose up -d --force-recreate` without that file"
+            )
 
 
 def _inside(volume: str) -> str:
@@ -108,7 +126,10 @@ class Adoption:
                 f"a service mounts {min(plan.bypassing_paths)}, and would not see the copy that the others get; "
                 "write that path as a relative one, or set `x-encamp: {directory: FOLDER}`"
             )
-        self._containers = self._in_start_order(list(_containers(job.id)))
+        containers = list(_containers(job.id))
+        for container in containers:
+            _require_named_files(container, plan.files)
+        self._containers = self._in_start_order(containers)
         #: volume -> directory in it -> a Docker volume or an absolute path.
         self._copies: dict[str, dict[str, str]] = {}
         present = docker("volume", "ls", "--quiet").split()

@@ -64,6 +64,8 @@ def test_an_adopted_folder_below_the_allowed_paths_stays_in_place(
         agent, private_engine, tmp_path / "stacks/shop", ["./settings:/settings", "named:/named"]
     )
     labels = {"project": "shop", "service": "app", "oneoff": "False"}
+    (override := project.folder / "compose.override.yaml").write_text("services: {}")
+    labels["project.config_files"] = f"{project.file()},{override}"
     words = ["docker", "run", "--network=none", "--env=VERSION=0", "--volume=shop_named:/named"]
     words += [f"--label=com.docker.compose.{key}={value}" for key, value in labels.items()]
     words += [
@@ -74,7 +76,8 @@ def test_an_adopted_folder_below_the_allowed_paths_stays_in_place(
         "echo -n old, >/named/log",
     ]
     subprocess.run(words, check=True, timeout=60)
-    said = project.run("-adopt").stdout
+    assert f"add `-f {override}`" in agent.run("job", "run", "-adopt", project.file(), check=False).stderr
+    said = project.run("-adopt", "-f", str(override)).stdout
     assert f"keep using {project.folder}/settings in place" in said and "copy shop_named" in said
     (project.folder / "settings/app.conf").write_text("edited")
     assert project.shell("cat /named/log /settings/app.conf") == "old,edited"
