@@ -14,6 +14,7 @@ from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.lookup import complete, resolve
+from daemon.cli.terminal.console import Console
 from daemon.cli.terminal.text import clean
 from daemon.cli.views import env as view
 from daemon.model.enums import JobType
@@ -34,7 +35,7 @@ lazy from daemon.cli.release.submission import (
     noting_interruption,
 )
 lazy from daemon.compose.variables import read_env_file
-lazy from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError
+lazy from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, DiagnosticKind
 lazy from daemon.jobspec.source import Source
 lazy from daemon.model.job import Job
 
@@ -65,7 +66,7 @@ def set_(
     of the job's file until `env unset` or a purge. The value of a KEY without
     `=` is asked for, or read from standard input.
     """
-    values = _read_values(assignments, file)
+    values = _read_values(session.console, assignments, file)
     if not values:
         raise InvalidInput("specify what to set, as in `encamp env set JOB KEY=VALUE`")
     change = {"values": values, "is_new_job": new}
@@ -197,7 +198,7 @@ def _absence(session: Session, job_id: str) -> str:
         return clean(text)
 
 
-def _read_values(assignments: Sequence[str], file: str) -> dict[str, str]:
+def _read_values(console: Console, assignments: Sequence[str], file: str) -> dict[str, str]:
     """Raises: InvalidInput."""
     pairs = [assignment.partition("=") for assignment in assignments]
     for name, _, _ in pairs:
@@ -208,7 +209,7 @@ def _read_values(assignments: Sequence[str], file: str) -> dict[str, str]:
         raise InvalidInput(
             "only one value or file can be asked for or read; write KEY=VALUE, with =, for the others"
         )
-    values = _read_file(file) if file else {}
+    values = _read_file(console, file) if file else {}
     for name, equals, value in pairs:
         values[name] = value if equals else _read_value(name)
     return values
@@ -230,7 +231,7 @@ def _read_value(name: str) -> str:
     return text if "\n" in line else line
 
 
-def _read_file(path: str) -> dict[str, str]:
+def _read_file(console: Console, path: str) -> dict[str, str]:
     """A file in the format of Compose's `env_file`."""
     problems: list[Diagnostic] = []
     text = text_of(path, _read_bytes(path))
@@ -238,13 +239,17 @@ def _read_file(path: str) -> dict[str, str]:
         values = read_env_file(Source(path, text), {}, problems)
     except DiagnosticError as error:
         raise InvalidInput(f"nothing was set: {error}") from None
-    if problems:
-        # the message would have a part of the value
-        line = problems[0].range.line if problems[0].range else 1
-        raise InvalidInput(
-            f"nothing was set: line {line} of {path} refers to a variable that is not set; put a value with $ "
-            "in single quotes"
-        )
+    for problem in problems:
+        line = problem.range.line if problem.range else 1
+        if problem.is_error or problem.kind is DiagnosticKind.UNSET_VARIABLE:
+            # the message would have a part of the value
+            raise InvalidInput(
+                f"nothing was set: line {line} of {path} refers to a variable that is not set; put a value with $ "
+                "in single quotes"
+            )
+        console.warn(clean(f"line {line} of {path}: {problem.summary}; {problem.suggestion}"))
+    if not values:
+        raise InvalidInput(f"nothing was set: {path} has no line of the form KEY=VALUE")
     return values
 
 

@@ -30,4 +30,7 @@ def _origin(row: EnvEntry) -> str:
 
 def _one_line(value: str) -> str:
     is_plain = bool(value) and value.isprintable() and value == value.strip() and not value.startswith('"')
-    return value if is_plain else json.dumps(value)
+    if is_plain:
+        return value
+    quoted = json.dumps(value, ensure_ascii=False)
+    return "".join(letter if letter.isprintable() else json.dumps(letter)[1:-1] for letter in quoted)
