@@ -97,7 +97,7 @@ browser: $(VENV)/.test  ## Chromium and Playwright, for the tests, the benchmark
 interop-tools: browser $(VENV)/.site
 	@$(if $(SHORT),,contrib/dev/prepare-machine docker.io docker-registry busybox-static iproute2 nftables redis-server nginx libnginx-mod-stream postgresql \
 		caddy pebble lego gunicorn python3-django python3-socketio python3-aiohttp)
-	@PYTHON=$(BIN)/python contrib/dev/interop-tools "$(CACHE)/interop" $(if $(SHORT),,vault=2 redis-server nomad=1 consul=1 docker-compose -- python-nomad ansible schemathesis)
+	@PYTHON=$(BIN)/python contrib/dev/interop-tools "$(CACHE)/interop" $(if $(SHORT),,vault=2 redis-server nomad=1 consul=1 -- python-nomad ansible schemathesis)
 
 test-interop: interop-tools  ## against other people's programs, which it installs; SHORT=1: the selection for CI
 	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest $(PLUGINS) -q -rsfE $(if $(SHORT),-m "not long") tests/interop
