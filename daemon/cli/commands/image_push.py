@@ -65,7 +65,7 @@ def _refuse_env_files(name: str, image: SavedImage, layers: list[str]) -> None:
     """The current folder is taken for the image's project. Raises: InvalidInput, OSError."""
     dockerfile = Path("Dockerfile")
     text = dockerfile.read_text(errors="replace") if dockerfile.is_file() else ""
-    if leaks := EnvFiles(".", (), "\n".join([text, *image.history])).search(image, layers):
+    if leaks := EnvFiles(".", (), "\n".join([text, *image.history]), is_fresh=False).search(image, layers):
         raise refusal(name, leaks, ".dockerignore")
 
 

@@ -136,7 +136,7 @@ class Builder:
             elif self._ships_existing(build):
                 image = LocalImage.named(self._hold(build.tag))
                 self._architectures([build], self._users(build.image), [image.facts.arch])
-                if leaks := self._leaks(build, image):
+                if leaks := self._leaks(build, image, is_fresh=False):
                     raise refusal(build.image, leaks, ignore_file_of(build))
                 built.append(
                     Built([build.image], [image], self._users(build.image), len(build.platforms) > 1)
@@ -238,13 +238,13 @@ class Builder:
         )
         return image
 
-    def _leaks(self, build: Build, image: LocalImage) -> list[Leak]:
+    def _leaks(self, build: Build, image: LocalImage, *, is_fresh: bool = True) -> list[Leak]:
         """Raises: Conflict, BadArchive."""
         context = build.project_folder if is_remote(build.context) else build.context
         paths = [*build.env_files, *env_files_below(build.project_folder)]
         dockerfile = dockerfile_of(build)
         history = image.history()
-        env_files = EnvFiles(context, paths, "\n".join([dockerfile, *history]))
+        env_files = EnvFiles(context, paths, "\n".join([dockerfile, *history]), is_fresh=is_fresh)
         layers = env_files.unread(image.layers[::-1][: own_layers_max(dockerfile, history)])
         if not layers:
             return []

@@ -2,6 +2,7 @@
 
 Theory: a file counts by its content, under any name and also if a later layer deletes it. So nothing here depends on
 how the engine reads .dockerignore. A layer never changes, so the user's cache remembers the clean ones.
+An image of an earlier build may have an earlier form of a file, which is known by its name and one of its lines.
 """
 
 import hashlib
@@ -15,7 +16,7 @@ from pathlib import Path, PurePath
 from daemon.cli.images.dockerfile import names_file
 from daemon.cli.images.saved import SavedImage
 from daemon.cli.terminal.text import clean
-from daemon.folders.env_files import content_of, env_files_below, is_template
+from daemon.folders.env_files import BYTES_MAX, content_of, env_files_below, is_template
 from daemon.model.errors import InvalidInput
 
 
@@ -33,8 +34,11 @@ class Leak:
 class EnvFiles:
     """Those that an image must not have."""
 
-    def __init__(self, context: str, paths: Iterable[str], instructions: str) -> None:
-        """`paths`: further ones than those in the folder `context`. `instructions`: see dockerfile.py."""
+    def __init__(self, context: str, paths: Iterable[str], instructions: str, *, is_fresh: bool) -> None:
+        """`paths`: further ones than those in the folder `context`. `instructions`: see dockerfile.py.
+
+        `is_fresh`: the image was just built from them.
+        """
         found = {os.path.abspath(path) for path in (*paths, *env_files_below(context))}
         by_content: dict[bytes, list[str]] = {}
         for path in sorted(found):
@@ -47,6 +51,16 @@ class EnvFiles:
             content: tuple(dict.fromkeys(files))
             for content, files in by_content.items()
             if content and not any(map(is_meant, files))
+        }
+        public_lines = {
+            line for content in by_content.keys() - self._by_content.keys() for line in _lines(content)
+        }
+        #: the lines by which an earlier form of each file is known.
+        self._own_lines = {
+            file: _lines(content) - public_lines
+            for content, files in self._by_content.items()
+            for file in files
+            if not is_fresh
         }
 
     def unread(self, layers: Iterable[str]) -> list[str]:
@@ -65,17 +79,27 @@ class EnvFiles:
 
     def _search_layer(self, image: SavedImage, layer: str) -> list[Leak]:
         sizes = set(map(len, self._by_content))
+        names = set(map(os.path.basename, self._own_lines))
         leaks = []
         with image.open_layer(layer) as file, tarfile.open(fileobj=file, mode="r|") as archive:
             for member in archive:
-                inner = archive.extractfile(member) if member.isfile() and member.size in sizes else None
-                if inner is not None and (files := self._by_content.get(inner.read())):
+                name = os.path.basename(member.name)
+                is_suspect = member.isfile() and (member.size in sizes or name in names)
+                inner = archive.extractfile(member) if is_suspect else None
+                if inner is not None and (files := self._origins(name, inner.read(BYTES_MAX))):
                     leaks.append(Leak(files, f"/{member.name.removeprefix('./')}"))
         return leaks
 
+    def _origins(self, name: str, content: bytes) -> tuple[str, ...]:
+        """The env files from which a file of an image comes."""
+        namesakes = (file for file in self._own_lines if os.path.basename(file) == name)
+        edited = (file for file in namesakes if self._own_lines[file] & _lines(content))
+        return self._by_content.get(content) or tuple(edited)
+
     def _record(self, layer: str) -> Path:
         cache = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
-        name = hashlib.sha256(b"\0".join([layer.encode(), *sorted(self._by_content)])).hexdigest()
+        sought = [*sorted(self._by_content), *map(os.fsencode, sorted(self._own_lines))]
+        name = hashlib.sha256(b"\0".join([layer.encode(), *sought])).hexdigest()
         return Path(cache, "encamp", "clean-layers", name)
 
     def _remember(self, layer: str) -> None:
@@ -108,6 +132,15 @@ def refusal(name: str, leaks: Sequence[Leak], ignore_file: str) -> InvalidInput:
             f"COPY {origin} {leak.path_in_image}"
         )
     )
+
+
+def _lines(content: bytes) -> set[bytes]:
+    """Those that assign a value."""
+    return {
+        line
+        for line in map(bytes.strip, content.splitlines())
+        if line.partition(b"=")[2] and line[:1] != b"#"
+    }
 
 
 def _relative(path: str, context: str) -> str:

@@ -368,6 +368,7 @@ def test_an_image_is_shipped_without_the_env_files_that_its_dockerfile_does_not_
         return files.keys() & site.engines["n1"].docker("exec", container, "ls", "-A", "/app").split()
 
     site.laptop.docker("build", "--quiet", "--tag=shop-web", str(site.project))
+    (site.project / ".env").write_text("KEY=production\nADDED=later\n")
     assert "add the line .env and the line settings to .dockerignore" in site.run("job", "run", ".", code=1)
     assert "add the line .env to" in site.run("image", "push", "shop-web", code=1)
     has_buildx = site.laptop.docker("buildx", "version", check=False) is not None
