@@ -10,7 +10,7 @@ from daemon.compose.facts import ClusterFacts
 from daemon.compose.plan import ProjectPlan
 from daemon.model.job import Job
 from daemon.model.storage.job_mounts import mounts_of
-from daemon.model.storage.local_data import OF_THE_SYSTEM
+from daemon.model.storage.local_data import OF_THE_SYSTEM, anonymous_paths
 from daemon.model.storage.mounts import Mount, MountKind
 from daemon.model.storage.volume import MOUNTED_AT_MAX, VolumeKind, anonymous_name
 from plugins.docker_driver.mounts import anonymous_folder
@@ -75,6 +75,26 @@ def covered(job: Job, cluster: ClusterFacts) -> dict[str, dict[str, str]]:
             if volume in cluster.volumes:
                 hidden.setdefault(volume, {})[folder] = f'{mount.target} of "{mount.service}"'
     return hidden
+
+
+def left_by_images(job: Job, cluster: ClusterFacts) -> dict[str, dict[str, str]]:
+    """Like `covered`, for each VOLUME that a newly pinned image no longer has. The service would start without it."""
+    left: dict[str, dict[str, str]] = {}
+    for group in cluster.job.task_groups if cluster.job is not None else ():
+        volume = anonymous_name(job.id, group.name)
+        new_group = job.group(group.name)
+        if volume not in cluster.volumes or new_group is None:
+            continue
+        for task in group.tasks:
+            new = new_group.task(task.name)
+            if new is None or new.image_pin is None:
+                continue
+            kept = set(map(os.path.normpath, anonymous_paths(new_group, new)))
+            for path in set(map(os.path.normpath, anonymous_paths(group, task))) - kept:
+                left.setdefault(volume, {})[anonymous_folder("0", task.name, path)] = (
+                    f'{path} of "{task.name}"'
+                )
+    return left
 
 
 def _folder_at(before: tuple[Mount, ...], new: Mount) -> tuple[str, str] | None:

@@ -28,7 +28,14 @@ from daemon.model.levels import ATTRIBUTE
 from daemon.model.releases.enclosure import Enclosure
 from daemon.model.releases.encrypted_env import value_problems
 from daemon.model.releases.projects import CONVERTED, ENCRYPTED
-from daemon.model.storage.volume import MKDIR, USUAL_CAPABILITIES, BackupPolicy, DynamicVolume
+from daemon.model.storage.volume import (
+    MKDIR,
+    SCHEDULED_ANONYMOUS_LEVEL,
+    USUAL_CAPABILITIES,
+    BackupPolicy,
+    DynamicVolume,
+    stored_cron,
+)
 from plugins.image_names import named_registry
 from plugins.images import UPLOAD_SCHEME
 
@@ -119,6 +126,7 @@ def _empty_plan(
     return ProjectPlan(
         cluster=cluster,
         arguments=arguments,
+        discards=project.options.discards,
         files=tuple(map(os.path.abspath, project.paths)),
         place=place,
         backup=_backup(project),
@@ -142,7 +150,7 @@ def _backup(project: Project) -> BackupPolicy | None:
     if (value := project.section("x-encamp").get("backup")) is None:
         return None
     given = {key: each for key, each in value.plain().items() if not key.startswith("x-")}
-    policy = BackupPolicy(**given, stop_tasks=True)
+    policy = BackupPolicy(**given | {"cron": stored_cron(given.get("cron"))}, stop_tasks=True)
     sample = DynamicVolume(
         id=str(UUID(int=0)),
         name="a",
@@ -214,8 +222,9 @@ def _group(
         writes_host_paths = any(storage.writes_host_paths for storage in storages)
         if local_images and not writes_host_paths:
             plan.bound_by_image[service.name] = local_images
+        may_keep = not scheduled or service.cluster.feature_level >= SCHEDULED_ANONYMOUS_LEVEL
         out.set(
-            keep_anonymous_volumes=not scheduled or None,
+            keep_anonymous_volumes=may_keep or None,
             sticky_node=bool(local_images) or writes_host_paths or None,
         )
     for label, source in {

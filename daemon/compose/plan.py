@@ -32,6 +32,8 @@ class ProjectPlan:
     bypassed: list[str]
     #: for a new project: the node on which the command runs.
     own_node: OwnNode | None
+    #: the user accepts that the change leaves data behind.
+    discards: bool
     #: name of a host volume -> whether it may be created.
     volumes: dict[str, bool] = field(default_factory=dict)
     #: the volumes that are named `PROJECT-NAME`, because the file gives them no `name`.

@@ -89,7 +89,11 @@ def test_an_application_is_backed_up_restored_once_and_moved(cluster, page):
 @with_acls
 def test_a_reader_sees_a_failed_backup_and_can_change_nothing(agent, page, tmp_path):
     token = team_token(agent, 'namespace "shop" { capabilities = ["host-volume-read"] }')
-    admin(agent, "backup-target", "apply", "-", stdin=f'name = "nas"\nrepository = "{tmp_path}/missing"')
+    admin(agent, "var", "put", "nas", "AWS_ACCESS_KEY_ID=id")
+    (tmp_path / "nas").mkdir()
+    target = f'name = "nas"\nrepository = "{tmp_path}/nas"\nsecrets = "nas"'
+    admin(agent, "backup-target", "apply", "-", stdin=target)
+    admin(agent, "var", "purge", "nas")
     admin(agent, "volume", "create", "-namespace", "shop", "-", stdin=f'name = "pg"\n{BACKUP}')
     admin(agent, "volume", "backup", "-namespace", "shop", "-detach", "pg")
     page.goto(f"http://{agent.http}/ui/volumes")

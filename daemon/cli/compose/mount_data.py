@@ -16,6 +16,7 @@ from daemon.api.volume_data import VOLUME_CHECK_SEED
 from daemon.api.volumes import VOLUME_GET
 from daemon.cli.connection.session import Session
 from daemon.cli.terminal.text import clean
+from daemon.compose.abandoned import left_by_images
 from daemon.compose.plan import ProjectPlan
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import Conflict, EncampError, NotFound, PermissionDenied, Unavailable
@@ -85,15 +86,22 @@ def _seeds(job: Job) -> dict[str, dict[str, str]]:
     }
 
 
-def _check_covered(session: Session, job: Job, plan: ProjectPlan) -> None:
-    for volume, folders in plan.covered.items():
+def check_images(session: Session, job: Job, plan: ProjectPlan) -> None:
+    """Raises Conflict if a service has data in a VOLUME that its newly pinned image lacks."""
+    if not plan.discards:
+        _require_empty(session, job, left_by_images(job, plan.cluster), "the new image has no VOLUME for")
+
+
+def _require_empty(
+    session: Session, job: Job, by_volume: Mapping[str, Mapping[str, str]], cause: str
+) -> None:
+    """`by_volume`: folders, each with its name in a message. `cause`: the words before "the data at"."""
+    for volume, folders in by_volume.items():
         found = session.call(VOLUME_CHECK_SEED, id=volume, hidden=tuple(folders), namespace=job.namespace)
         if folder := next(iter(found.conflicts), ""):
             export = shlex.join(["encamp", "volume", "export", "-path", folder, volume])
             raise Conflict(
-                clean(
-                    f'the job "{job.id}" was not updated: a new mount would hide the data at {folders[folder]}. '
-                )
+                clean(f'the job "{job.id}" was not updated: {cause} the data at {folders[folder]}. ')
                 + clean(f"Copy it with `{export}`, and add -discard")
             )
 
@@ -133,7 +141,7 @@ def asks_about_data(job: Job, plan: ProjectPlan) -> bool:
 def check_edits(session: Session, job: Job, plan: ProjectPlan, winner: str = "") -> None:
     """Raises Conflict if a service has changed a file that was edited here too. `winner`: `folder` or `service`."""
     _check_folder(session, job, plan)
-    _check_covered(session, job, plan)
+    _require_empty(session, job, plan.covered, "a new mount would hide")
     files = []
     for name, digests in _edited_seeds(job, plan).items():
         found = session.call(

@@ -10,7 +10,7 @@ from daemon.cli.apply.resources import CREATE, Secrets
 from daemon.cli.compose import guards, local_engine
 from daemon.cli.compose.admission import require_admission
 from daemon.cli.compose.migrations import with_migration_basis
-from daemon.cli.compose.mount_data import check_edits
+from daemon.cli.compose.mount_data import check_edits, check_images
 from daemon.cli.compose.provisions import needed
 from daemon.cli.compose.rights import require_rights
 from daemon.cli.connection.session import Session
@@ -131,6 +131,8 @@ class ProjectRelease(Release):
             self._shipment.publish()
             job = self._free_uploaded_groups()
             self._job = replace(self._shipment.pin(self._near(job)), constraints=job.constraints)
+            if not self._options.is_rehearsal:
+                check_images(self._session, self._job, self._plan)
         self._job = with_migration_basis(self._session, self._job, self._stored)
 
     def _near(self, job: Job) -> Job:

@@ -63,12 +63,12 @@ def check_group(job: Job, group: TaskGroup, report: Report) -> None:
 def _check_volumes(job: Job, group: TaskGroup, report: Report) -> None:
     if group.keep_anonymous_volumes:
         report.need(
-            "." not in job.id and bool(VOLUME_NAME.fullmatch(anonymous_name(job.id, group.name))),
+            not {".", "/"} & set(job.id) and bool(VOLUME_NAME.fullmatch(anonymous_name(job.id, group.name))),
             "keep_anonymous_volumes",
             "the names of the job and the group do not form a valid volume name",
             "use letters, digits, - and _, and at most 117 characters in total",
         )
-        is_parent = job.periodic or job.parameterized_job or group.schedule
+        is_parent = job.periodic or job.parameterized_job
         report.need(
             not is_parent,
             "keep_anonymous_volumes",

@@ -45,6 +45,8 @@ FOLDER_SUFFIX = "..folder"
 SEEDED_SUFFIX = "..seeded"
 ANONYMOUS_SUFFIX = ".anonymous"
 MOUNTED_AT_MAX = 50
+#: the feature level from which a group with a schedule can keep its anonymous volumes.
+SCHEDULED_ANONYMOUS_LEVEL = 7
 #: the kinds of operations.
 MOVE, RESTORE, BACKUP = "move", "restore", "backup"
 #: an operation that only reads which snapshots exist.
@@ -516,8 +518,11 @@ def modes(request: VolumeRequest) -> tuple[str, str]:
 
 
 def anonymous_name(job_id: str, group: str) -> str:
-    """The name of the volume in which a group keeps the anonymous volumes of its containers."""
-    return f"{job_id}.{group}{ANONYMOUS_SUFFIX}"
+    """The name of the volume in which a group keeps the anonymous volumes of its containers.
+
+    Scheduled runs, whose ids are `PARENT/...`, share that of their parent.
+    """
+    return f"{job_id.partition('/')[0]}.{group}{ANONYMOUS_SUFFIX}"
 
 
 def bound_id(job: Job) -> str:

@@ -97,8 +97,8 @@ def await_starts(site, count):
     assert len(files[0].read_text().split()) == count
 
 
-def deploy(site):
-    site.target(site.backups)
+def deploy(site, target=""):
+    site.target(site.backups, target)
     create(site, "pg")
     create(site, "wal", more=f'node_id = "{status(site, "pg")["NodeID"]}"\n{BLOCK}')
     site.type("job", "run", text=JOB)
@@ -417,11 +417,11 @@ def test_backups_succeed_on_a_rest_server_that_refuses_deletions(place, is_decla
 
 
 @pytest.mark.long
-def test_a_target_that_cannot_work_causes_a_warning(place):
+def test_a_target_that_cannot_work_is_refused(place):
     with running(place / "c", nodes=1) as site:
         for more, why in (('secrets = "no/such"', "no/such"), ("", "does not exist")):
-            (file := place / "target.hcl").write_text(f'name = "t"\nrepository = "{place}/absent/x"\n{more}')
-            assert why in stderr_of(site, "backup-target", "apply", str(file))
+            text = f'name = "t"\nrepository = "{place}/absent/x"\n{more}'
+            site.type("backup-target", "apply", text=text, fails=why)
 
 
 @pytest.mark.long

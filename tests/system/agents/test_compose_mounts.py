@@ -281,7 +281,7 @@ def test_backups_outlast_another_project_and_the_deletion_of_the_volumes(agent, 
     agent.run("volume", "backup", "-job", "shop", limit_s=300)
     reader = {
         "name": "reader",
-        "x-encamp": {"backup": {"target": "nas", "keep": {"last": 1}}},
+        "x-encamp": {"backup": {"target": "nas", "cron": "never", "keep": {"last": 1}}},
         "services": {"app": IDLE | {"volumes": ["theirs:/named:ro"]}},
         "volumes": {"theirs": {"name": "shop-named"}},
     }

@@ -331,7 +331,7 @@ def test_a_folder_that_the_backup_lacks_is_never_replaced_by_nothing(home):
 
 @pytest.mark.long
 def test_the_backup_from_before_an_update_outlasts_the_retention(home):
-    settings = {"backup": {"target": "nas", "keep": {"last": 1}}}
+    settings = {"backup": {"target": "nas", "cron": "never", "keep": {"last": 1}}}
     mounts = ["./config:/config:ro", "named:/named"]
     (home.folder / "config").mkdir()
     home.deploy(mounts, verb="deploy", settings=settings)

@@ -235,3 +235,15 @@ def test_a_backup_does_not_stop_the_database_under_a_scheduled_run(make_site, tm
     site.run("volume", "backup", "-job", "shop")
     [run] = site.agent.json("job", "status", "-json", "shop")["Schedules"][0]["Runs"]
     assert run["Outcome"] == "complete", site.run("logs", "-timestamps", "shop/report")
+
+
+def test_a_scheduled_service_keeps_its_anonymous_volumes_unless_it_is_stateless(agent, private_engine):
+    ensure_busybox(api(private_engine.endpoint))
+    script = "echo dump >>/backups/all; echo $$(wc -l </backups/all) dumps"
+    scheduled = {"kept": nightly(script), "fresh": nightly(script, stateless=True)}
+    deploy(agent, {name: keys | {"volumes": ["/backups"]} for name, keys in scheduled.items()})
+    for name, last in (("kept", "2 dumps"), ("fresh", "1 dumps")):
+        for _ in range(2):
+            agent.run("job", "periodic", "force", "-wait", f"shop/{name}")
+        assert agent.run("job", "logs", f"shop/{name}").stdout.strip().endswith(last)
+    assert agent.run("once", "shop/kept", "cat", "/backups/all").stdout == "dump\ndump\n"

@@ -64,7 +64,7 @@ RARE_KEYS = [
     one("build: {secrets: [s]}"),
     one("x-encamp: {once: true, timeout: 10m}"),
     one("x-encamp: {cron: '@daily', time_zone: Asia/Tokyo}"),
-    one("", "x-encamp: {backup: {target: a, cron: '0 3 * * *', time_zone: Europe/Paris, keep: {last: 1}}}"),
+    one("", "x-encamp: {backup: {target: a, cron: '0 4 * * *', time_zone: Europe/Paris, keep: {last: 1}}}"),
     one("", "x-encamp: {backup: {target: a, rehearse: '0 5 * * 0'}}"),
     one(f"build: {dict.fromkeys(IGNORED_IN_BUILD.split(), 1)}"),
     "include: [{path: a.yaml, env_file: e, project_directory: d}]\n"

@@ -21,6 +21,7 @@ from daemon.model.releases.dependency import Dependency
 from daemon.model.resources import Network, Port
 from daemon.model.runs.one_off import RunSpec
 from daemon.model.security.registry_login import CONTAINER_DRIVERS
+from daemon.model.storage.volume import SCHEDULED_ANONYMOUS_LEVEL
 from daemon.model.template import Template
 from daemon.server.controllers.launches.periodic import fresh
 from daemon.state.state import State
@@ -40,8 +41,17 @@ def scheduled_run(state: State, job: Job, group_name: str, launch_ns: int, now_n
     main = next(task for task in group.tasks if task.lifecycle is None)
     id_ = f"{job.id}/periodic-{group_name}-{launch_ns // NS_PER_S}"
     run = derive_run(release, group, RunSpec(task=main.name, is_scheduled=True), id_, now_ns)
-    waiting_group = replace(run.task_groups[0], depends_on=tuple(_dependencies(release, group)))
+    waiting_group = replace(
+        run.task_groups[0],
+        depends_on=tuple(_dependencies(release, group)),
+        keep_anonymous_volumes=group.keep_anonymous_volumes and _share_anonymous_volumes(state),
+    )
     return replace(run, task_groups=(waiting_group,))
+
+
+def _share_anonymous_volumes(state: State) -> bool:
+    """Whether all nodes give a run the anonymous volumes of its parent. An older one would make new ones each time."""
+    return all(node.lost or node.feature_level >= SCHEDULED_ANONYMOUS_LEVEL for node in state.nodes())
 
 
 def _dependencies(release: Job, group: TaskGroup) -> Iterable[Dependency]:
