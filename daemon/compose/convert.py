@@ -150,7 +150,8 @@ def _backup(project: Project) -> BackupPolicy | None:
     if (value := project.section("x-encamp").get("backup")) is None:
         return None
     given = {key: each for key, each in value.plain().items() if not key.startswith("x-")}
-    policy = BackupPolicy(**given | {"cron": stored_cron(given.get("cron"))}, stop_tasks=True)
+    given["cron"] = stored_cron(given.get("cron"))
+    policy = BackupPolicy(**given, stop_tasks=True)
     sample = DynamicVolume(
         id=str(UUID(int=0)),
         name="a",
