@@ -150,6 +150,7 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     task_dir: ALLOC/TASK: the task's own directory, with `local`, `secrets` and `tmp` inside.
     anonymous_volumes_dir: where the group keeps the anonymous volumes of its containers. A driver creates it if it has
         any. "": they end with the container.
+    only_reads_anonymous_volumes: another container writes them, so they must be mounted read-only.
     devices: for the devices that the task has; empty: it has none. `env` contains these variables already. A driver
         that isolates its tasks has to add the nodes and the mounts.
     restricted: the namespace is restricted, so the task must not get what others have left on the node, such as images.
@@ -180,6 +181,7 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     task_dir: str
     mounts: tuple[Mount, ...] = ()
     anonymous_volumes_dir: str = ""
+    only_reads_anonymous_volumes: bool = False
     devices: Reservation = Reservation()
     logs: LogConfig
     host_name_servers: tuple[str, ...] = ()

@@ -197,9 +197,8 @@ def keep_anonymous(task: TaskConfig, host: dict[str, Any], declared: Iterable[st
             # an agent without root cannot list the directory of another user, which has been filled already
             with suppress(PermissionError):
                 fills = is_empty(source) and not options.get("NoCopy")
-            mounts[at] = (_populated if fills else _bind)(
-                source, mount["Target"], mount.get("ReadOnly", False)
-            )
+            is_read_only = task.only_reads_anonymous_volumes or mount.get("ReadOnly", False)
+            mounts[at] = (_populated if fills else _bind)(source, mount["Target"], is_read_only)
 
 
 def anonymous_folder(index: str, task: str, target: str) -> str:

@@ -116,8 +116,6 @@ def once(
         **wishes,
     )
     with _withdrawn_if_interrupted(session, run, namespace):
-        if run.exclusive_data:
-            session.console.note(_exclusive_note(run.exclusive_data, is_mounted=wishes["all_volumes"]))
         alloc = _placement(session, run, namespace)
         if alloc is None:
             _withdraw(session, run, namespace)
@@ -125,19 +123,20 @@ def once(
         if wishes["detach"]:
             _show_detached(session, run, namespace)
             return 0
-        return _attach(session, run, alloc, has_terminal=has_terminal, interactive=interactive, escape=char)
+        code = _attach(session, run, alloc, has_terminal=has_terminal, interactive=interactive, escape=char)
+    if code and run.exclusive_data and not wishes["all_volumes"]:
+        session.console.note(_read_only_note(run.exclusive_data))
+    return code
 
 
-def _exclusive_note(names: tuple[str, ...], *, is_mounted: bool) -> str:
+def _read_only_note(names: tuple[str, ...]) -> str:
     what = ", ".join(
         "its anonymous volumes" if VolumeKind.of_name(name) is VolumeKind.ANONYMOUS else f'"{name}"'
         for name in names
     )
-    danger = "a second database there would destroy the data"
-    if is_mounted:
-        return clean(f"The run shares {what} with the one instance that writes there; {danger}.")
     return clean(
-        f"The run does not get {what}, where exactly one instance writes. -volumes overrides that; {danger}."
+        f"The run could only read {what}, where exactly one instance writes. -volumes lets it write too; "
+        "a second database there would destroy the data."
     )
 
 

@@ -45,7 +45,7 @@ class RunSpec(Wire, frozen=True, kw_only=True):
     tty: bool = False
     #: the volume with the anonymous volumes of the parent's group, if the run gets them.
     anonymous_volume: str = ""
-    #: the volumes, folders and host paths of its task that exactly one instance writes. It gets them only on request.
+    #: the volumes, folders and host paths of its task that exactly one instance writes. It writes them only on request.
     exclusive_data: tuple[str, ...] = ()
     #: for a parent that is not colocated: each of its aliases, with the services that it stands for.
     aliases: dict[str, tuple[str, ...]] = {}

@@ -58,15 +58,24 @@ def data_paths(group: TaskGroup) -> list[tuple[str, bool]]:
 
 
 def config_without_writing(task: Task, sources: Collection[str]) -> dict[str, Any]:
-    """Its `config` without the writable mounts of these host paths and engine's volumes."""
+    """Its `config` in which the mounts of these host paths and engine's volumes are read-only."""
     config = dict(task.config)
-    removed = [(source, False) for source in sources]
+    writable = [(source, False) for source in sources]
     for key in MOUNT_KEYS:
-        if removed and key in config:
+        if writable and key in config:
+            entries = listed(task.config.get(key, ()))
             config[key] = [
-                entry for entry in listed(task.config.get(key, ())) if _mount(task, entry) not in removed
+                _read_only(entry) if _mount(task, entry) in writable else entry for entry in entries
             ]
     return config
+
+
+def _read_only(entry: Any) -> Any:
+    if isinstance(entry, dict):
+        return entry | {"readonly": True}
+    source, target, *options = f"{entry}:".split(":")
+    kept = [option for option in ",".join(options).split(",") if option not in ("", "rw")]
+    return f"{source}:{target}:{','.join(['ro', *kept])}"
 
 
 def anonymous_paths(group: TaskGroup, task: Task) -> list[str]:

@@ -124,6 +124,7 @@ class Start:
     #: dynamic host volumes by name.
     volumes: dict[str, HostVolume] = field(default_factory=dict)
     anonymous_volumes_dir: str = ""
+    only_reads_anonymous_volumes: bool = False
     #: the paths of CSI volumes by id.
     csi_volumes: dict[str, str] = field(default_factory=dict)
     #: what a CSI plugin needs besides.
@@ -211,6 +212,7 @@ def build(
         task_dir=str(layout.task(name)),
         mounts=mounts,
         anonymous_volumes_dir=start.anonymous_volumes_dir,
+        only_reads_anonymous_volumes=start.only_reads_anonymous_volumes,
         devices=devices,
         logs=_logs(placed.job, task, layout),
         run=_run_config(placed.job),

@@ -143,21 +143,21 @@ async def test_a_run_keeps_its_values_until_it_has_ended(cluster, kit):
         (0, False, False, ()),
     ],
 )
-async def test_a_volume_with_one_writer_is_withheld(cluster, kit, count, read_only, all_volumes, withheld):
+async def test_a_volume_with_one_writer_is_read_only(cluster, kit, count, read_only, all_volumes, withheld):
     await kit.node("n2", attributes=CURRENT, host_volumes={"data": HostVolume(name="data", path="/data")})
     mount = VolumeMount(volume="v", destination="/data", read_only=read_only)
     group = {"volumes": {"v": VolumeRequest(name="v", source="data")}}
     await kit.run_and_settle(make_job(count=count, group=group, task={"volume_mounts": (mount,)}))
     answer = await once(kit, all_volumes=all_volumes)
     [task] = (await cluster.job(answer.job_id)).tasks
-    assert len(task.volume_mounts) == 1 - len(withheld)
+    assert [mount.read_only for mount in task.volume_mounts] == [read_only or bool(withheld)]
     assert answer.exclusive_data == (("data",) if all_volumes else withheld)
     if all_volumes:
         with pytest.raises(InvalidInput, match="name a command"):
             await kit.call(api.RUN_ONCE, api.RunOnceRequest(job_id="web", group="g", all_volumes=True))
 
 
-async def test_the_volume_of_a_crashed_writer_is_withheld(cluster, kit):
+async def test_the_volume_of_a_crashed_writer_is_read_only(cluster, kit):
     node = await kit.node(
         "n2", attributes=CURRENT, host_volumes={"data": HostVolume(name="data", path="/data")}
     )
@@ -183,25 +183,32 @@ async def test_each_folder_of_a_shared_volume_has_its_own_writers(cluster, kit):
     answer = await once(kit)
     [task] = (await cluster.job(answer.job_id)).tasks
     assert answer.exclusive_data == ("data/pg",)
-    assert [mount.destination for mount in task.volume_mounts] == ["/up"]
+    assert {mount.destination: mount.read_only for mount in task.volume_mounts} == {"/pg": True, "/up": False}
 
 
 @pytest.mark.parametrize(
-    ("key", "written", "kept"),
+    ("key", "written", "read", "kept"),
     [
-        ("volumes", "/srv/pg:/data", ["/srv/pg:/copy:ro", "/run/app.sock:/app.sock", "local/x:/x"]),
+        (
+            "volumes",
+            "/srv/pg:/data",
+            "/srv/pg:/data:ro",
+            ["/srv/pg:/copy:ro", "/run/app.sock:/app.sock", "local/x:/x"],
+        ),
+        ("volumes", "/srv/pg:/data:rw,z", "/srv/pg:/data:ro,z", []),
         (
             "mount",
             {"type": "bind", "source": "/srv/pg", "target": "/data"},
+            {"type": "bind", "source": "/srv/pg", "target": "/data", "readonly": True},
             [{"type": "tmpfs", "target": "/t"}],
         ),
     ],
 )
-async def test_a_host_path_with_one_writer_is_withheld(cluster, kit, key, written, kept):
+async def test_a_host_path_with_one_writer_is_read_only(cluster, kit, key, written, read, kept):
     await kit.run(make_job(task={"driver": "docker", "config": {"image": "postgres", key: [written, *kept]}}))
     plain, with_volumes = await once(kit), await once(kit, all_volumes=True)
     assert plain.exclusive_data == ("/srv/pg",)
-    assert list((await cluster.job(plain.job_id)).tasks[0].config[key]) == kept
+    assert list((await cluster.job(plain.job_id)).tasks[0].config[key]) == [read, *kept]
     assert list((await cluster.job(with_volumes.job_id)).tasks[0].config[key]) == [written, *kept]
 
 

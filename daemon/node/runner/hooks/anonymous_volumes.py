@@ -21,7 +21,9 @@ class AnonymousVolumeHook(TaskHook):
             known = (await volumes.of(placed.alloc, placed.group)).get(name)
             start.anonymous_volumes_dir = known.path if known else await volumes.anonymous_path(placed.alloc)
         elif placed.job.run is not None and placed.job.run.anonymous_volume:
-            start.anonymous_volumes_dir = start.volumes[placed.job.run.anonymous_volume].path
+            name = placed.job.run.anonymous_volume
+            start.anonymous_volumes_dir = start.volumes[name].path
+            start.only_reads_anonymous_volumes = placed.group.volumes[name].read_only
 
     async def poststart(self, running: Running) -> None:
         """Register the directory, if the driver has created it."""

@@ -29,6 +29,7 @@ from daemon.state.state import State
 _COMMAND_BYTES_MAX = 128 * 1024
 _TIMEOUT_MAX_NS = 365 * 24 * HOUR
 _MEMORY_MB = range(10, 2**31)
+_READS_ANONYMOUS_SINCE = 7
 
 
 def chosen_task(job: Job, request: RunOnceRequest) -> tuple[TaskGroup, Task]:
@@ -99,12 +100,13 @@ def one_off_run(
             f"nothing was run: without a command, a second {task.name} would start on the data of the first, and "
             "could destroy it; name a command, such as `sh`"
         )
-    withheld = set() if request.all_volumes else exclusive
-    task = _without_storage(group, task, withheld)
+    protected = set() if request.all_volumes else exclusive
+    task = _without_writing(group, task, protected)
     volumes = _requests(group, task)
     anonymous = anonymous_name(job.id, group.name)
-    if _has_anonymous_volume(state, job, group) and anonymous_storage(job.id, group) not in withheld:
-        volumes[anonymous] = VolumeRequest(name=anonymous, source=anonymous)
+    only_reads_anonymous = anonymous_storage(job.id, group) in protected
+    if _has_anonymous_volume(state, job, group) and (_is_upgraded(state) or not only_reads_anonymous):
+        volumes[anonymous] = VolumeRequest(name=anonymous, source=anonymous, read_only=only_reads_anonymous)
     spec = RunSpec(
         task=task.name,
         command=request.command,
@@ -151,14 +153,20 @@ def _writable(state: State, job: Job, group: TaskGroup, task: Task) -> set[Stora
     return writable
 
 
-def _without_storage(group: TaskGroup, task: Task, withheld: set[Storage]) -> Task:
-    """Read-only mounts of it stay."""
+def _is_upgraded(state: State) -> bool:
+    """A node of 0.6 would let the run write to an anonymous volume that is requested read-only."""
+    return all(node.feature_level >= _READS_ANONYMOUS_SINCE for node in state.nodes() if not node.lost)
+
+
+def _without_writing(group: TaskGroup, task: Task, protected: set[Storage]) -> Task:
+    """Without the mounts, it would find the image's empty folders there, and its writes would be lost."""
     mounts = tuple(
-        mount
+        replace(mount, read_only=True, seed="", populate=False)
+        if mounted_storage(group.volumes[mount.volume], mount, 0) in protected
+        else mount
         for mount in task.volume_mounts
-        if mount.read_only or mounted_storage(group.volumes[mount.volume], mount, 0) not in withheld
     )
-    sources = {source for source in written_host_paths(task) if host_storage(source) in withheld}
+    sources = {source for source in written_host_paths(task) if host_storage(source) in protected}
     return replace(task, volume_mounts=mounts, config=config_without_writing(task, sources))
 
 

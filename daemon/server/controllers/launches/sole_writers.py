@@ -1,6 +1,6 @@
 """Finds the data that one instance of a job writes alone, as a database does. Pure.
 
-A second copy of such a program on the same files could destroy them, so a one-off run gets them only on request.
+A second copy of such a program on the same files could destroy them, so a one-off run writes them only on request.
 """
 
 import posixpath
