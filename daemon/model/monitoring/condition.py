@@ -107,6 +107,10 @@ class Condition(Wire, frozen=True, kw_only=True, array_like=True):
     trial: Trial | None = None
 
     @property
+    def is_failing(self) -> bool:
+        return self.phase is Phase.FAILING
+
+    @property
     def explanation(self) -> str:
         """One line about why it is not ready. Between two runs of a crash loop, that is still the crash."""
         crash = self.crash

@@ -149,6 +149,8 @@ class Directory(Wire, frozen=True, kw_only=True):
     attachments: tuple[Attachment, ...] = ()
     #: (namespace, id) of the jobs whose bridged allocations of other versions are guests.
     hosting_jobs: tuple[tuple[str, str], ...] = ()
+    #: the ids of those allocations that are failing.
+    failing: tuple[str, ...] = ()
 
 
 class PairState(StrEnum):

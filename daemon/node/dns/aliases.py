@@ -10,7 +10,7 @@ Not here: which addresses an alias has in the private network (daemon/node/netwo
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -169,6 +169,8 @@ def _of_job(own: Mapping[str, AllocRunner]) -> JobAliases:
             else:
                 more = [service.name for service in group.all_services[:1]]
             names[alias] = (*names.get(alias, ()), *more)
+    failing = {address for address, runner in own.items() if runner.is_failing}
+    names = {alias: _working(targets, failing) for alias, targets in names.items()}
     clients = tuple(at for at, each in own.items() if not (job.colocate and _segments(each.placed.group)))
     return JobAliases(
         namespace=job.namespace, job_id=job.owner_id, clients=clients, is_colocated=job.colocate, names=names
@@ -188,18 +190,21 @@ def _of_member(
     reserved = {alias for group in job.task_groups for alias in aliases(group)}
     names: dict[str, tuple[str, ...]] = dict.fromkeys(sorted(reserved), ())
     internal: set[str] = set()
+    failing: set[str] = set()
     for runners, at, runner in ((each, *pair) for each in jobs for pair in each.items()):
         if runner.placed.job.namespace == job.namespace:
             internal.update(each.name for each in _segments(runner.placed.group) if each.internal)
             for alias in aliases(runner.placed.group) if _is_listed(runner, runners) else ():
                 if at in own or alias not in reserved:
                     names[alias] = (*names.get(alias, ()), at)
+            if runner.is_failing:
+                failing.add(at)
     return JobAliases(
         namespace=job.namespace,
         job_id=job.id,
         clients=(client,),
         is_colocated=True,
-        names=names,
+        names={alias: _working(addresses, failing) for alias, addresses in names.items()},
         is_internal=joined <= internal,
         is_sealed=job.rehearsal is not None,
     )
@@ -210,6 +215,11 @@ def _is_listed(runner: AllocRunner, of_job: Mapping[str, AllocRunner]) -> bool:
     old = runner.placed.alloc.overlaps
     waits = old and any(each.placed.alloc.id == old and not each.is_leaving for each in of_job.values())
     return not (waits or runner.is_leaving or runner.placed.job.run)
+
+
+def _working(addresses: Sequence[str], failing: Collection[str]) -> tuple[str, ...]:
+    """A failing replica is named only if there is no other."""
+    return tuple(address for address in addresses if address not in failing) or tuple(addresses)
 
 
 def _newest(own: Mapping[str, AllocRunner]) -> Job:

@@ -130,6 +130,12 @@ class AllocRunner:
         return self._stop_requested or self.core.ending
 
     @property
+    def is_failing(self) -> bool:
+        """True when a task has crashed or a check has failed, and it has not recovered."""
+        condition = self.core.record.condition
+        return condition is not None and condition.is_failing
+
+    @property
     def is_at_rest(self) -> bool:
         """True when none of its tasks runs, and none will start."""
         return self.done.is_set() or (self.core.is_suspended and self._is_idle)

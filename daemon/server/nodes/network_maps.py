@@ -11,6 +11,7 @@ from functools import cached_property
 from msgspec.structs import replace
 
 from daemon.aio.signal import Signal
+from daemon.model.alloc import AllocOutline
 from daemon.model.base import Wire, encode
 from daemon.model.job import Job
 from daemon.model.networking.private_network import Attachment, Directory, Roster
@@ -50,7 +51,13 @@ class Maps:
         segments = {key for attachment in member.attachments for key in attachment.segment_keys}
         by_id = {attachment.alloc_id: attachment for key in segments for attachment in self._by_segment[key]}
         attachments = tuple(by_id[alloc_id] for alloc_id in sorted(by_id))
-        return Directory(attachments=attachments, hosting_jobs=self._hosting_jobs)
+        failing = tuple(sorted(self._failing.intersection(by_id)))
+        return Directory(attachments=attachments, hosting_jobs=self._hosting_jobs, failing=failing)
+
+    @cached_property
+    def _failing(self) -> set[str]:
+        allocs = (alloc for key in self._network.users() for alloc in self._state.alloc_outlines(*key))
+        return {alloc.id for alloc in allocs if _is_failing(alloc)}
 
     @cached_property
     def _by_segment(self) -> dict[tuple[str, str], list[Attachment]]:
@@ -78,16 +85,31 @@ class NetworkMaps:
         self.changed = Signal()
 
     def observe(self, changes: Changes) -> None:
-        if changes.reset or "network" in changes.tables or (self._is_enabled and _concerns_maps(changes)):
+        if (
+            changes.reset
+            or "network" in changes.tables
+            or (self._is_enabled and _concerns_maps(self._state, changes))
+        ):
             self._is_enabled = self._state.private_network.settings is not None
             self.current = Maps(self._state)
             self.changed.notify()
 
 
-def _concerns_maps(changes: Changes) -> bool:
+def _concerns_maps(state: State, changes: Changes) -> bool:
     if any(_of_node(before) != _of_node(after) for before, after in changes.nodes):
         return True
+    for old, new in changes.allocs:
+        if (
+            new is not None
+            and _is_failing(old) != _is_failing(new)
+            and _is_private(state.job(new.namespace, new.job_id))
+        ):
+            return True
     return any(_is_private(before) or _is_private(after) for before, after in changes.jobs)
+
+
+def _is_failing(alloc: AllocOutline | None) -> bool:
+    return alloc is not None and alloc.condition is not None and alloc.condition.is_failing
 
 
 def _of_node(node: Node | None) -> tuple[str, bool] | None:

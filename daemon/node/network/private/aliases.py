@@ -9,13 +9,19 @@ from daemon.model.networking.private_network import DEFAULT_SEGMENT, Attachment,
 
 
 class Nodes(NamedTuple):
-    """The peers whose allocations are named only if an alias has no better ones."""
+    """The peers whose allocations are named only if an alias has no better ones, and single such allocations."""
 
     silent: frozenset[str] = frozenset()
     lost: frozenset[str] = frozenset()
+    failing_allocs: frozenset[str] = frozenset()
 
-    def preference(self, attachment: Attachment) -> tuple[bool, bool]:
-        return attachment.node_id not in self.silent, attachment.node_id not in self.lost
+    def preference(self, attachment: Attachment) -> tuple[bool, bool, bool]:
+        node_id = attachment.node_id
+        return (
+            node_id not in self.silent,
+            node_id not in self.lost,
+            attachment.alloc_id not in self.failing_allocs,
+        )
 
 
 def addresses_by_alias(

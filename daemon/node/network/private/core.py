@@ -219,6 +219,7 @@ class MemberCore:
         return Nodes(
             silent=frozenset(pair.peer.node_id for pair in self.pairs.values() if pair.is_silent),
             lost=frozenset(pair.peer.node_id for pair in self.pairs.values() if pair.peer.is_lost),
+            failing_allocs=frozenset(self.directory.failing),
         )
 
     def peers_with_work(self, of_routes: Collection[str], now_s: float) -> set[str]:

@@ -114,12 +114,16 @@ def attachment(address, *, job_id="shop", segment="back", **fields):
         ([attachment("a", is_listed=False), attachment("b", overlaps="a")], ("b",)),
         ([attachment("a", node_id="silent"), attachment("b", overlaps="a")], ("b",)),
         ([attachment("a", node_id="lost"), attachment("b")], ("b",)),
+        ([attachment("failing"), attachment("b")], ("b",)),
+        ([attachment("failing"), attachment("b", node_id="silent")], ("failing",)),
         ([attachment("a", node_id="lost"), attachment("b", node_id="silent")], ("a",)),
     ],
 )
 def test_where_an_alias_leads(attachments, expected):
     job = make_job("shop", group={"networks": (Network(mode="private", segments=(Segment(name="back"),)),)})
-    nodes = Nodes(silent=frozenset({"silent"}), lost=frozenset({"lost"}))
+    nodes = Nodes(
+        silent=frozenset({"silent"}), lost=frozenset({"lost"}), failing_allocs=frozenset({"failing"})
+    )
     assert addresses_by_alias(job, job.task_groups[0], attachments, nodes).get("db") == expected
 
 
