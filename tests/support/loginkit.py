@@ -103,6 +103,6 @@ async def put_method(admin, name="ci", type_="JWT", method=None, **config):
     return (await admin.call(api.AUTH_METHOD_PUT, api.AuthMethodPutRequest(auth_method=made))).auth_method
 
 
-async def put_rule(admin, selector="", type_="management", name="", method="ci", **more):
+async def put_rule(admin, selector="*", type_="management", name="", method="ci", **more):
     rule = BindingRule(auth_method=method, selector=selector, bind_type=type_, bind_name=name, **more)
     return (await admin.call(api.BINDING_RULE_PUT, api.BindingRulePutRequest(binding_rule=rule))).binding_rule

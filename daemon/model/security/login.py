@@ -11,6 +11,8 @@ from daemon.model.security.acl import Sealed
 #: stands for the client secret in answers. In a request, it means the secret that is stored.
 REDACTED = "redacted"
 NAME_FORMAT = "${auth_method_type}-${auth_method_name}"
+#: as a selector, or among the audiences: admitting everybody is meant.
+ANY = "*"
 
 
 class AuthConfig(Wire, frozen=True, kw_only=True):

@@ -9,7 +9,7 @@ from daemon.model import selector
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, PermissionDenied
 from daemon.model.security.acl import MANAGEMENT, TEXT_MAX, Link, Token, TokenStub, check_name, check_text
-from daemon.model.security.login import AuthConfig, AuthMethod, BindingRule
+from daemon.model.security.login import ANY, AuthConfig, AuthMethod, BindingRule
 from daemon.state.acl import AclTables
 
 _PLACEHOLDER = re.compile(r"\$\{([^{}]*)\}")
@@ -77,9 +77,13 @@ def may_have_issued(method: AuthMethod, token: TokenStub) -> bool:
     return fnmatchcase(token.name, pattern.replace("[", "[[]"))
 
 
+def _selector(rule: BindingRule) -> selector.Selector:
+    return selector.parse("" if rule.selector == ANY else rule.selector)
+
+
 def _applies(rule: BindingRule, identity: Identity) -> bool:
     """A rule that reads a claim whose mapping was removed never applies; otherwise `!=` would match everybody."""
-    parsed = selector.parse(rule.selector)
+    parsed = _selector(rule)
     return all(_is_mapped(path, identity) for path in parsed.fields) and parsed.matches(identity)
 
 
@@ -121,9 +125,14 @@ def check_rule(rule: BindingRule, method: AuthMethod) -> None:
         check_name(rule.bind_type, check_format("bind name", rule.bind_name, method))
     elif rule.bind_name:
         raise InvalidInput("a rule of the type management grants everything, so it cannot have a bind name")
+    if not rule.selector.strip() and "${value." not in rule.bind_name:
+        raise InvalidInput(
+            "without a selector, the rule would apply to everybody whom the identity provider knows; write one such "
+            f"as 'web in list.groups', or '{ANY}' if that is meant"
+        )
     identity = identity_of(method.config, {})
     try:
-        fields = selector.parse(rule.selector).fields
+        fields = _selector(rule).fields
     except InvalidInput as error:
         raise InvalidInput(f"the selector is not valid: {error}") from None
     for path in fields:

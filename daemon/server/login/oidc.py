@@ -21,7 +21,7 @@ from daemon.api.login import AuthUrlRequest, CompleteAuthRequest
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.security.acl import Sealed
-from daemon.model.security.login import AuthConfig
+from daemon.model.security.login import ANY, AuthConfig
 from daemon.server.context import ServerContext
 from daemon.server.login import web
 from daemon.server.login.providers import Discovery, Providers, ca_of
@@ -77,9 +77,8 @@ class Oidc:
         expected = replace(config, bound_audiences=(client,), bound_issuer=(provider.issuer,))
         claims = await self._providers.claims(tokens["id_token"], expected)
         audiences = claims["aud"] if isinstance(claims["aud"], list) else [claims["aud"]]
-        if claims.get("azp", client) != client or not set(config.bound_audiences or audiences) & set(
-            audiences
-        ):
+        accepted = config.bound_audiences or (ANY,)
+        if claims.get("azp", client) != client or {ANY, *audiences}.isdisjoint(accepted):
             refuse("the ID token's audience (aud, azp) is not one that the auth method accepts")
         if config.bound_issuer and provider.issuer not in config.bound_issuer:
             refuse("the ID token's issuer (iss) is not one that the auth method accepts")

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
 from daemon.model.base import NS_PER_S, encode
 from daemon.model.errors import InvalidInput, PermissionDenied
-from daemon.model.security.login import AuthConfig, AuthMethod, is_web_url
+from daemon.model.security.login import ANY, AuthConfig, AuthMethod, is_web_url
 from plugins.tls import client_context
 
 #: only those with public keys: with HS256, anybody could sign with the published key.
@@ -72,7 +72,8 @@ def verify(
 ) -> dict[str, Any]:
     """The claims of a token that is valid now. Raises: PermissionDenied, of which UnknownKey is one."""
     allowed = config.signing_algs or ("RS256",)
-    options: Any = {**_OPTIONS, "verify_aud": bool(config.bound_audiences)}
+    audiences = () if ANY in config.bound_audiences else config.bound_audiences
+    options: Any = {**_OPTIONS, "verify_aud": bool(audiences)}
     try:
         header = jwt.get_unverified_header(token)
     except jwt.PyJWTError, ValueError, RecursionError:
@@ -87,7 +88,7 @@ def verify(
                 token,
                 _for_algorithm(key, header["alg"]),
                 algorithms=list(allowed),
-                audience=config.bound_audiences or None,
+                audience=audiences or None,
                 options=options,
             )
         except jwt.InvalidSignatureError, jwt.InvalidKeyError, TypeError:
@@ -142,6 +143,11 @@ def check_config(method: AuthMethod) -> None:
     elif sources != 1:
         problems.append(
             "a JWT method needs exactly one of JWTValidationPubKeys, JWKSURL and OIDCDiscoveryURL"
+        )
+    if method.type == "JWT" and not config.bound_audiences:
+        problems.append(
+            "without BoundAudiences, a token that was issued for any other program could log in; list the audience "
+            f'of your tokens, or "{ANY}" if that is meant'
         )
     for name, url in (("JWKSURL", config.jwks_url), ("OIDCDiscoveryURL", config.oidc_discovery_url)):
         if url and not is_web_url(url):

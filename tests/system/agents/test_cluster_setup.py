@@ -157,7 +157,7 @@ def test_a_login_replaces_the_dead_token_of_a_context(machines):
         *"acl auth-method create -name ci -type JWT -max-token-ttl 1h -token-locality local -config".split(),
         config,
     )
-    first.as_root(*"acl binding-rule create -auth-method ci -bind-type management".split())
+    first.as_root(*"acl binding-rule create -auth-method ci -bind-type management -selector *".split())
     user.run("context", "import", first.as_root("cluster", "invite", "team", "-login"))
     assert "needs a token" in user.run("node", "status", code=1)
     user.run("context", "set", "encamp", "-token", "deleted")

@@ -386,7 +386,18 @@ def test_what_a_token_has_created_is_listed_and_can_be_revoked_later(machines):
     config = json.dumps({"JWKSURL": "https://127.0.0.1:1/keys", "BoundAudiences": ["ci"]})
     method = ("-name", "sso", "-type", "JWT", "-max-token-ttl", "1h", "-token-locality", "local")
     as_user(child, "acl", "auth-method", "create", *method, "-config", config)
-    as_user(child, "acl", "binding-rule", "create", "-auth-method", "sso", "-bind-type", "management")
+    as_user(
+        child,
+        "acl",
+        "binding-rule",
+        "create",
+        "-auth-method",
+        "sso",
+        "-bind-type",
+        "management",
+        "-selector",
+        "*",
+    )
     server.as_root("acl", "token", "delete", "child")
 
     said = server.as_root("acl", "token", "delete", "alice", code=None)

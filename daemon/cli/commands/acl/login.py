@@ -71,10 +71,6 @@ def _put_method(session: Session, before: AuthMethod, fields: dict[str, Any], as
     if "config" in fields:
         fields["config"] = read_config(given_text(fields["config"]))
     method = session.call(api.AUTH_METHOD_PUT, auth_method=replace(before, **fields)).auth_method
-    if method.type == "JWT" and not method.config.bound_audiences:
-        session.console.warn(
-            "without BoundAudiences, a token that was issued for any other program can log in"
-        )
     _show_method(session, method, as_json)
 
 
@@ -169,7 +165,7 @@ def _rule_options(*, required: bool) -> Decorator:
     return option_group(
         option("-description", metavar="TEXT", help="A human-readable description."),
         option("-selector", metavar="EXPRESSION",
-               help="Condition on the claims, such as 'web in list.groups'. An empty one matches every login."),
+               help="Condition on the claims, such as 'web in list.groups'. '*' matches every login."),
         option("-bind-type", type=_choice("role", "policy", "management"), required=required,
                help="What the rule grants."),
         option("-bind-name", metavar="NAME",
@@ -184,10 +180,6 @@ def _put_rule(session: Session, before: BindingRule, fields: dict[str, Any], as_
     if fields.get("bind_type") == "management":
         fields.setdefault("bind_name", "")
     rule = session.call(api.BINDING_RULE_PUT, binding_rule=replace(before, **fields)).binding_rule
-    if not rule.selector.strip() and "${value." not in rule.bind_name:
-        session.console.warn(
-            "without a selector, the rule applies to everybody whom the identity provider knows"
-        )
     _show_rule(session, rule, as_json)
 
 

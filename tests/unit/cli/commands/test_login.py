@@ -71,7 +71,7 @@ def test_the_json_of_a_method_can_be_read_again_and_an_update_keeps_the_rest(age
     )
     result = encamp(*create, "-default", "-json", "-config", config)
     shown = json.loads(result.out)
-    assert shown["MaxTokenTTL"] == "5m0s" and "without BoundAudiences" in result.err
+    assert shown["MaxTokenTTL"] == "5m0s"
     assert "JWKSURL" in encamp(*create, "-default", "-config", json.dumps(shown["Config"])).out
     expected = AuthConfig(jwks_url="https://k.test", bound_issuer=("me",), clock_skew_leeway_ns=-(10**9))
     method = AuthMethod(name="ci", default=True, max_token_ttl_ns=300 * 10**9, config=expected)

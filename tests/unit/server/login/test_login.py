@@ -215,6 +215,17 @@ async def test_the_client_secret_is_encrypted_redacted_and_kept(kit, idp):
     await ask(kit, api.OIDC_COMPLETE, **await begin(kit, idp))
 
 
+async def test_everybody_is_admitted_only_if_that_is_said(kit, idp):
+    keys = {"jwt_validation_pub_keys": (idp.pem,)}
+    with pytest.raises(InvalidInput, match="without BoundAudiences"):
+        await put_method(kit, bound_audiences=(), **keys)
+    await put_method(kit, bound_audiences=("*",), **keys)
+    with pytest.raises(InvalidInput, match="without a selector"):
+        await put_rule(kit, selector=" ")
+    await put_rule(kit, selector="*")
+    assert (await login(kit, idp.sign(aud="another program"))).type == "management"
+
+
 async def test_mistakes_are_refused_and_a_method_takes_its_rules_along(kit, idp):
     keys = {"jwt_validation_pub_keys": (idp.pem,)}
     for fields, said in (
