@@ -51,6 +51,8 @@ class RouteStatus(Wire, frozen=True, kw_only=True):
     #: of its recent requests: those that have failed.
     error_percent: float = 0.0
     problems: tuple[str, ...] = ()
+    #: no client can use its URL, and that stays so until somebody acts on its problems.
+    needs_operator: bool = False
     #: the latest failed request on each ingress node, in the last five minutes.
     errors: tuple[str, ...] = ()
 

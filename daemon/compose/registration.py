@@ -55,6 +55,10 @@ def _routes(service: Service) -> dict[str, list[dict[str, Any]]]:
                 "x-encamp.route", "the route needs the container's port", "write {host: NAME, port: 8080}"
             )
             continue
+        for key in ("allow", "basic_auth"):
+            if key in route and not route[key]:
+                advice = "give it a value, or remove it if everybody may request the route"
+                service.error("x-encamp.route", f"`{key}` is empty, so it keeps no client out", advice)
         port = str(route.get("port") or min(listed))
         found.setdefault(port, []).append(route)
         if route.get("allow") or route.get("basic_auth"):

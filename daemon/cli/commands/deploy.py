@@ -53,8 +53,8 @@ def deploy(file: str, dry_run: bool, adopts: bool, **wishes: Any) -> int:
     records exactly which images it runs. Images that are not built stay as they are, unless their names have changed,
     or with -pull. In a job file, an image `upload://NAME` without a tag is built from the Dockerfile beside it.
 
-    Exits 0 when all services are healthy, 2 when something could not be placed, and 1 on any other failure. With
-    -dry-run, it exits 1 if the release would be refused.
+    Exits 0 when all services are healthy, 2 when something could not be placed or a route needs an operator's step,
+    and 1 on any other failure. With -dry-run, it exits 1 if the release would be refused.
     """
     settings = current_settings()
     console = current_console()

@@ -15,7 +15,7 @@ from daemon.model.errors import DeadlineExceeded, EncampError, NotLeader, Unavai
 from daemon.model.job import Job, JobSource
 lazy from daemon.api.allocs import ALLOC_LIST, EVAL_GET
 lazy from daemon.api.deployments import JOB_DEPLOYMENTS
-lazy from daemon.api.ingress import ROUTE_LIST
+lazy from daemon.api.ingress import ROUTE_LIST, RouteStatus
 lazy from daemon.cli.following import follow, rollout
 lazy from daemon.cli.following.release import ReleaseFollower
 lazy from daemon.cli.following.watch import Line
@@ -73,15 +73,23 @@ def submit(
             verdict = follow_submission(follower, job, answer, wait, until == "healthy", timeout_s)
             if follows_revert and verdict.outcome is Outcome.FAILED:
                 follow_failure(session, job, answer.version, verbose=verbose, timeout_s=timeout_s)
-    urls = _urls(session, job, waits=not detach) if job.claims and not verdict.exit_code else []
+    is_running = not (detach or verdict.exit_code)
+    routes = _routes(session, job, waits=not detach) if job.claims and not verdict.exit_code else []
+    urls = [route.url for route in routes if not route.redirect_to]
+    unusable = ", ".join(route.id for route in routes if route.needs_operator and is_running)
+    if unusable:
+        headline = f'Job "{job.id}" runs, but clients cannot use {unusable} yet; the warnings say what to do'
+        verdict = Verdict(Outcome.BLOCKED, clean(headline))
     if json_output:
         session.console.json(_result(session, job, answer, verdict) | ({"URLs": urls} if urls else {}))
-    else:
-        if is_brief and job.colocate and answer.version == 0 and not (detach or verdict.exit_code):
-            session.console.progress(_node_lines(session, job))
-        if any(group.networks for group in job.task_groups) and not (detach or verdict.exit_code):
-            session.console.progress(port_lines(session, job, answer.index))
-        session.console.progress([f"URL: {each}" for each in urls])
+        return verdict.exit_code
+    if is_brief and job.colocate and answer.version == 0 and is_running:
+        session.console.progress(_node_lines(session, job))
+    if any(group.networks for group in job.task_groups) and is_running:
+        session.console.progress(port_lines(session, job, answer.index))
+    session.console.progress([f"URL: {url}" for url in urls])
+    if unusable:
+        session.console.note(verdict.headline)
     return verdict.exit_code
 
 
@@ -104,7 +112,7 @@ def _node_lines(session: Session, job: Job) -> list[str]:
     ]
 
 
-def _urls(session: Session, job: Job, *, waits: bool) -> list[str]:
+def _routes(session: Session, job: Job, *, waits: bool) -> list[RouteStatus]:
     """`waits`: briefly for the ingress nodes and a certificate, and then warn of what does not work."""
     deadline_s = time.monotonic() + (_ROUTES_S if waits else 0)
     while True:
@@ -122,7 +130,7 @@ def _urls(session: Session, job: Job, *, waits: bool) -> list[str]:
                 session.console.warn(f"route {route.id}: {clean(problem)}")
             if route.status == "pending" and not route.problems:
                 session.console.warn(f"route {route.id}: it is not ready yet; see `encamp route list`")
-    return [route.url for route in routes if not route.redirect_to]
+    return list(routes)
 
 
 def _next(session: Session, job: Job, answer: JobRegisterResponse) -> list[str]:

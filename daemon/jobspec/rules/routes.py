@@ -8,6 +8,7 @@ from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Report, step
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
+from daemon.model.networking.mapped_ports import is_undecided
 from daemon.model.networking.route import BY_ADDRESS, BY_COOKIE, NO_TLS, TLS_MODES, Route
 from daemon.model.networking.service import Service
 
@@ -73,7 +74,8 @@ def check_service_routes(group: TaskGroup, service: Service, *, has_label: bool,
     )
     ports = (port for each in group.networks for port in (*each.reserved_ports, *each.dynamic_ports))
     is_published = has_label or any(
-        str(each.to or each.value) == service.port_label and not each.loopback for each in ports
+        str(each.to or each.value) == service.port_label and (each.private or is_undecided(each))
+        for each in ports
     )
     for at, route in enumerate(service.routes):
         inner = report.below(f"route[{at}]")

@@ -7,7 +7,7 @@ Not here: keys that never have an effect (support.py), and keys that depend on o
 
 from collections.abc import Callable, Iterator
 
-from daemon.jobspec.diagnostics import warning
+from daemon.jobspec.diagnostics import error, warning
 from daemon.jobspec.schema.blocks import BlockDef
 from daemon.jobspec.schema.job_builder import SHORT_OPERATORS
 from daemon.jobspec.schema.reader import Fields, Reader
@@ -37,7 +37,10 @@ def warn_about_ineffective_keys(definition: BlockDef, fields: Fields, reader: Re
             for key in ("allow", "basic_auth") if name == "route" and not reader.api else ():
                 if key in block.values and not block.values[key]:
                     place = reader.places.get((*block.path, key), block.range)
-                    reader.found.append(warning(f'"{key}" is empty, so it keeps no client out', place))
+                    advice = "give it a value, or remove it if everybody may request the route"
+                    reader.found.append(
+                        error(f'"{key}" is empty, so it keeps no client out', place, suggestion=advice)
+                    )
             warn_about_ineffective_keys(child.block, block, reader)
 
 

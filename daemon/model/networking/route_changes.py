@@ -21,6 +21,17 @@ def lost_hosts_warning(old: Job, new: Job) -> str:
     return f'"{new.id}" will no longer serve {", ".join(sorted(lost))}' if lost else ""
 
 
+def lost_protection_warning(old: Job, new: Job) -> str:
+    """ "": no request that needed a password or an allowed address is open to everybody in the new version."""
+    claims = {claim.route.id: claim for claim in new.claims if not claim.redirect_to}
+    opened = set()
+    for route in (claim.route for claim in old.claims if claim.route.is_protected):
+        claim = claims.get(route.id) or covering_claim(claims, route)
+        if claim is not None and not claim.route.is_protected:
+            opened.add(route.id)
+    return f"everybody will be able to request {', '.join(sorted(opened))}" if opened else ""
+
+
 class RouteChanges:
     """Compares the routes of two versions, or of two jobs."""
 

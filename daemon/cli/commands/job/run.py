@@ -83,8 +83,8 @@ def run(
     stdin.
 
     Exits 0 only when the job has reached that state. Exits 2 when something could not be placed: the job stays
-    submitted, and the rest is placed when capacity becomes available. Exits 1 on any other failure, and 130 after
-    Ctrl-C, which leaves the job submitted.
+    submitted, and the rest is placed when capacity becomes available. Exits 2 too when a route needs an operator's
+    step. Exits 1 on any other failure, and 130 after Ctrl-C, which leaves the job submitted.
     """
     settings = current_settings()
     console = current_console()

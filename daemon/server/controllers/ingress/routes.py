@@ -422,6 +422,10 @@ class RouteController(Controller):
 
     # the ingress nodes
 
+    @property
+    def is_development(self) -> bool:
+        return self._server.dev
+
     def is_approved(self, node: Node) -> bool:
         """Whether the node may serve routes. The only node of a development agent needs no approval."""
         return self._server.dev or self._context.state.routes.is_approved(node)

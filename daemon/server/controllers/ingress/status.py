@@ -30,7 +30,8 @@ _DAY_NS = 86400 * NS_PER_S
 _WARNING_NS = 14 * _DAY_NS
 _NO_NODE = "there is no ingress node; enable client.ingress on a node, and run `encamp ingress approve NODE`"
 _NO_ACCOUNT = (
-    "browsers will warn until an operator runs `encamp ingress acme`, or they trust `encamp ingress ca`"
+    "browsers will warn until an operator runs `encamp ingress acme`; "
+    'for clients that trust `encamp ingress ca`, set tls = "cluster"'
 )
 #: what follows the name of an ingress node whose probes have failed. `{}`: the addresses of the instances.
 _PROBE_PROBLEMS = {
@@ -219,9 +220,23 @@ class Status:
             requests_per_second=round(rate, 1),
             error_percent=round(100 * error_share(route.id, reports), 1),
             problems=tuple(in_namespace(problem, claim.namespace) for problem in problems),
+            needs_operator=self._needs_operator(route),
             errors=tuple(
                 f"{name}: {each.errors[route.id]}" for name, each in self._reports if route.id in each.errors
             ),
+        )
+
+    def _needs_operator(self, route: Route) -> bool:
+        """A development agent has no clients but its user, and often no Caddy."""
+        if self._routes.is_development:
+            return False
+        lacks_account = route.tls != NO_TLS and self._lacks_account(route.host)
+        lacks_node = not any(node.approved for node in self.nodes)
+        return (
+            lacks_node
+            or lacks_account
+            or route.id in self._routes.problems
+            or bool(self.certificate_fault(route))
         )
 
     def _fatal_problems(self, backend: Backend) -> list[str]:

@@ -86,6 +86,15 @@ def test_a_dry_run_shows_the_refusal_and_changes_nothing(submit, regions):
         assert shown.code == 1 and "would fail: with `order: start-first`" in shown.err
 
 
+def test_deploy_asks_before_a_route_loses_its_protection(submit, regions):
+    open_route = routed("shop.example.com")
+    route = {"host": "shop.example.com", "port": 80, "allow": "10.0.0.0/8"}
+    submit(COMMANDS["job run"], open_route | {"x-encamp": {"route": route}})
+    done = submit(COMMANDS["deploy"], open_route)
+    assert "everybody will be able to request shop.example.com" in done.err
+    assert (done.code, regions.job("shop").version) == (1, 0)
+
+
 @pytest.mark.parametrize(("command", "is_submitted"), [("job run", True), ("apply", True), ("deploy", False)])
 def test_a_lost_host_name_is_never_silent(submit, regions, command, is_submitted):
     submit(COMMANDS["job run"], routed("shop.example.com"))

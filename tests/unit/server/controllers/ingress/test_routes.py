@@ -377,8 +377,20 @@ async def test_the_web_ui_gets_a_route_only_with_tls(kit):
     await kit.do(api.INGRESS_UI)
 
 
-def test_an_empty_restriction_causes_a_warning():
-    assert "keeps no client out" in str(parse_job(routed(route="allow = []")).diagnostics)
+@pytest.mark.parametrize("key", ["allow = []", 'basic_auth = ""'])
+def test_an_empty_restriction_is_an_error(key):
+    parsed = parse_job(routed(route=key))
+    assert parsed.job is None and "keeps no client out" in str(parsed.diagnostics)
+
+
+@pytest.mark.parametrize(
+    ("tls", "has_account", "needs"), [("acme", False, True), ("acme", True, False), ("cluster", False, False)]
+)
+async def test_a_certificate_that_nobody_will_order_needs_an_operator(kit, tls, has_account, needs):
+    if has_account:
+        await kit.do(api.INGRESS_ACME, acme=ACME, accept_terms=True)
+    await kit.run(job(tls=tls))
+    assert (await kit.route()).needs_operator == needs
 
 
 async def test_a_firewall_and_a_missing_ingress_node_are_alerts(kit):
