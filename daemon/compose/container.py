@@ -50,6 +50,7 @@ def write_task(
     )
     if service.get("stop_grace_period", 0) > KILL_TIMEOUT_MAX_S * NS_PER_S:
         out.set(full_kill_timeout=True)
+    out.set(service.at("x-encamp.fail_on_oom"), fail_on_oom=service.get("x-encamp.fail_on_oom"))
     with out.block("config"):
         for key, values in _config(service, storage, network_mode):
             out.set(

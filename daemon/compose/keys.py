@@ -188,7 +188,11 @@ SERVICE: dict[str, Form] = {
     "logging": keyed({"driver": f.text, "options": _PAIRS}),
     "extends": keyed({"service": f.text, "file": f.path}, lambda value, _: {"service": f.text(value)}),
     "x-encamp": keyed(
-        {**forms(f.flag, "once stateless"), "actions": named(f.words), "route": each_of(_ROUTE, or_one=True)}
+        {
+            **forms(f.flag, "once stateless fail_on_oom"),
+            "actions": named(f.words),
+            "route": each_of(_ROUTE, or_one=True),
+        }
         | {"timeout": f.duration}
         | forms(f.text, "cron time_zone")
     ),

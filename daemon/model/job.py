@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from functools import lru_cache
-from typing import Any
+from typing import Any, ClassVar
 
 from msgspec.structs import replace
 
@@ -192,6 +192,8 @@ class Task(Wire, frozen=True, kw_only=True):
     pre_stop: PreStop | None = None
     #: not in Nomad: it fails when any of its processes is killed for lack of memory.
     fail_on_oom: bool = False
+    #: its file has `fail_on_oom = false`, so no default applies.
+    tolerates_oom: bool = False
     #: not in Nomad, and in no job file: it is set at submission.
     image_pin: ImagePin | None = None
     #: likewise, in the groups with `once` of a Compose project.
@@ -205,10 +207,12 @@ class Task(Wire, frozen=True, kw_only=True):
     #: not in Nomad.
     workspace: Workspace | None = None
 
+    newer: ClassVar[dict[str, int]] = {"tolerates_oom": 7}
+
     @property
     def fails_on_oom(self) -> bool:
         """The output of a workspace would pass for complete."""
-        return self.fail_on_oom or self.workspace is not None
+        return self.fail_on_oom or (self.workspace is not None and not self.tolerates_oom)
 
     @property
     def pinnable_image(self) -> str:

@@ -211,9 +211,12 @@ class _JobBuilder(Builder):
             names = {each.label for each in secrets}
             secrets += [each for each in layer.blocks.get("secret", []) if each.label not in names]
         vault = next(filter(None, (each.one("vault") for each in layers)), None)
+        # in JSON, every key is spelled out
+        is_opt_out = fields.values.get("fail_on_oom") is False and not self.reader.api
         return self.plain(
             definition,
             fields,
+            tolerates_oom=is_opt_out or fields.values.get("tolerates_oom", False),
             restart_policy=self._restart(self._group, fields) if fields.one("restart") else None,
             secrets=self.all(tables.SECRET, secrets),
             vault=_vault(vault) if vault else None,

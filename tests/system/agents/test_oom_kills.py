@@ -67,12 +67,12 @@ def failures(agent, name):
     return [(row["Cause"], row["Count"]) for row in agent.json("job", "failures", "-json", name)]
 
 
-def test_the_kill_is_recorded_and_fails_only_a_task_that_asks_for_it(agent, driver):
-    strict = "fail_on_oom = true"
+def test_the_kill_is_recorded_and_fails_a_batch_task_unless_it_opts_out(agent, driver):
+    strict, lenient = "", "fail_on_oom = false"
     # Podman 4 reports no kill, so the task must live until the agent's next sample
     ending = "sleep 15; exit 0" if driver == "podman" else "exit 0"
     cases = [
-        ("lenient", LOSES_A_CHILD + ending, "", 0, True),
+        ("lenient", LOSES_A_CHILD + ending, lenient, 0, True),
         ("strict", LOSES_A_CHILD + ending, strict, 1, True),
         ("hanging", LOSES_A_CHILD + "sleep 999", strict, 1, True),
         ("modest", "exit 0", strict, 0, False),
@@ -88,7 +88,7 @@ def test_the_kill_is_recorded_and_fails_only_a_task_that_asks_for_it(agent, driv
 @pytest.mark.long
 def test_a_task_that_goes_on_has_the_kill_recorded_once(agent, driver):
     script = LOSES_A_CHILD + "until [ -e $NOMAD_TASK_DIR/go ]; do sleep 0.1; done"
-    agent.run("job", "run", job_file(agent, driver, "patient", script), limit_s=90)
+    agent.run("job", "run", job_file(agent, driver, "patient", script, "fail_on_oom = false"), limit_s=90)
     wait_for("the failure", lambda: failures(agent, "patient"), 60)
     [alloc] = agent.running("patient")
     agent.run("alloc", "exec", alloc["ID"], "/bin/sh", "-c", "touch $NOMAD_TASK_DIR/go", check=False)

@@ -62,7 +62,7 @@ RARE_KEYS = [
     ),
     one("build: {args: [a=b], labels: [a=b], additional_contexts: [a=b], extra_hosts: [a=b]}"),
     one("build: {secrets: [s]}"),
-    one("x-encamp: {once: true, timeout: 10m}"),
+    one("x-encamp: {once: true, timeout: 10m, fail_on_oom: false}"),
     one("x-encamp: {cron: '@daily', time_zone: Asia/Tokyo}"),
     one("", "x-encamp: {backup: {target: a, cron: '0 4 * * *', time_zone: Europe/Paris, keep: {last: 1}}}"),
     one("", "x-encamp: {backup: {target: a, rehearse: '0 5 * * 0'}}"),

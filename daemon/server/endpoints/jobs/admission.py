@@ -21,6 +21,7 @@ from daemon.server.admission import (
     env_steps,
     job_steps,
     network_steps,
+    oom_default,
     place_steps,
 )
 from daemon.server.context import ServerContext
@@ -92,6 +93,7 @@ ADMISSION_STEPS: tuple[Step, ...] = (
     Change(pins.pin_uploads, only=Feature.IMAGES_OR_FILES),
     Change(pins.keep_migration_basis, only=Feature.UPDATE),
     Change(pins.keep_pins, only=Feature.IMAGES_OR_FILES),
+    Change(oom_default.fail_on_oom_by_default),
     Check(job_steps.check_specification),
     Check(pins.check_pins, only=Feature.IMAGES_OR_FILES),
     Check(pins.check_uploaded_images, (Purpose.REGISTER, Purpose.VALIDATE), only=Feature.IMAGES_OR_FILES),
