@@ -53,14 +53,13 @@ class Files:
         except OSError as failure:
             raise DiagnosticError(error(f"{path} cannot be read: {failure.strerror}", place)) from None
 
-    def text(self, path: str, place: Range | None, *, is_kept: bool = True) -> Source:
-        """A text file. `is_kept`: it is a part of the `configuration`. Raises: DiagnosticError."""
+    def text(self, path: str, place: Range | None) -> Source:
+        """A text file, which becomes a part of the `configuration`. Raises: DiagnosticError."""
         data = self.data(path, place)
         source, found = decode_text(data, path)
         if found:
             raise DiagnosticError(*found)
-        if is_kept:
-            self.configuration[os.path.abspath(path)] = data
+        self.configuration[os.path.abspath(path)] = data
         return source
 
     def env_text(self, path: str, place: Range | None) -> Source:

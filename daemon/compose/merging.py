@@ -23,10 +23,10 @@ _OPEN = ("x-encamp", "options", "sysctls", "annotations", "develop")
 
 
 class _Reassigned(Value):
-    """The value of a name that several places assign."""
+    """An entry that has replaced others: the value of a variable, the mount at a target, and so on."""
 
-    #: all its values, each where it came first. Compose takes the last of these.
-    history: tuple[str | None, ...] = ()
+    #: all values as texts, each where it came first. Compose takes the last of these.
+    history: tuple[str, ...] = ()
 
 
 def entries(value: Value, key: str) -> dict[str, Value]:
@@ -65,9 +65,8 @@ def _without(base: Value, keys: tuple[str, ...], tag: Tag, found: list[Diagnosti
 def merged(base: Value, over: Value, key: str = "", parent: str = "") -> Value:
     """A value of an earlier file, with that of a later one. `key` is theirs, and `parent` the one above that."""
     is_name = parent in SECTIONS
-    if parent in _ASSIGNMENTS and not any(isinstance(each.data, dict | list) for each in (base, over)):
-        history = (text for each in (base, over) for text in getattr(each, "history", [each.data]))
-        return _Reassigned(over.data, over.range, history=tuple(dict.fromkeys(history)))
+    if parent in _ASSIGNMENTS:
+        return _reassigned(base, over)
     if not is_name and (key in _COMMANDS or parent == "actions"):
         return over
     if over.data is None:
@@ -89,17 +88,25 @@ def merged(base: Value, over: Value, key: str = "", parent: str = "") -> Value:
     return kind(base.data | over.data | both, over.range, base.keys | over.keys)
 
 
+def _reassigned(earlier: Value, later: Value) -> Value:
+    history = (text for each in (earlier, later) for text in getattr(each, "history", [repr(each.plain())]))
+    return _Reassigned(later.data, later.range, later.keys, tuple(dict.fromkeys(history)))
+
+
 def _unique(key: str, entries: Value) -> Value:
     """An entry replaces the earlier one with the same identity, at the place of that."""
-    return Value(list({_identity(key, each): each for each in entries.data}.values()), entries.range)
+    kept: dict[object, Value] = {}
+    for entry in entries.data:
+        identity = _identity(key, entry)
+        kept[identity] = _reassigned(kept[identity], entry) if identity in kept and key in _KEYED else entry
+    return Value(list(kept.values()), entries.range)
 
 
 def _identity(key: str, entry: Value) -> object:
     plain = entry.plain()
     match key if isinstance(plain, dict) else "":
-        case "volumes" | "devices" | "secrets" | "configs" if name := plain.get("target") or plain.get(
-            "source"
-        ):
+        case "volumes" | "devices" | "secrets" | "configs":
+            name = plain.get("target") or plain.get("source")
             return os.path.join("/run/secrets" if key == "secrets" else "/", str(name))
         case "env_file":
             return plain["spelling"]
@@ -114,16 +121,16 @@ def _identity(key: str, entry: Value) -> object:
 def settled(value: Value, found: list[Diagnostic], key: str = "") -> Value:
     """A file as later ones meet it: without replaced entries, and `Listed` only where Compose keeps a list."""
     if isinstance(value, _Reassigned):
-        if value.history[-1] != value.data:
+        if value.history[-1] != repr(value.plain()):
             message = (
-                f"encamp takes this value of {key}, but Compose ignores it, because it repeats an earlier one"
+                "encamp takes this entry, but Compose ignores one that repeats an earlier one word for word"
             )
-            found.append(
-                warning(message, value.range, suggestion="replace all earlier entries with !override")
-            )
-        return Value(value.data, value.range)
+            advice = "replace all earlier entries with !override"
+            found.append(warning(message, value.range, suggestion=advice))
+        return Value(value.data, value.range, value.keys)
     if isinstance(value.data, list):
-        return _unique(key, value) if key in _KEYED else value
+        listed = _unique(key, value) if key in _KEYED else value
+        return Value([settled(each, found) for each in listed.data], value.range)
     if not isinstance(value.data, dict):
         return value
     data = {name: settled(each, found, "" if key in SECTIONS else name) for name, each in value.data.items()}

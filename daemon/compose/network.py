@@ -184,8 +184,6 @@ class Network:
                 "options": service.get("dns_opt"),
             }
             out.mapping("dns", {key: each for key, each in dns.items() if each}, service.at("dns"))
-        if self.mode != "bridge" and len(service.project.section("services")) > 1:
-            service.warn("network_mode", "this service and the others cannot reach each other by name")
 
 
 def _differs(known: dict[str, Any], new: dict[str, Any]) -> bool:

@@ -365,7 +365,8 @@ class _Generator:
         )
 
     def port(self):
-        outer, inner = self.pick(self.number(), 8080), self.pick(80, 81)
+        inner = self.pick(80, 81)
+        outer = self.pick(self.number(), self.number(), 8000 + inner)
         return self.pick(
             inner,
             f"{outer}:{inner}",

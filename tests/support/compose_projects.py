@@ -117,6 +117,7 @@ DIFFERENCES = {
     "reset_beside_anchor": ("x-a: &a {user: unwanted}\n" + one("<<: *a\nuser: !reset null"), "Compose ignores"),
     "reset_in_override": (one("", "--- override.yaml\nservices: {app: !override {image: a, user: !reset unwanted}}"), "Compose ignores"),
     "repetition": (one("labels: [a=1]", "  b: {extends: app, labels: [a=unwanted], profiles: [p]}\n  c: {extends: b, labels: [a=1], profiles: !reset []}"), "Compose ignores"),
+    "repeated_mount": (one("volumes: ['/a:/x']", "  b: {extends: app, volumes: ['/unwanted:/x'], profiles: [p]}\n  c: {extends: b, volumes: ['/a:/x'], profiles: !reset []}"), "Compose ignores"),
     "no_value": (one("user:"), "Compose refuses"),
     "no_dependency": (one("depends_on: {absent: {condition: service_started, required: false}}"), "Compose refuses"),
     "two_counts": (one("scale: 2\ndeploy: {replicas: 3}"), "Compose refuses"),

@@ -156,7 +156,7 @@ def _check_policies(job: Job, group: TaskGroup, report: Report) -> None:
         check_release(job, group.update, inner)
         is_count_set_by_region = not group.count and job.multiregion is not None
         has_fixed_count = job.type is JobType.SERVICE and not is_count_set_by_region and not group.target
-        if has_fixed_count and group.update.max_parallel > max(group.count, 1):
+        if has_fixed_count and not job.is_project and group.update.max_parallel > max(group.count, 1):
             message = f"max_parallel ({group.update.max_parallel}) is more than the count of {group.count}"
             inner.warn("max_parallel", message, "all allocations of the group are updated at once")
 

@@ -161,8 +161,9 @@ def test_a_difference_causes_a_warning(tmp_path, project, words):
             "networks: {proxy: {external: true}, back: {driver: overlay, attachable: true}}",
         ),
         one(_TRAEFIK, "--- compose.override.yaml\n"),
+        one("network_mode: host\ndeploy: {update_config: {parallelism: 2}}", "  b: {image: b}"),
     ],
-    ids=range(7),
+    ids=range(8),
 )
 def test_what_works_as_under_compose_causes_none(tmp_path, project):
     one_node = ClusterFacts(running_nodes=lambda: frozenset({"a"}), has_private_ports=True)
