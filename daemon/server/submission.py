@@ -53,6 +53,8 @@ class AdmissionParts:
 
     vaults: Mapping[str, VaultSettings]
     rights_of_task: Callable[[Workload], Rights]
+    #: takes its accessor id.
+    rights_of_token: Callable[[str], Rights]
     encrypted_values: EncryptedValues
     sound_jobs: SoundJobs = field(default_factory=SoundJobs)
 

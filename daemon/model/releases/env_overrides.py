@@ -7,6 +7,7 @@ taken off again. Until a job exists, they wait in a row of their own.
 
 import re
 from collections.abc import Iterable, Mapping
+from typing import ClassVar
 
 from msgspec.structs import replace
 
@@ -17,6 +18,7 @@ from daemon.model.job import EnvOverride, Job, Task, TaskGroup
 #: of one job; and the jobs of a namespace that have overrides before their first deployment.
 OVERRIDES_MAX = 1000
 WAITING_JOBS_MAX = 100
+AUTHORS_SINCE = 7
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,255}")
 
 
@@ -26,6 +28,10 @@ class WaitingEnv(Wire, frozen=True, kw_only=True):
     namespace: str
     job_id: str
     overrides: tuple[EnvOverride, ...] = ()
+    #: the ids of the tokens that have set them, unless those may do everything.
+    authors: tuple[str, ...] = ()
+
+    newer: ClassVar[dict[str, int]] = {"authors": AUTHORS_SINCE}
 
     @property
     def key(self) -> tuple[str, str]:

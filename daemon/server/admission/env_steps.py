@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
+from daemon.api.rights import needed
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict
 from daemon.model.job import Job, Task, TaskGroup
@@ -13,6 +14,7 @@ from daemon.model.releases.env_overrides import hidden_names, with_overrides, wi
 from daemon.model.releases.projects import ENCRYPTS_IN_PLACE_SINCE, HIDDEN, encrypts_values, has_plain_values
 from daemon.model.runs.job_kinds import is_parent
 from daemon.model.wording import some_names
+from daemon.server.auth.authorize import volume_capabilities
 from daemon.server.context import ServerContext
 from daemon.server.submission import Submission
 from daemon.state.job_versions import newest_stable
@@ -128,14 +130,30 @@ def drop_foreign_files(submission: Submission) -> Job:
     return job if job.files_id in kept_ids else replace(job, files_id=None)
 
 
+def check_waiting_values(submission: Submission) -> Iterator[str]:
+    """A value can change what a program does, so whoever has set it must have the rights that the job takes."""
+    job = submission.job
+    waiting = submission.state.table("waiting_env").get(job.key)
+    for author in waiting.authors if waiting is not None else ():
+        rights = submission.parts.rights_of_token(author)
+        if lacking := [each for each in volume_capabilities(job) if not rights.has(*each)]:
+            yield (
+                f"the token {author[:8]} has set values for this job in advance, but lacks {needed(*lacking[0])}; "
+                f"`encamp env list {shlex.quote(job.id)}` shows them, and `encamp job stop -purge` deletes them"
+            )
+            return
+
+
 def warn_of_overrides(submission: Submission) -> Iterator[str]:
     job = submission.job
     if not job.env_overrides:
         return
     quoted = shlex.quote(job.id)
-    if submission.current is None:
+    waiting = submission.state.table("waiting_env").get(job.key)
+    bearer = submission.call.bearer
+    if waiting is not None and set(waiting.authors) - {bearer.id if bearer is not None else ""}:
         names = sorted({override.name for override in job.env_overrides})
-        yield f"the job gets {some_names(names)} from an earlier `encamp env set`"
+        yield f"the job gets {some_names(names)} from an `encamp env set` with another token"
     if hidden := hidden_names(job):
         yield f"a value of `env set` overrides the file's {some_names(hidden)}; see `encamp env list {quoted}`"
     if missing := sorted(

@@ -185,6 +185,14 @@ class Acl:
             self.token_use[token.accessor_id] = now_ns
         if token.is_expired(now_ns):
             refuse(call.operation.name, f"{call.bearer} has expired; create a new one, or use `encamp login`")
+        return self._granted(token)
+
+    def of_token(self, accessor_id: str) -> Rights:
+        """What its policies grant, even after it has expired. A token that is gone has no rights."""
+        token = self._context.state.acl.tokens.get(accessor_id)
+        return self._granted(token) if token is not None else Rights(OF_EVERY_TOKEN, [])
+
+    def _granted(self, token: SealedToken) -> Rights:
         if token.type == MANAGEMENT:
             return MANAGER
         key = (token.policies, token.roles)

@@ -66,7 +66,9 @@ class Parts:
     def admission(self) -> JobAdmission:
         """One for all subjects, because it remembers which jobs it has checked."""
         values = EncryptedValues(self.context.state, self.tokens.encrypter)
-        return JobAdmission(self.context, AdmissionParts(self.config.vaults, self.acl.of_task, values))
+        return JobAdmission(
+            self.context, AdmissionParts(self.config.vaults, self.acl.of_task, self.acl.of_token, values)
+        )
 
 
 class Endpoints:

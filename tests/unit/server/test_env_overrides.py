@@ -15,8 +15,8 @@ from daemon.model.releases.dependency import Dependency
 from daemon.model.scopes import Namespace
 from daemon.nomad_json.job_input import read_job
 from daemon.nomad_json.write import to_nomad
-from tests.support.aclkit import ask, token_for
-from tests.support.serverkit import make_job
+from tests.support.aclkit import WITH_ACLS, ask, token_for
+from tests.support.serverkit import Kit, make_job
 from tests.unit.server.admission.test_env_steps import cluster, project
 
 __all__ = ["cluster"]
@@ -168,7 +168,7 @@ async def test_values_precede_the_job_and_last_until_its_purge(cluster, kit):
     await change(kit, A="first")
     assert not (await change(kit, A="second")).job_exists
     assert cluster.stored_count() == 1
-    assert "from an earlier `encamp env set`" in (await kit.run(make_job("web"))).warnings[0]
+    assert not (await kit.run(make_job("web"))).warnings
     await cluster.newest()
 
     await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="web"))
@@ -313,3 +313,20 @@ async def test_any_other_failing_service_keeps_a_version_from_succeeding(cluster
     await report_health(cluster, 60, app=True, worker=False)
     versions = cluster.state.job_versions("default", "web")
     assert not any(version.stable and version.env_overrides for version in versions)
+
+
+@pytest.mark.parametrize("may_mount", [True, False])
+async def test_values_that_wait_for_a_job_need_the_rights_that_the_job_takes(may_mount):
+    kit = await Kit(WITH_ACLS).start()
+    try:
+        mounts = 'host_volume "data" { policy = "write" }' if may_mount else ""
+        author = await token_for(kit, "author", f'namespace "default" {{ policy = "write" }}\n{mounts}')
+        await ask(kit, api.ENV_CHANGE, author, job_id="web", values={"LD_PRELOAD": "/x"}, is_new_job=True)
+        job = make_job("web", group={"volumes": {"v": VolumeRequest(name="v", source="data")}})
+        if may_mount:
+            assert "with another token" in (await kit.run(job)).warnings[0]
+        else:
+            with pytest.raises(InvalidInput, match="has set values for this job in advance"):
+                await kit.run(job)
+    finally:
+        await kit.close()

@@ -107,6 +107,7 @@ ADMISSION_STEPS: tuple[Step, ...] = (
     Check(uploads.check_uploads, only=Feature.IMAGES_OR_FILES),
     Check(env_steps.check_values),
     Check(env_steps.check_hidden_values),
+    Check(env_steps.check_waiting_values, only=Feature.VOLUMES),
     Check(network_steps.check_network, only=Feature.NETWORK),
     Check(network_steps.check_shared_settings, only=Feature.NETWORK),
     Check(network_steps.check_gathering, only=Feature.UPDATE),

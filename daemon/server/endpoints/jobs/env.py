@@ -15,6 +15,7 @@ from daemon.model.job import EnvOverride, Job
 from daemon.model.releases.enclosure import Enclosure, TaskValues
 from daemon.model.releases.encrypted_env import EncryptedValue, value_problems
 from daemon.model.releases.env_overrides import (
+    AUTHORS_SINCE,
     OVERRIDES_MAX,
     WaitingEnv,
     changed_groups,
@@ -70,7 +71,12 @@ class EnvEndpoints(Endpoints):
                 return api.EnvChangeResponse(index=context.state.index, job_exists=job is not None)
             if job is not None:
                 return await self._register(job, overrides, sealed, request, call)
-            row = WaitingEnv(namespace=key[0], job_id=key[1], overrides=overrides)
+            row = WaitingEnv(
+                namespace=key[0],
+                job_id=key[1],
+                overrides=overrides,
+                authors=_authors(context.state, key, call),
+            )
             changes = await context.propose(
                 WaitingEnvPut(time_ns=context.clock.now_ns(), row=row, values=sealed)
             )
@@ -178,6 +184,15 @@ class EnvEndpoints(Endpoints):
         return api.EnvListResponse(
             index=state.index, entries=tuple(entries), job_exists=state.job(*key) is not None
         )
+
+
+def _authors(state: State, key: JobKey, call: Call) -> tuple[str, ...]:
+    """The job that waiting values are for is not known yet, so their authors' rights are checked when it comes."""
+    row = state.table("waiting_env").get(key)
+    earlier = row.authors if row is not None else ()
+    if call.bearer is None or call.rights.is_management or state.feature_level < AUTHORS_SINCE:
+        return earlier
+    return tuple(dict.fromkeys((*earlier, call.bearer.id)))
 
 
 def _check_request(request: api.EnvChangeRequest) -> None:
