@@ -156,7 +156,8 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     restricted: the namespace is restricted, so the task must not get what others have left on the node, such as images.
     has_run: for a task with an `image`: this version of the job has run before, so the start is no update.
     kill_signal, kill_timeout_s: the job's, for an engine that stops its containers by itself.
-    resumes: the handle of the attempt that a backup or restore has paused. This one should run the same image.
+    resumes: the handle of an attempt that has ended and was not destroyed. This one should run the same image.
+    keeps_container: it should even run in that attempt's container, unless its settings have changed.
         With `docker` and `podman`, that attempt is destroyed only after this start.
     is_first_start: no earlier agent has called `start` with this id.
     pinned_image: with `docker` and `podman`, what to run in place of whatever the name of the image stands for now.
@@ -189,6 +190,7 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     restricted: bool = False
     has_run: bool = False
     resumes: TaskHandle | None = None
+    keeps_container: bool = False
     kill_signal: str = ""
     kill_timeout_s: int = 0
     is_first_start: bool = False
@@ -222,6 +224,7 @@ class TaskHandle(msgspec.Struct, frozen=True, kw_only=True):
     ip: the task's own address, if it has one that other programs can reach.
     port: the lowest TCP port that its image exposes, which its services get as `${image.port}`; 0: none.
     pid: with `ip`, a process in the task's network, through which the node sees its open requests; 0: unknown.
+    first_task_id: the earlier attempt for which its container was created, and by which `held` lists it; "": this one.
     """
 
     driver: str
@@ -231,6 +234,12 @@ class TaskHandle(msgspec.Struct, frozen=True, kw_only=True):
     ip: str = ""
     port: int = 0
     pid: int = 0
+    first_task_id: str = ""
+
+    @property
+    def origin(self) -> str:
+        """The same for all attempts that share a container."""
+        return self.first_task_id or self.task_id
 
 
 class TaskStats(msgspec.Struct, frozen=True, kw_only=True):

@@ -127,7 +127,10 @@ class Allocations:
         task, _, attempt = rest.rpartition("/")
         runner = self.runners.get(alloc_id)
         core = runner.core.tasks.get(task) if runner is not None else None
-        return core is not None and str(core.record.attempt) == attempt
+        if core is None:
+            return False
+        origins = (handle.origin for handle in (core.record.handle, core.kept) if handle is not None)
+        return str(core.record.attempt) == attempt or driver_id in origins
 
     def predecessors(self, placed: Placed) -> list[asyncio.Event]:
         """Events that must be set before the allocation may start."""

@@ -11,6 +11,9 @@ import os
 import re
 from typing import Any, Final
 
+import msgspec
+from msgspec.structs import asdict, replace
+
 from plugins.docker_driver.config import DockerConfig, HealthChecks, ulimit_pair
 from plugins.docker_driver.mounts import (
     ALLOC_PATH,
@@ -65,6 +68,16 @@ def container_name(task_id: str) -> str:
     plain = _ODD.sub("-", f"{name}_{alloc}-{attempt}").lstrip("_.-")[:100]
     digest = hashlib.sha256(task_id.encode()).hexdigest()[:8]
     return f"{plain}-{digest}" if plain else f"task-{digest}"
+
+
+def settings_digest(task: TaskConfig, config: DockerConfig, image_id: str) -> str:
+    """The same for two attempts of a task if one container suits both."""
+    lasting = replace(
+        task, id="", config={}, has_run=False, resumes=None, is_first_start=False, pinned_image=None
+    )
+    # a login may have been renewed
+    settings = asdict(config) | {"auth": None}
+    return hashlib.sha256(msgspec.json.encode((lasting, settings, image_id), order="sorted")).hexdigest()
 
 
 def pause_container_name(alloc_id: str) -> str:

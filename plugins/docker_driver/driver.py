@@ -32,6 +32,7 @@ from plugins.docker_driver.create import (
     LABEL_TASK,
     container_name,
     joins_allocation,
+    settings_digest,
 )
 from plugins.docker_driver.dangling import Dangling, own_tasks
 from plugins.docker_driver.direct_routing import CLOSED_NETWORKS_ATTRIBUTE, closed_networks
@@ -250,12 +251,19 @@ class DockerDriver(Driver):
         name = container_name(task.id) if task.is_first_start else await self._name_of(task.id)
         found = await self._begin_start(name, task)
         image_id = str(found["Image"]) if found else await self._image(task, config)
+        digest = settings_digest(task, config, image_id) if task.keeps_container else ""
         self.images.hold(image_id, task.id)
         self._starting.add(task.id)
+        first_task_id = ""
         try:
-            container_id = (
-                str(found["Id"]) if found else await self.launcher.make(name, task, config, image_id)
-            )
+            if found:
+                container_id = str(found["Id"])
+            elif task.resumes is not None and (
+                kept := await self._restart(task.resumes, task, config, digest)
+            ):
+                container_id, name, first_task_id = kept.container_id, kept.name, task.resumes.origin
+            else:
+                container_id = await self.launcher.make(name, task, config, image_id)
         except BaseException:
             self.images.release(image_id, task.id)
             raise
@@ -275,10 +283,33 @@ class DockerDriver(Driver):
             pid=pid,
             joined=joins_allocation(task, config),
             process=process_of(container_id, pid),
+            first_task_id=first_task_id,
+            digest=digest,
         )
         self._track(task.id, state)
         self._tasks[task.id].cpu = CpuRate(started_ns=time.monotonic_ns())
         return self._handle(task.id, state)
+
+    async def _restart(
+        self, earlier: TaskHandle, task: TaskConfig, config: DockerConfig, digest: str
+    ) -> HandleState | None:
+        """Run the task in the container of the earlier attempt. None: it needs a new one."""
+        state = msgspec.convert(earlier.state, HandleState)
+        if not digest or digest != state.digest:
+            return None
+        if (tracked := self._tasks.get(earlier.task_id)) is not None:
+            # two pumps must not share a position
+            await tracked.finish_logs()
+        if not await self.launcher.restart(state, task, config):
+            return None
+        if tracked is not None:
+            await self._forget(earlier.task_id, tracked)
+        return state
+
+    async def _forget(self, task_id: str, tracked: Tracked) -> None:
+        self._tasks.pop(task_id, None)
+        await tracked.close()
+        self.images.release(tracked.state.image_id, task_id)
 
     @classmethod
     def takes_one_off_runs(cls) -> bool:
@@ -380,6 +411,7 @@ class DockerDriver(Driver):
             ip=state.ip,
             port=state.port,
             pid=state.pid,
+            first_task_id=state.first_task_id,
         )
 
     def _report(self, task_id: str, message: str) -> None:
@@ -387,7 +419,10 @@ class DockerDriver(Driver):
 
     def _knows(self, label: str) -> bool:
         """Whether this is the id of a task, or of an allocation with a task."""
-        return any(label in (each, each.partition("/")[0]) for each in (*self._tasks, *self._starting))
+        origins = filter(None, (tracked.state.first_task_id for tracked in self._tasks.values()))
+        return any(
+            label in (each, each.partition("/")[0]) for each in (*self._tasks, *self._starting, *origins)
+        )
 
     def _tracked(self, task_id: str) -> Tracked:
         found = self._tasks.get(task_id)
@@ -528,7 +563,7 @@ class DockerDriver(Driver):
         except EngineDown as error:
             await self._leftovers.add(task_id)
             # these mounts would keep the allocation's volumes in use
-            await self.launcher.let_go(container_name(task_id))
+            await self.launcher.let_go(tracked.state.name if tracked is not None else container_name(task_id))
             await self.launcher.let_go(former_container_name(task_id))
             raise Stranded(error.message) from error
 
@@ -549,9 +584,7 @@ class DockerDriver(Driver):
             if found:
                 await self.launcher.remove(name, found)
         if tracked is not None:
-            self._tasks.pop(task_id, None)
-            await tracked.close()
-            self.images.release(tracked.state.image_id, task_id)
+            await self._forget(task_id, tracked)
         await self.engine.call(lambda _: self._position(name).unlink(missing_ok=True))
         await self.launcher.parent.removed()
         alloc_id = task_id.partition("/")[0]

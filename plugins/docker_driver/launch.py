@@ -10,6 +10,7 @@ import asyncio
 import logging
 import os
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, ClassVar, Final
@@ -28,6 +29,7 @@ from plugins.docker_driver.pause_container import PauseContainers
 from plugins.docker_driver.pins import DOCKER, PODMAN, Pins, check_places
 from plugins.docker_driver.settings import DockerSettings
 from plugins.docker_driver.stream import EngineError, line_error
+from plugins.docker_driver.tracked import HandleState
 from plugins.docker_driver.units import duration_s
 from plugins.driver import IMAGE_PORT, DriverError, TaskConfig
 from plugins.folder import Folder
@@ -223,10 +225,7 @@ class Launcher:
             info = await self.engine.info()
             self.pins.engine = PODMAN if is_podman(info) else DOCKER
             config = await self._with_image_port(task.id, config, image_id)
-            if self.needs_pause_container and joins_allocation(task, config):
-                # Podman's default is machine.slice, which a shutdown stops before the tasks have left
-                parent = await asyncio.to_thread(self.parent.enter, info) if is_podman(info) else ""
-                await self.pause_containers.ensure(task, parent)
+            await self._ensure_network(task, config, info)
             body = await asyncio.to_thread(self._body, name, task, config, image_id, info)
             if is_podman(info):
                 await podman_rights.match_docker(self.engine, body, config)
@@ -251,6 +250,42 @@ class Launcher:
             self._making.discard(name)
         await self.parent.started(container_id, body["HostConfig"])
         return container_id
+
+    async def _ensure_network(self, task: TaskConfig, config: DockerConfig, info: dict[str, Any]) -> None:
+        if self.needs_pause_container and joins_allocation(task, config):
+            # Podman's default is machine.slice, which a shutdown stops before the tasks have left
+            parent = await asyncio.to_thread(self.parent.enter, info) if is_podman(info) else ""
+            await self.pause_containers.ensure(task, parent)
+
+    async def restart(self, state: HandleState, task: TaskConfig, config: DockerConfig) -> bool:
+        """Start the container of an earlier attempt again. False: it is gone, or the engine refuses to."""
+        name, container_id = state.name, state.container_id
+        try:
+            info = await self.engine.info()
+            self.pins.engine = PODMAN if is_podman(info) else DOCKER
+            found = await self.engine.inspect(container_id)
+            await self._ensure_network(task, config, info)
+            # for their checks, and because a boot ends the mounts that are held for it
+            body = await asyncio.to_thread(self._body, name, task, config, state.image_id, info)
+            if task.anonymous_volumes_dir:
+                await self._keep_anonymous(name, task, body)
+            await self._start_again(name, container_id)
+        except EngineError as error:
+            self.report(
+                task.id, f"The task gets a new container, because its own cannot start: {error.message}"
+            )
+            return False
+        await self.parent.started(container_id, found["HostConfig"])
+        return True
+
+    async def _start_again(self, name: str, container_id: str) -> None:
+        try:
+            await self._change(name, lambda client: client.start(container_id))
+        except asyncio.CancelledError:
+            # no attempt knows that it runs
+            with suppress(DriverError):
+                await self._change(name, lambda client: client.kill(container_id))
+            raise
 
     async def _prepare_volumes(self, image_id: str, host: dict[str, Any], info: dict[str, Any]) -> None:
         """Do what the engine does not do when it creates the container."""

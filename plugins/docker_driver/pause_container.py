@@ -49,7 +49,9 @@ class PauseContainers:
         async with self._locks[task.alloc_id]:
             try:
                 found = await self.engine.inspect(name)
-                if _is_inside(found, task.network.namespace):
+                if _is_inside(found, task.network.namespace) or await self._restart(
+                    found, task.network.namespace
+                ):
                     return
                 await self._remove(name)
             except EngineError as error:
@@ -63,6 +65,17 @@ class PauseContainers:
             except BaseException:
                 await asyncio.shield(self._remove(name))
                 raise
+
+    async def _restart(self, found: dict[str, Any], namespace: str) -> bool:
+        """Start it again after a boot: the containers that have joined it know it by its id."""
+        if (found.get("State") or {}).get("Status") != "exited":
+            return False
+        try:
+            await self.engine.call(lambda client: client.start(found["Id"]))
+            await self._wait_until_inside(found["Id"], namespace)
+        except DriverError:
+            return False
+        return True
 
     async def _create(self, name: str, body: dict[str, Any]) -> None:
         """Create and start it, and its image if that is missing."""

@@ -52,6 +52,10 @@ class HandleState(msgspec.Struct, frozen=True, kw_only=True):
     joined: bool = False
     #: None: the engine's processes are not visible here, or an older version has started it.
     process: Process | None = None
+    #: as in `TaskHandle`.
+    first_task_id: str = ""
+    #: of the settings with which it was created; "": it is not to be started again.
+    digest: str = ""
 
 
 class Tracked:
@@ -185,7 +189,7 @@ class Tracked:
             )
         if self.needs_events and not found.oom_kills:
             was_killed = found.signal == signal.SIGKILL
-            if await has_oom_event(self.engine, self.state.container_id, was_killed=was_killed):
+            if await has_oom_event(self.engine, inspected, was_killed=was_killed):
                 found = msgspec.structs.replace(found, oom_killed=was_killed, oom_kills=1)
         ended = ended_mono_ns(inspected, time.time_ns(), time.monotonic_ns())
         return msgspec.structs.replace(found, ended_mono_ns=ended)

@@ -400,7 +400,7 @@ class AllocRunner:
             case TearDown():
                 lacked_space = await self._has_failed_on_low_disk()
                 for name, runner in self._task_runners.items():
-                    await runner.release(self.core.tasks[name].record.paused)
+                    await runner.release(self.core.tasks[name].kept)
                     await runner.hooks.stop()
                 await self._setup.tear_down(self.placed)
                 self.post(i.TornDown(lacked_space=lacked_space))

@@ -68,7 +68,8 @@ class StopTask(TaskEffect, frozen=True, kw_only=True):
 class Destroy(TaskEffect, frozen=True, kw_only=True):
     """Remove everything that is left of the attempt. Answer: Destroyed."""
 
-    paused: TaskHandle | None = None
+    #: if that is this attempt, its container stays.
+    kept: TaskHandle | None = None
 
 
 class SetTimer(Effect, frozen=True, kw_only=True):

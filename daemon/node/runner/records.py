@@ -83,6 +83,8 @@ class TaskRecord(Wire, frozen=True, kw_only=True):
     other_restarts: int = 0
     #: the attempt that a volume operation has stopped, until the next one runs.
     paused: TaskHandle | None = None
+    #: the same for an attempt that has ended otherwise, if the next one is to reuse its container.
+    ended: TaskHandle | None = None
     #: file number and offset at which the attempt's standard error begins; None: at the start of the log.
     stderr_start: tuple[int, int] | None = None
     #: how many processes of the attempt are reported as killed for lack of memory.

@@ -67,6 +67,8 @@ class TaskSpec(msgspec.Struct, frozen=True, kw_only=True):
     serves_routes: bool = False
     has_own_routes: bool = False
     fail_on_oom: bool = False
+    #: a restart reuses its container.
+    keeps_container: bool = False
 
 
 class HealthSpec(msgspec.Struct, frozen=True, kw_only=True):
@@ -198,6 +200,7 @@ def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: in
         has_own_routes=_has_routes(task),
         pre_stop_ns=min(task.pre_stop_ns, max_kill_timeout_ns),
         fail_on_oom=task.fails_on_oom,
+        keeps_container=job.is_project,
     )
 
 

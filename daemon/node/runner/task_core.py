@@ -36,7 +36,7 @@ from daemon.node.runner.effects import (
 from daemon.node.runner.records import After, Phase, TaskRecord
 from daemon.node.runner.restarts import Verdict, decide, in_place_of_a_replacement
 from daemon.node.runner.specs import TaskSpec
-from plugins.driver import ExitResult
+from plugins.driver import ExitResult, TaskHandle
 
 _STATE_NAMES = {
     Phase.WAITING: TaskStateName.PENDING,
@@ -80,6 +80,11 @@ class TaskCore:
             return False
         # container engines report a signal as an exit code
         return ends[-1].signal == SIGKILL or ends[-1].exit_code == 128 + SIGKILL
+
+    @property
+    def kept(self) -> TaskHandle | None:
+        """The attempt whose container waits for the next one."""
+        return self.record.paused or self.record.ended
 
     def needs_leader(self) -> bool:
         """Whether the task has no restarts left, so that after a failure the servers must replace its allocation."""
@@ -174,10 +179,10 @@ class TaskCore:
     # effects on the current attempt
 
     def _launch(self) -> Launch:
-        return Launch(task=self.spec.name, attempt=self.record.attempt, resumes=self.record.paused)
+        return Launch(task=self.spec.name, attempt=self.record.attempt, resumes=self.kept)
 
     def _destroy(self) -> Destroy:
-        return Destroy(task=self.spec.name, attempt=self.record.attempt, paused=self.record.paused)
+        return Destroy(task=self.spec.name, attempt=self.record.attempt, kept=self.kept)
 
     def _stop_effect(self) -> StopTask:
         is_pause = self.record.paused is not None and not self.record.killed
@@ -252,7 +257,7 @@ class TaskCore:
         aborting = self.record.phase == Phase.ABORTING
         self._set_phase(Phase.RUNNING, handle=input.handle, is_anew=False, stderr_start=input.stderr_start)
         if not aborting:
-            self._set(paused=None)
+            self._set(paused=None, ended=None)
         self._add_event(task_events.started(now_ns))
         self._set_state(started_at_ns=now_ns)
         crash = self.record.crash
@@ -291,12 +296,18 @@ class TaskCore:
 
     def _restart_without_policy(self, now_ns: int, why: str) -> list[Effect]:
         """Destroy the attempt; the task then waits until its lifecycle lets it start. The policy does not count it."""
+        self._keep_container()
         self._set_phase(
             Phase.ENDING, after=After.AGAIN, handle=None, other_restarts=self.record.other_restarts + 1
         )
         self._add_event(task_events.restarting(now_ns, 0, why, self.record.other_restarts))
         self._set_state(restarts=self.record.state.restarts + 1, last_restart_ns=now_ns)
         return [self._destroy()]
+
+    def _keep_container(self) -> None:
+        """A start that has failed leaves the earlier attempt's container as it is."""
+        if self.spec.keeps_container and self.record.handle is not None:
+            self._set(ended=self.record.handle)
 
     def _fail(self, input: i.Fail, now_ns: int) -> list[Effect]:
         self._add_event(task_events.restart_signaled(now_ns, input.reason))
@@ -345,12 +356,11 @@ class TaskCore:
         if self._is_restart_requested:
             reason = task_events.restart_reason(self.record.state)
             return [*effects, *self._restart_without_policy(now_ns, reason)]
-        effects.append(self._destroy())
         if self.record.killed:
             if isinstance(input, i.Exited):
                 self._add_event(task_events.killed(now_ns))
             self._set_phase(Phase.ENDING, after=After.DEAD, handle=None)
-            return effects
+            return [*effects, self._destroy()]
         verdict = decide(
             self.spec.policy,
             self.record.window,
@@ -367,7 +377,7 @@ class TaskCore:
         if verdict.restart or verdict.failed:
             self._record_crash(input, verdict)
         self._apply_verdict(verdict, now_ns)
-        return effects
+        return [*effects, self._destroy()]
 
     def _record_crash(self, input: i.Exited | i.LaunchFailed, verdict: Verdict) -> None:
         result = input.result if isinstance(input, i.Exited) else ExitResult()
@@ -387,6 +397,7 @@ class TaskCore:
 
     def _apply_verdict(self, verdict: Verdict, now_ns: int) -> None:
         if verdict.restart:
+            self._keep_container()
             self._add_event(
                 task_events.restarting(now_ns, verdict.delay_ns, verdict.reason, self.record.other_restarts)
             )

@@ -14,7 +14,7 @@ import logging
 import time
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import Any
+from typing import Any, TypeGuard
 
 from msgspec.structs import replace
 
@@ -70,6 +70,10 @@ _SURVIVAL_S = 10.0
 _STRANDED_POLL_S = 1.0
 #: how long the end of a task that may have completed its work waits for the engine, which alone has its exit code.
 _EXIT_CODE_WAIT_S = 300.0
+
+
+def _is_container(handle: TaskHandle | None) -> TypeGuard[TaskHandle]:
+    return handle is not None and handle.driver in ("docker", "podman")
 
 
 class TaskRunner:
@@ -167,7 +171,7 @@ class TaskRunner:
                 case StopTask():
                     await self._stop(effect)
                 case Destroy():
-                    if self._kept_container_id(effect.paused) == self.id_of(effect.attempt):
+                    if await self._stays(effect):
                         self._stop_watching()
                     else:
                         await self._destroy(effect.attempt)
@@ -175,21 +179,32 @@ class TaskRunner:
                 case _:
                     raise TypeError(f"unknown effect {type(effect).__name__}")
 
-    def _kept_container_id(self, paused: TaskHandle | None) -> str:
-        """The id of the paused attempt if it is a container, or "".
+    async def _stays(self, effect: Destroy) -> bool:
+        """Whether the attempt's container is kept, with its files, its image and its anonymous volumes."""
+        id_ = self.id_of(effect.attempt)
+        if not _is_container(effect.kept) or effect.kept.task_id != id_:
+            return False
+        if self._core.record.paused is not None:
+            return True
+        self._deps.usage.end(id_, ExitResult())
+        try:
+            return not await self.driver().confirm_running(id_)
+        except DriverError, EncampError, TimeoutError:
+            return False  # only its removal makes sure that nothing runs there, and waits for the engine
 
-        A stopped container is kept during the pause, so that its image and its anonymous volumes are not removed.
-        """
-        return paused.task_id if paused is not None and paused.driver in ("docker", "podman") else ""
-
-    async def release(self, paused: TaskHandle | None) -> None:
-        """Destroy the container that a pause has kept, when the next attempt runs or the allocation ends."""
-        if id_ := self._kept_container_id(paused):
-            try:
+    async def release(self, kept: TaskHandle | None) -> None:
+        """Destroy a container that was kept, when the next attempt runs in another or the allocation ends."""
+        if not _is_container(kept):
+            return
+        try:
+            # a restarted agent knows it only by its origin
+            for id_ in dict.fromkeys((kept.task_id, kept.origin)):
                 with suppress(Stranded):  # the driver removes it when its engine is back
                     await self.driver().destroy(id_)
-            except (DriverError, EncampError, TimeoutError) as error:
-                log.warning("the stopped container of task %s stays until the agent restarts: %s", id_, error)
+        except (DriverError, EncampError, TimeoutError) as error:
+            log.warning(
+                "the stopped container of task %s stays until the agent restarts: %s", kept.task_id, error
+            )
 
     # launch
 
@@ -219,7 +234,7 @@ class TaskRunner:
         if isinstance(answer, i.Launched):
             self._start_watching(attempt)
             self._on_running(attempt, recovered=False)
-            if self._kept_container_id(effect.resumes):
+            if _is_container(effect.resumes) and effect.resumes.origin != answer.handle.origin:
                 self._scope.spawn(self.release(effect.resumes), f"{self._name}/release")
         self._post(answer)
 

@@ -194,6 +194,7 @@ def build(
         restricted=bool(placed.job.restricted),
         has_run=start.has_run,
         resumes=start.resumes,
+        keeps_container=placed.job.is_project,
         pinned_image=task.image_pin.for_driver(placed.job.image_owner) if task.image_pin else None,
         kill_signal=task.kill_signal,
         kill_timeout_s=0 if placed.job.restricted else task.kill_timeout_ns // NS_PER_S,
