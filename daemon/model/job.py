@@ -261,6 +261,8 @@ class VersionTag(Wire, frozen=True, kw_only=True):
 class TaskGroup(Wire, frozen=True, kw_only=True):
     """Tasks that run together on one node, in `count` allocations."""
 
+    newer: ClassVar[dict[str, int]] = {"leaves_host_paths": 7}
+
     name: str
     count: int = 1
     tasks: tuple[Task, ...] = ()
@@ -271,6 +273,8 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
     volumes: dict[str, VolumeRequest] = {}
     #: not in Nomad: each allocation index stays on its first node.
     sticky_node: bool = False
+    #: not in Nomad: its file says `sticky_node = false`, so what it writes to host paths does not bind it.
+    leaves_host_paths: bool = False
     #: not in Nomad.
     keep_anonymous_volumes: bool = False
     restart_policy: RestartPolicy = RestartPolicy()

@@ -22,6 +22,7 @@ from daemon.model.job import CSIPluginConfig, Job
 from daemon.model.policies import DisconnectStrategy, ReschedulePolicy, RestartPolicy, UpdateStrategy
 from daemon.model.security.credentials import Identity
 from daemon.model.security.vault import Vault
+from daemon.model.storage.host_paths import written_sources
 
 SHORT_OPERATORS = ("version", "semver", "regexp", "set_contains", "set_contains_all", "set_contains_any")
 #: older key of a group -> the key of the disconnect block that it sets.
@@ -123,7 +124,7 @@ class _JobBuilder(Builder):
         elif count is None and "inputs" in fields.values:
             count = len(fields.values["inputs"])
         lowest = scaling.values.get("min", 1 if count is None else count) if scaling else 1
-        return self.plain(
+        group = self.plain(
             definition,
             fields,
             count=lowest if count is None else count,
@@ -135,6 +136,9 @@ class _JobBuilder(Builder):
             migrate=_merged(tables.MIGRATE, self._job, fields),
             disconnect=self._disconnect(fields),
         )
+        # the JSON of the API spells out every default
+        is_freed = fields.values.get("sticky_node") is False and not self.reader.api
+        return replace(group, leaves_host_paths=True) if is_freed and written_sources(group) else group
 
     def _update(self, group: Fields) -> UpdateStrategy | None:
         """Only the deadlines that a file sets apply to a migration, and their values may be those of the defaults."""

@@ -39,7 +39,7 @@ def stays_with_local_paths(job: Job, group: TaskGroup) -> bool:
     """Whether local data binds it without `sticky_node`. A Compose project sets that key wherever it is needed."""
     if job.type is not JobType.SERVICE or job.is_project or job.run is not None:
         return False
-    return not group.sticky_node and bool(written_sources(group))
+    return not (group.sticky_node or group.leaves_host_paths) and bool(written_sources(group))
 
 
 def writes_locally(group: TaskGroup, attributes: Mapping[str, str]) -> bool | None:

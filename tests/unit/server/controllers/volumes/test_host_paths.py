@@ -47,6 +47,7 @@ async def start(site, job, locality):
     ("job", "locality", "stays"),
     [
         (writing(), "local", True),
+        (writing(leaves_host_paths=True), "local", False),
         (writing(), "share", False),
         (writing(), "no-data", False),
         (writing("/srv/data:/data:ro"), "local", False),
