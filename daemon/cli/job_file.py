@@ -24,7 +24,7 @@ from daemon.model.job import Job, JobSource
 from daemon.model.text import text_of
 lazy from daemon.cli.compose.facts import cluster_facts
 lazy from daemon.cli.connection import connect
-lazy from daemon.cli.terminal.text import clean, many
+lazy from daemon.cli.terminal.text import many
 lazy from daemon.compose.facts import ClusterFacts, LookUp, offline
 lazy from daemon.compose.project import Options
 lazy from daemon.compose.read import ComposeResult, read_compose
@@ -274,7 +274,7 @@ def load(
         parsed = parse(file, look_up=None if is_offline else look_up, **given)
     result = checked(console, file, parsed)
     assert result.job is not None
-    warn_of_overrides(console, settings, result)
+    refuse_overrides(settings, result)
     job = msgspec.structs.replace(placed_by_flags(result.job, settings), node_pool=result.node_pool)
     if is_offline:
         # such a job is printed, and may be edited; the enclosure has values in clear
@@ -284,14 +284,14 @@ def load(
     return Loaded(job, result.source, getattr(result, "plan", None), file)
 
 
-def warn_of_overrides(console: Console, settings: Settings, result: ParseResult) -> None:
-    """Warn when a variable or a context, which is easily forgotten, moves the job from where its file says."""
+def refuse_overrides(settings: Settings, result: ParseResult) -> None:
+    """Variables and contexts are easily forgotten, so they override no job file. Raises: InvalidInput."""
     for field, origin in settings.origins.items():
         named, used = result.fields.values.get(field) if result.fields else "", getattr(settings, field)
         if named and named != used and used != "*" and (field, named) != ("region", "global"):
-            console.warn(
-                clean(f'{origin} puts the job into the {field} "{used}", although its file says "{named}"; ')
-                + clean(f"add `-{field} {named}` to follow the file, or `-{field} {used}` to confirm")
+            raise InvalidInput(
+                f'{origin} would put the job into the {field} "{used}", but its file says "{named}"; '
+                f"add `-{field} {named}` to follow the file, or `-{field} {used}` to override it"
             )
 
 

@@ -257,7 +257,8 @@ def _check_identity(task: Task, identity: Identity, report: Report) -> None:
         report.warn(
             "aud", "a token without an audience is accepted by every program", 'aud = ["vault.example"]'
         )
-    elif not identity.ttl_ns:
+    elif identity.aud and not identity.ttl_ns:
+        # encamp's own API accepts a token only while its allocation runs
         report.warn("ttl", "a token without a ttl never expires", 'ttl = "1h"')
     if identity.env and identity.ttl_ns and identity.change_mode != "restart":
         report.warn("env", "a running task keeps the old token in its environment", 'change_mode = "restart"')

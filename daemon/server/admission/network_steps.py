@@ -147,8 +147,9 @@ def _segments(job: Job) -> set[tuple[str, bool]]:
 
 def warn_of_separate_backups(submission: Submission) -> Iterator[str]:
     """A colocated project is backed up in one pause, and its user expects no less after adding `spread`."""
-    job = submission.job
-    if not job.is_project or not job.uses_private_network:
+    job, current = submission.job, submission.current
+    was_spread = current is not None and current.uses_private_network
+    if not job.is_project or not job.uses_private_network or was_spread:
         return
     names = sorted(volume.name for volume in submission.state.volumes.of_job(job) if volume.backup)
     together = circle_of(job, names[0]).volumes if names else frozenset()

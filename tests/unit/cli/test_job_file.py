@@ -12,28 +12,31 @@ from tests.support.serverkit import make_node
 
 @pytest.mark.parametrize("command", ["run", "plan", "validate"])
 @pytest.mark.parametrize("variable", ["ENCAMP_NAMESPACE", "NOMAD_NAMESPACE", "ENCAMP_REGION"])
-def test_a_variable_that_overrides_the_file_gets_a_warning(
+def test_a_variable_that_contradicts_the_file_is_refused(
     agent, encamp, monkeypatch, tmp_path, command, variable
 ):
     field, file = variable.partition("_")[2].lower(), tmp_path / "web.hcl"
 
-    def warns(top, *options):
+    def refuses(top, *options):
         file.write_text(job_text("web", top))
-        return f"{variable} puts the job" in encamp("job", command, *options, str(file)).err
+        return f"{variable} would put the job" in encamp("job", command, *options, str(file)).err
 
     monkeypatch.setenv(variable, "ambient")
-    assert warns(f'{field} = "named"')
+    assert refuses(f'{field} = "named"')
     sent = [getattr(request.job, field) for _, request in agent.calls if hasattr(request, "job")]
-    assert sent == ["ambient"] * (command != "validate")
-    assert not warns(f'{field} = "named"', f"-{field}=ambient")
-    assert not warns(f'{field} = "ambient"') and not warns('region = "global"')
+    assert sent == []
+    assert not refuses(f'{field} = "named"', f"-{field}=ambient")
+    assert not refuses(f'{field} = "ambient"') and not refuses('region = "global"')
 
 
-def test_so_does_a_context(agent, encamp, monkeypatch, tmp_path):
+def test_so_is_a_context(agent, encamp, monkeypatch, tmp_path):
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     assert encamp("context", "set", "-address", agent.address, "-namespace", "team", "work").code == 0
     (tmp_path / "web.hcl").write_text(job_text("web", 'namespace = "q"'))
-    assert 'the context "work" puts' in encamp("job", "plan", "-context=work", str(tmp_path / "web.hcl")).err
+    assert (
+        'the context "work" would put'
+        in encamp("job", "plan", "-context=work", str(tmp_path / "web.hcl")).err
+    )
 
 
 @pytest.mark.parametrize("form", ["-short", "-full"])

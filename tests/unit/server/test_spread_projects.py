@@ -282,6 +282,8 @@ async def test_a_network_that_a_colocated_project_has_too_is_warned_of(cluster):
 async def test_volumes_that_are_backed_up_at_different_moments_are_named(cluster, mounts, top, is_warned):
     answer = await cluster.deploy(DB, web(replicas=1, keys=f"volumes: [{mounts}]"), top=top)
     assert ('"shop-data" and "shop-media" are backed up at different' in str(answer.warnings)) == is_warned
+    again = await cluster.deploy(DB, web(replicas=1, keys=f"volumes: [{mounts}]"), top=top)
+    assert "backed up" not in str(again.warnings)
 
 
 async def test_a_node_outside_the_network_is_explained(empty):

@@ -89,7 +89,9 @@ def _update_task_address(console: Console, machine: Machine, config: AgentConfig
         if changed == text:
             console.warn(f'the ports of tasks do not follow; set client.network_address = "{new}" for that')
     if is_public(new) and not is_public(old):
-        console.warn(f"the mapped ports of new allocations here will respond at the public address {new}")
+        console.warn(
+            f"new ports here will be at the public address {new}; `encamp help hosts` says who reaches them"
+        )
     if not is_missing(old):
         console.warn(
             f"running allocations keep their ports at {old}, until `encamp job restart -reschedule JOB`"

@@ -19,7 +19,7 @@ def validate(file: str, json_output: bool, **given: Any) -> int:
     settings = current_settings()
     console = current_console()
     result = job_file.parse(file, **given)
-    job_file.warn_of_overrides(console, settings, result)
+    job_file.refuse_overrides(settings, result)
     good = result.job is not None and not any(each.is_error for each in result.diagnostics)
     if json_output:
         console.json({"Valid": good, "Diagnostics": findings(result.diagnostics)})
