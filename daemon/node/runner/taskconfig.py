@@ -179,9 +179,8 @@ def build(
     if mode == "bridge":
         network = task_network(placed.network, wanted_network(placed), name, config, interpolator)
     elif capabilities.mounts:
-        dns = _dns_to_mount(
-            placed.group, capabilities, mounts, uses_node_dns=bool(host_servers) and mode == "host"
-        )
+        uses_node_dns = bool(host_servers) and mode == "host"
+        dns = _dns_to_mount(placed.group, capabilities, mounts, uses_node_dns=uses_node_dns)
         if dns is not None:
             servers = engine_servers if capabilities.fs_isolation == "image" else host_servers
             mounts += (resolver_mount(dns, layout.task(name), interpolator, servers),)

@@ -27,7 +27,7 @@ from daemon.model.networking.ingress import (
 )
 from daemon.model.networking.route import Route
 from daemon.server.controllers.ingress.backends import Backend, transport_of, upstream_of
-from daemon.state import since
+from daemon.state.commands import AllocsProbed
 from daemon.state.job_index import JobKey
 from daemon.state.state import State
 
@@ -97,7 +97,7 @@ def changed_pages(
     state: State, ready: Iterable[tuple[JobKey, NewInstance]], reports: Sequence[IngressReport]
 ) -> tuple[ServedPages, ...]:
     """The rows that change with these instances. A page without a response leaves open whether it works."""
-    if state.feature_level < since.ROUTE_ERRORS:
+    if state.feature_level < AllocsProbed.newer["served_pages"]:
         return ()
     by_job: dict[JobKey, set[str]] = {}
     for key, instance in ready:
