@@ -149,9 +149,10 @@ def test_a_directory_that_is_mounted_by_its_path_gets_its_data_back_and_stays_ba
         pictures.mkdir(exist_ok=True)
         home.deploy([f"{pictures}:/data"], settings={})
         home.register(pictures)
-        home.shell("echo 1 >/data/one; echo 2 >/data/two; touch /tmp/before-the-pause")
+        start_time = "cut -d' ' -f22 /proc/1/stat"
+        before_the_pause = home.shell(f"echo 1 >/data/one; echo 2 >/data/two; {start_time}")
         home.run("volume", "backup", "pictures")
-        assert home.shell("ls /tmp; rm /data/one; echo 3 >/data/three") == []
+        assert home.shell(f"{start_time}; rm /data/one; echo 3 >/data/three") != before_the_pause
 
         assert "-in-place" in home.run("volume", "restore", "pictures", code=1)
         home.run("volume", "restore", "-path", "one", "-to", tmp_path / "out", "pictures")
