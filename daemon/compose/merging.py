@@ -20,6 +20,8 @@ _NAMES = (*SECTIONS, "environment", "labels", "depends_on", "args", "ssh")
 #: keys that Compose accepts without a value, and mappings in which it accepts all keys so.
 _NULLABLE = ("command", "entrypoint", "deploy", "develop", "resources")
 _OPEN = ("x-encamp", "options", "sysctls", "annotations", "develop")
+#: the keys of a route that must not count as absent for lack of a value.
+_PROTECTIONS = ("allow", "basic_auth")
 
 
 class _Reassigned(Value):
@@ -146,7 +148,7 @@ def without_nulls(value: Value, found: list[Diagnostic], key: str = "") -> Value
     found = [] if key in _OPEN else found
     data = {}
     for name, each in value.data.items():
-        if each.data is not None or key in _NAMES:
+        if each.data is not None or key in _NAMES or name in _PROTECTIONS:
             data[name] = without_nulls(each, found, "" if key in _NAMES else name)
         elif name not in (*_NULLABLE, "x-encamp"):
             place = value.keys.get(name, each.range)

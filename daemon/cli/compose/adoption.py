@@ -26,9 +26,9 @@ from daemon.cli.commands.volume.lifecycle import put_host_volume
 from daemon.cli.compose import user_engine
 from daemon.cli.compose.local_engine import Nodes, how_to_allow, require_settings
 from daemon.cli.compose.provisions import project_volume
-from daemon.cli.compose.user_engine import docker, inspect
+from daemon.cli.compose.user_engine import docker, inspect, written_outside_mounts
 from daemon.cli.connection.session import Session
-from daemon.cli.terminal.text import clean, size
+from daemon.cli.terminal.text import clean, first_of, size
 from daemon.cli.volumes import archives as volume_archives
 from daemon.compose.plan import ProjectPlan
 from daemon.compose.storage import allowing
@@ -44,6 +44,7 @@ from plugins.docker_driver.mounts import anonymous_folder
 
 _LABEL = "com.docker.compose."
 _MEASURE_S = 20.0
+_FILES_MAX = 5
 #: one line of the way back: VOLUME, the directory in it, the original, and optionally the entry of that directory.
 _PUT_BACK = """put_back() {
   encamp volume export%s -path "$2" "$1" >"$1.back.tar" && sudo mkdir "$3.new" &&
@@ -299,15 +300,31 @@ class Adoption:
             return size(int(done.stdout.split()[0]))
         return "size unknown; see `docker system df -v`"
 
+    def _about_other_files(self) -> Iterator[str]:
+        """What a container has written outside its mounts stays in that container."""
+        for container in self._containers:
+            if paths := written_outside_mounts(
+                container.name, [mount["Destination"] for mount in container.mounts]
+            ):
+                yield (
+                    f"leave these files in {container.name}, because no mount has them: {first_of(paths, _FILES_MAX)}. "
+                    "`docker cp` fetches them"
+                )
+
     def _about_ports(self) -> list[str]:
-        """Under Compose, a port without an address responds at all of them."""
+        """Under Compose, a port without an address responds at all of them, and to everybody."""
         networks = (
             network for group in self._job.task_groups for network in group.networks if network.is_own
         )
-        ports = (port for network in networks for port in network.reserved_ports)
+        ports = [port for network in networks for port in network.reserved_ports]
         numbers = sorted(
             {port.value for port in ports if not port.all_addresses and port.host_network in ("", "default")}
         )
+        if kept_open := sorted(port.value for port in ports if port.public):
+            return [
+                f"keep these ports open to everybody: {', '.join(map(str, kept_open))}. Before the next update, write "
+                "`0.0.0.0:` before them, or close them with `x-encamp: {ports: private}`"
+            ]
         if not numbers or not self._plan.cluster.has_private_ports:
             return []
         address = self._node.attributes.get("unique.network.ip-address") if self._node else None
@@ -334,6 +351,7 @@ class Adoption:
             for source in each.values()
         ]
         steps += [f"keep using {path} in place" for path in self._in_place]
+        steps += self._about_other_files()
         steps += self._about_ports()
         steps.append(
             "start the job" + (f" on node {self._node.name}" if self._node else ", but not with your engine")

@@ -7,8 +7,9 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
+from pathlib import PurePosixPath
 from typing import Any
 
 from daemon.cli.terminal.text import clean
@@ -18,6 +19,7 @@ from daemon.model.errors import Conflict
 #: for commands that transfer no data.
 CALL_S = 120.0
 TRANSFER_S = 6 * 3600.0
+_SCRATCH = ("/tmp", "/var/tmp", "/run", "/var/run", "/var/cache", "/var/log")
 
 
 def program() -> str:
@@ -109,3 +111,16 @@ def _copied(container: str) -> Iterator[bytes]:
         if process.wait(CALL_S):
             errors.seek(0)
             raise Conflict(clean(f"`docker cp` failed: {errors.read().decode(errors='replace').strip()}"))
+
+
+def written_outside_mounts(container: str, targets: Sequence[str]) -> list[str]:
+    """The files that a container has added or changed, without caches. `targets`: those of its mounts."""
+    changes = (line.split(" ", 1) for line in docker("diff", container).splitlines())
+    paths = {PurePosixPath(path) for kind, path in changes if kind != "D"}
+    folders = {parent for path in paths for parent in path.parents}
+    left_out = (*_SCRATCH, *targets)
+    return sorted(
+        str(path)
+        for path in paths - folders
+        if not any(map(path.is_relative_to, left_out)) and "__pycache__" not in path.parts
+    )

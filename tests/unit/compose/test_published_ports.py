@@ -54,7 +54,9 @@ def test_a_protected_route_is_bypassed_only_on_purpose(tmp_path, protection):
     assert port_of(convert(tmp_path, f"ports: ['127.0.0.1:8000:8000']\n{route}")).loopback
 
 
-@pytest.mark.parametrize("key", ["allow: []", "basic_auth: ''", "basic_auth: '${UNSET:-}'"])
+@pytest.mark.parametrize(
+    "key", ["allow: []", "allow: ", "basic_auth: ", "basic_auth: ''", "basic_auth: '${UNSET:-}'"]
+)
 def test_an_empty_protection_is_an_error(tmp_path, key):
     refused = convert(tmp_path, f"x-encamp: {{route: {{host: a.example.com, port: 80, {key}}}}}")
     assert refused.job is None and "keeps no client out" in render(refused.diagnostics)

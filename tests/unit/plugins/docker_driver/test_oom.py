@@ -23,7 +23,9 @@ async def result_of(exit_code, events, directory):
             await reader.read()
         else:
             ended = {"ExitCode": exit_code, "OOMKilled": False, "FinishedAt": "2026-01-01T00:00:00Z"}
-            writer.write(OK + json.dumps({"State": ended}).encode())
+            writer.write(
+                OK + json.dumps({"Id": "a", "State": ended | {"StartedAt": "2027-01-01T00:00:00Z"}}).encode()
+            )
         writer.close()
 
     logs = LogConfig(dir=str(directory))
