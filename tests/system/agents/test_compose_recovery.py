@@ -73,12 +73,13 @@ def test_an_adopted_folder_below_the_allowed_paths_stays_in_place(
         BUSYBOX,
         "sh",
         "-c",
-        "echo -n old, >/named/log",
+        "echo -n old, >/named/log; echo >/notes; echo >/tmp/scratch",
     ]
     subprocess.run(words, check=True, timeout=60)
     assert f"add `-f {override}`" in agent.run("job", "run", "-adopt", project.file(), check=False).stderr
     said = project.run("-adopt", "-f", str(override)).stdout
     assert f"keep using {project.folder}/settings in place" in said and "copy shop_named" in said
+    assert "because no mount has them: /notes. " in said
     (project.folder / "settings/app.conf").write_text("edited")
     assert project.shell("cat /named/log /settings/app.conf") == "old,edited"
     assert backed_up(agent).keys() == {"shop..folder", "shop-named"}
