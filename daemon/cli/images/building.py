@@ -2,7 +2,7 @@
 
 Theory: each build gets a random tag besides its names. So another build on the same engine cannot change what is
 shipped. An image whose name spells out a registry is pushed there. Any other is uploaded. Neither may have one of the
-project's env files: only what was built shows whether it has, and BuildKit can then build it again without them.
+project's env files: only what was built shows whether it has. Leaving the file out would spoil a build that reads it.
 """
 
 import json
@@ -20,8 +20,8 @@ from daemon.cli.compose.user_engine import TRANSFER_S, docker, inspect, run_visi
 from daemon.cli.connection.session import Session
 from daemon.cli.images.dockerfile import own_layers_max
 from daemon.cli.images.export import Exports, LocalImage
-from daemon.cli.images.leaks import EnvFiles, Leak, ignore_lines, refusal
-from daemon.cli.images.recipe_files import dockerfile_of, ignore_file_of, ignoring
+from daemon.cli.images.leaks import EnvFiles, Leak, refusal
+from daemon.cli.images.recipe_files import dockerfile_of, ignore_file_of
 from daemon.cli.images.registry import is_in_registry, remove_tag
 from daemon.cli.terminal.text import clean
 from daemon.compose.build import Build
@@ -216,26 +216,8 @@ class Builder:
         return usable or offered
 
     def _build_without_leaks(self, builds: list[Build], platform: str) -> LocalImage:
-        build = builds[0]
-        image = self._build(build, builds, platform)
-        if not (leaks := self._leaks(build, image)):
-            return image
-        ignore_file = ignore_file_of(build)
-        if not (self._engine.has_buildx and all(leak.is_in_context for leak in leaks)):
-            raise refusal(build.image, leaks, ignore_file)
-        lines = ignore_lines(leaks)
-        with ignoring(build, lines) as narrowed:
-            image = self._build(narrowed, builds, platform)
-        if remaining := self._leaks(build, image):
-            raise refusal(build.image, remaining, "")
-        self._console.warn(
-            clean(
-                f"the image {build.image} was built again without {' and '.join(lines)}, because images are not "
-                f"encrypted. Add {'that line' if len(lines) == 1 else 'those lines'} to {ignore_file}; or if the "
-                f"build or the program needs the file, name it in the Dockerfile: COPY {lines[0]} "
-                f"{leaks[0].path_in_image}"
-            )
-        )
+        image = self._build(builds, platform)
+        self._refuse_leaks(builds[0], image)
         return image
 
     def _leaks(self, build: Build, image: LocalImage, *, is_fresh: bool = True) -> list[Leak]:
@@ -247,12 +229,14 @@ class Builder:
         env_files = EnvFiles(context, paths, "\n".join([dockerfile, *history]), is_fresh=is_fresh)
         layers = env_files.unread(image.layers[::-1][: own_layers_max(dockerfile, history)])
         if not layers:
-            return []
+            return
         with self._console.patience(clean(f"your engine to export {build.image}")):
-            return env_files.search(self._exports.of(image, layers), layers)
+            leaks = env_files.search(self._exports.of(image, layers), layers)
+        if leaks:
+            raise refusal(build.image, leaks, ignore_file_of(build))
 
-    def _build(self, build: Build, builds: list[Build], platform: str) -> LocalImage:
-        """`builds`: all whose names the image gets."""
+    def _build(self, builds: list[Build], platform: str) -> LocalImage:
+        build = builds[0]
         held = self._new_tag()
         tags = [*dict.fromkeys(same.tag for same in builds), held]
         about = f"the image {build.image}" + (f" for {platform}" if platform else "")

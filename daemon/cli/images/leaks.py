@@ -26,10 +26,6 @@ class Leak:
     files: tuple[str, ...]
     path_in_image: str
 
-    @property
-    def is_in_context(self) -> bool:
-        return any(map(_is_inside, self.files))
-
 
 class EnvFiles:
     """Those that an image must not have."""
@@ -110,19 +106,19 @@ class EnvFiles:
             record.touch()
 
 
-def ignore_lines(leaks: Sequence[Leak]) -> list[str]:
+def _ignore_lines(leaks: Sequence[Leak]) -> list[str]:
     """The patterns for .dockerignore that match just these files."""
     files = sorted({file for leak in leaks for file in leak.files if _is_inside(file)})
     return ["".join(f"\\{char}" if char in "\\*?[#!" else char for char in file) for file in files]
 
 
 def refusal(name: str, leaks: Sequence[Leak], ignore_file: str) -> InvalidInput:
-    """`name`: of the image. `ignore_file`: "" if a line in it would not help."""
+    """`name`: of the image."""
     leak = leaks[0]
     file = next(filter(_is_inside, leak.files), leak.files[0])
-    lines = ignore_lines(leaks)
+    lines = _ignore_lines(leaks)
     remedy = "keep that file, and any copy of it, out of the image and of its base image"
-    if lines and ignore_file:
+    if lines:
         remedy = f"add the line {' and the line '.join(lines)} to {ignore_file}"
     origin = file if _is_inside(file) else f"--from=CONTEXT {os.path.basename(file)}"
     return InvalidInput(

@@ -1,10 +1,7 @@
 """The Dockerfile of a build, and its list of ignored files."""
 
 import os
-import tempfile
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
-from dataclasses import replace
+from contextlib import suppress
 from pathlib import Path
 
 from daemon.compose.build import Build
@@ -21,17 +18,6 @@ def ignore_file_of(build: Build) -> str:
     own = f"{_dockerfile_path(build)}.dockerignore"
     is_used = not build.inline and os.path.isfile(own)
     return os.path.relpath(own if is_used else os.path.join(build.context, ".dockerignore"))
-
-
-@contextmanager
-def ignoring(build: Build, lines: Sequence[str]) -> Iterator[Build]:
-    """The build with further lines in that list. Only BuildKit obeys them. The project's files stay as they are."""
-    with tempfile.TemporaryDirectory(prefix="encamp-build-") as folder:
-        path = os.path.join(folder, "Dockerfile")
-        Path(path).write_text(dockerfile_of(build), "utf-8", "surrogateescape")
-        patterns = "\n".join([_text(ignore_file_of(build)), *lines, ""])
-        Path(f"{path}.dockerignore").write_text(patterns, "utf-8", "surrogateescape")
-        yield replace(build, dockerfile=path, inline="")
 
 
 def _dockerfile_path(build: Build) -> str:

@@ -371,12 +371,8 @@ def test_an_image_is_shipped_without_the_env_files_that_its_dockerfile_does_not_
     (site.project / ".env").write_text("KEY=production\nADDED=later\n")
     assert "add the line .env and the line settings to .dockerignore" in site.run("job", "run", ".", code=1)
     assert "add the line .env to" in site.run("image", "push", "shop-web", code=1)
-    has_buildx = site.laptop.docker("buildx", "version", check=False) is not None
-    output = site.run("deploy", "-env-file", "preview.env", code=0 if has_buildx else 1)
-    if has_buildx:
-        assert "built again without .env and settings" in output and shipped() == {".env.example"}
-    else:
-        assert "/app/.env" in output and site.agent.json("image", "list", "-json")["Uploads"] in (None, [])
+    assert "/app/.env" in site.run("deploy", "-env-file", "preview.env", code=1)
+    assert site.agent.json("image", "list", "-json")["Uploads"] in (None, [])
 
     (site.project / ".dockerignore").write_text("*.env\n!.env\nsettings")
     (site.project / "Dockerfile").write_text(f"{dockerfile}COPY .env /app/\n")
