@@ -20,7 +20,7 @@ from daemon.cli.compose.user_engine import TRANSFER_S, docker, inspect, run_visi
 from daemon.cli.connection.session import Session
 from daemon.cli.images.dockerfile import own_layers_max
 from daemon.cli.images.export import Exports, LocalImage
-from daemon.cli.images.leaks import EnvFiles, Leak, refusal
+from daemon.cli.images.leaks import EnvFiles, refusal
 from daemon.cli.images.recipe_files import dockerfile_of, ignore_file_of
 from daemon.cli.images.registry import is_in_registry, remove_tag
 from daemon.cli.terminal.text import clean
@@ -136,8 +136,7 @@ class Builder:
             elif self._ships_existing(build):
                 image = LocalImage.named(self._hold(build.tag))
                 self._architectures([build], self._users(build.image), [image.facts.arch])
-                if leaks := self._leaks(build, image, is_fresh=False):
-                    raise refusal(build.image, leaks, ignore_file_of(build))
+                self._refuse_leaks(build, image, is_fresh=False)
                 built.append(
                     Built([build.image], [image], self._users(build.image), len(build.platforms) > 1)
                 )
@@ -220,8 +219,8 @@ class Builder:
         self._refuse_leaks(builds[0], image)
         return image
 
-    def _leaks(self, build: Build, image: LocalImage, *, is_fresh: bool = True) -> list[Leak]:
-        """Raises: Conflict, BadArchive."""
+    def _refuse_leaks(self, build: Build, image: LocalImage, *, is_fresh: bool = True) -> None:
+        """Raises: InvalidInput, Conflict, BadArchive."""
         context = build.project_folder if is_remote(build.context) else build.context
         paths = [*build.env_files, *env_files_below(build.project_folder)]
         dockerfile = dockerfile_of(build)
