@@ -73,6 +73,13 @@ def _mappings(value: Value, path: list[str]) -> Iterator[Value]:
                 yield from _mappings(inner, path[1:])
 
 
+def _names_nomad_provider(project: Project) -> bool:
+    """In the options or the variables of a Traefik."""
+    settings = (each.plain() for each in project.section("services").values())
+    texts = (text for each in settings for key in ("command", "environment") for text in each.get(key) or ())
+    return any("providers.nomad" in text.lower().replace("_", ".") for text in texts)
+
+
 def check_service(service: Service) -> None:
     """Add the warnings about keys that have another effect."""
     if service.get("domainname") and not service.get("hostname"):
@@ -88,7 +95,8 @@ def check_service(service: Service) -> None:
         if plain.get("bind", {}).get("selinux") and plain.get("source", "").startswith(("/", "~")):
             advice = "remove it; with SELinux, set volumes.selinuxlabel in the agent's docker plugin"
             service.warn(mount, "the option for selinux has no effect on a host path", advice)
-    if any(key.lower().startswith(("traefik.tcp.", "traefik.udp.")) for key in labels_of(service)):
+    has_routers = any(key.lower().startswith(("traefik.tcp.", "traefik.udp.")) for key in labels_of(service))
+    if has_routers and not _names_nomad_provider(service.project):
         service.warn(
             "labels",
             "only Traefik's Nomad provider gets TCP and UDP routers, not its Docker provider",

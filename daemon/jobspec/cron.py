@@ -68,8 +68,8 @@ def spec_doubt(spec: str) -> str:
         )
     if len(fields) == 6:
         return (
-            f"the sixth field of the cron spec {spec!r} is the year, and its first the minute; with seconds there are "
-            f'seven fields: "{spec.strip()} *"'
+            f"the sixth field of the cron spec {spec!r} is the year, and its first the minute. If that is meant, "
+            f'write "{" ".join(fields[:5])}"; if the first is the second, write seven fields: "{spec.strip()} *"'
         )
     for (name, count), field in zip(_STEPS, (*fields[-5:-3], fields[-2]), strict=True):
         step = field.rpartition("/")[2] if field.startswith("*/") else ""

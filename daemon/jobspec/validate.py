@@ -19,7 +19,6 @@ from daemon.jobspec.rules.launches import check_launches
 from daemon.jobspec.rules.preferences import check_preferences
 from daemon.jobspec.rules.problem import Problem, Report, step
 from daemon.jobspec.rules.routes import check_job_routes
-from daemon.jobspec.rules.services import warn_of_sudden_stop
 from daemon.jobspec.support import MESSAGE
 from daemon.model.base import encode
 from daemon.model.enums import JobType
@@ -122,8 +121,6 @@ def _check_all(job: Job, report: Report, check_config: ConfigCheck | None) -> No
         if content not in sound:
             before = len(report.problems)
             check_group(job, group, inner)
-            if not job.is_project:
-                warn_of_sudden_stop(group, inner)
             _check_configs(group, inner, check_config)
             if len(report.problems) == before and content is not None:
                 sound.add(content)

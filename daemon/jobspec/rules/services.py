@@ -40,14 +40,6 @@ def check_group_services(group: TaskGroup, report: Report) -> None:
         _check_script_tasks(task.services, [task.name], inner)
 
 
-def warn_of_sudden_stop(group: TaskGroup, report: Report) -> None:
-    """Not for a Compose project, which has no key for the delay."""
-    has_shutdown_delay = group.shutdown_delay_ns or any(task.shutdown_delay_ns for task in group.tasks)
-    if group.all_services and group.tasks and not has_shutdown_delay:
-        message = "tasks are stopped as soon as their services are deregistered, while clients may still send requests"
-        report.warn("", message, 'shutdown_delay = "5s" gives clients time to notice')
-
-
 def _check_script_tasks(services: Sequence[Service], tasks: Sequence[str], report: Report) -> None:
     """Each script needs one of these tasks to run in."""
     for at, service in enumerate(services):

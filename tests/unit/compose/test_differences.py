@@ -188,3 +188,9 @@ def test_a_service_starts_first_if_two_containers_can_run(tmp_path, more, warnin
     result = read(tmp_path, one("deploy: {update_config: {order: start-first}}\n" + more))
     assert result.job.task_groups[0].update.order == ("stop-first" if warning else "start-first")
     assert warning in render(result.warnings)
+
+
+def test_the_warning_about_tcp_routers_ends_with_the_provider_that_it_advises(tmp_path):
+    routed = "labels: [traefik.tcp.routers.db.rule=x]\ncommand: [--providers.%s=true]"
+    assert "TCP and UDP routers" in str(read(tmp_path, one(routed % "docker")).diagnostics)
+    assert "TCP and UDP routers" not in str(read(tmp_path, one(routed % "nomad")).diagnostics)

@@ -97,6 +97,7 @@ def test_time_zones_are_judged() -> None:
 @pytest.mark.parametrize(
     ("spec", "words"),
     [
+        ("0 3 * * * *", 'write "0 3 * * *"'),
         ("*/10 * * * * *", 'seven fields: "*/10 * * * * * *"'),
         ("0 30 9 * * MON", 'write "0 30 9 * * MON *"'),
         ("*/90 * * * *", "means the first minute only: there are 60"),

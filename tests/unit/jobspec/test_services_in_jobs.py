@@ -4,7 +4,7 @@ import pytest
 
 from daemon.jobspec.parse import parse_job
 from daemon.model.policies import SECOND
-from tests.support.casekit import JOB, read, said
+from tests.support.casekit import read, said
 
 CHECK = """service {{
   name = "a"
@@ -112,13 +112,6 @@ def test_services_of_two_providers_may_be_in_one_group(where):
     assert said(native) == ""
     words = said(native, other) if where == "task" else said(f"{native}\n{other}")
     assert words == ""
-
-
-def test_without_a_shutdown_delay_one_is_warned():
-    text = JOB.format(group='service { port = "http" }', task="").replace('shutdown_delay = "1s"', "")
-    result = parse_job(text, filename="shop.hcl")
-    assert result.job is not None
-    assert "clients may still send requests" in result.diagnostics[0].summary
 
 
 @pytest.mark.parametrize("kind", ["docker", "ttl"])
