@@ -10,8 +10,8 @@ marked allocation, with the stop and the placement in one plan.
 - The drain lasts while a replacement may still fetch a migrating disk: people turn the machine off after it.
 - With `move_volumes`, it also lasts until the volume controller has moved the node's volumes.
 - System work is marked when everything else has ended, and its routes have an instance on another node.
-- Before a shutdown, a single instance that cannot leave its volume, and all that is colocated with it, stops
-  together with the system work.
+- Before a shutdown, an instance that cannot leave its data, and all that is colocated with it, stops together with
+  the system work. It waits only for the other instances of its group to become available.
 - A CSI plugin stays until its volumes have left the node, even for a while after the deadline.
 - At the deadline everything that is left is marked, and the drain is done at once.
 
@@ -32,6 +32,7 @@ from daemon.model.monitoring.health import migrate_rules
 from daemon.model.node import LEAVE_MARK, Node
 from daemon.model.policies import START_FIRST
 from daemon.model.scheduling.disruption import Availability
+from daemon.model.storage.volume import bindings_in_force, data_nodes, source_of
 from daemon.scheduler.reconcile.reschedule import has_attempt
 from daemon.state.state import State
 
@@ -234,7 +235,7 @@ def _try_to_finish(state: State, node: Node, live: list[Allocation], result: Ste
     assert drain is not None
     system = [alloc for alloc in live if _kind(state, alloc) == JobType.SYSTEM]
     has_volumes = drain.move_volumes and state.volumes.to_drain(node.id)
-    immovable = _immovable_at_shutdown(state, node, live)
+    immovable = _immovable_at_shutdown(state, node, live, now_ns)
     has_work_to_move = len(system) + len(immovable) != len(live) or has_volumes
     if has_work_to_move or any(_data_is_awaited(state, alloc) for alloc in state.allocs_by_node(node.id)):
         return False
@@ -254,32 +255,54 @@ def _try_to_finish(state: State, node: Node, live: list[Allocation], result: Ste
     return True
 
 
-def _immovable_at_shutdown(state: State, node: Node, live: list[Allocation]) -> list[Allocation]:
-    """Single instances whose volume exists only here, and all that is colocated with them.
+def _immovable_at_shutdown(state: State, node: Node, live: list[Allocation], now_ns: int) -> list[Allocation]:
+    """The instances that their data keeps here, and the one-off runs of the colocated jobs among them.
 
     To wait for room for them would only delay the shutdown.
     """
     if not _shuts_down(node):
         return []
-    volumes = state.volumes.all()
-    elsewhere = {(each.namespace, each.name) for each in volumes if each.node_id != node.id}
-    found = {}
-    for volume in volumes:
-        if volume.step or (volume.namespace, volume.name) in elsewhere:
+    found = []
+    for alloc in live:
+        job = state.job(alloc.namespace, alloc.job_id)
+        if job is None or job.type != JobType.SERVICE or job.is_colocated_run:
             continue
-        for alloc, _ in state.volumes.uses(volume):
-            job = state.job(alloc.namespace, alloc.job_id)
-            group = job.group(alloc.task_group) if job is not None and job.type == JobType.SERVICE else None
-            is_single = group is not None and group.count == 1
-            if is_single and alloc.desired_transition.migrate and not alloc.terminal:
-                found[alloc.id] = alloc
-    jobs = (state.job(alloc.namespace, alloc.job_id) for alloc in found.values())
-    colocated = {job.key for job in jobs if job is not None and job.colocate}
-    found |= {alloc.id: alloc for alloc in live if (alloc.namespace, alloc.job_id) in colocated}
-    for alloc, run in _colocated_runs(state, live):
-        if run.is_one_off and (run.namespace, run.parent_id) in colocated:
-            found[alloc.id] = alloc
-    return list(found.values())
+        if _is_kept_by_data(state, job, alloc) and not _awaits_other_instances(state, job, alloc, now_ns):
+            found.append(alloc)
+    keys = {(alloc.namespace, alloc.job_id) for alloc in found}
+    runs = _colocated_runs(state, live)
+    return found + [alloc for alloc, run in runs if run.is_one_off and (run.namespace, run.parent_id) in keys]
+
+
+def _is_kept_by_data(state: State, job: Job, alloc: Allocation) -> bool:
+    """Whether it, or its colocated job, needs host paths or a volume of its node. A busy volume may be moving."""
+    volumes = state.volumes.of_job(job)
+    if any(volume.step for volume in volumes if volume.node_id == alloc.node_id):
+        return False
+    bindings = state.volumes.bindings(*job.key)
+    if job.colocate:
+        return alloc.node_id in data_nodes(job, bindings, volumes)
+    group = job.group(alloc.task_group)
+    if group is None:
+        return False
+    bound = {(binding.index, binding.node_id) for binding in bindings_in_force(job, group, bindings)}
+    needed = {source_of(request, alloc.index) for request in group.volumes.values()}
+    elsewhere = {volume.name for volume in volumes if volume.node_id != alloc.node_id}
+    only_here = {volume.name for volume in volumes} - elsewhere
+    return (alloc.index, alloc.node_id) in bound or bool(needed & only_here)
+
+
+def _awaits_other_instances(state: State, job: Job, alloc: Allocation, now_ns: int) -> bool:
+    """Whether an instance of its group on another node is not available, but may become so."""
+    job = governing_version(state, job, alloc)
+    group = job.group(alloc.task_group)
+    if group is None or group.count == 1:
+        return False
+    budget = Budget(group_availability(state, job, group, Purpose.MOVE, now_ns))
+    others = (each for each in state.alloc_outlines(*job.key) if each.node_id != alloc.node_id)
+    return any(
+        budget.status(other) not in (None, Availability.AVAILABLE) for other in others if not other.terminal
+    )
 
 
 def _is_needed_by_routes(state: State, alloc: Allocation, now_ns: int) -> bool:
