@@ -18,6 +18,7 @@ lazy from daemon.api.jobs import JOB_GET
 lazy from daemon.api.node_list import NodeStub
 lazy from daemon.cli.terminal.text import render, table
 lazy from daemon.model.alloc import Allocation
+lazy from daemon.model.enums import NodeStatus
 lazy from daemon.model.releases.deployment import Deployment
 lazy from daemon.model.wording import some_names
 
@@ -154,10 +155,11 @@ def deployment(session: Session, typed: str) -> Deployment:
 
 
 def node(session: Session, typed: str) -> NodeStub:
-    """The node with that id, prefix or name."""
+    """The node with that id, prefix or name. A node that is down has lost its name to one that is not."""
     check_prefix(typed, "node")
     found = session.nodes(prefix=typed)
     if not found:
-        found = [stub for stub in session.nodes() if stub.name == typed]
+        named = [stub for stub in session.nodes() if stub.name == typed]
+        found = [stub for stub in named if stub.status != NodeStatus.DOWN] or named
     columns = {"ID": "id", "Name": "name", "DC": "datacenter", "Status": "status"}
     return pick(typed, found, columns, "node", "encamp node status")

@@ -37,8 +37,8 @@ from daemon.model.storage.kept_data import choices
 from daemon.model.suggestions import in_namespace
 from daemon.model.tasks import REQUESTED, EventType, TaskState
 from daemon.model.wording import many
-from daemon.scheduler.explain.explain import explain_metric
 from daemon.server.mesh import upstream_lines
+from daemon.server.why.lost_data import placement_lines
 from daemon.server.why.reasons import (
     current_deployment,
     disk_lines,
@@ -78,7 +78,7 @@ def explained(state: State, job: Job, failed: dict[str, AllocMetric]) -> dict[st
     """Like `explanations`, for the metrics of those groups."""
     return {
         group: (
-            *explain_metric(job, metric),
+            *placement_lines(state, job, group, metric),
             *driver_lines(state, job, group, metric),
             *disk_lines(state, job, metric),
         )
@@ -343,7 +343,7 @@ def _group(
     metric = metric or (full[min(lacking)] if lacking else None)
     lines: list[str] = []
     if metric is not None:
-        lines.extend(explain_metric(job, metric))
+        lines.extend(placement_lines(state, job, group.name, metric))
     if not job.stop:
         lines.extend(_allocation_lines(job, group, mine, due))
         lines.extend(_without_space(state, live))

@@ -27,6 +27,7 @@ _VOLUME_STEPS = (
     "  1. Add the other machines, and mount their data disks.",
     "  2. If jobs use host paths, run `sudo encamp node allow` on each node.",
     "  3. Run `sudo encamp volume restore -lost -force -in-place`.",
+    "  4. If a job stays blocked, `encamp job why JOB` shows how to start it without the data that has no backup.",
 )
 
 

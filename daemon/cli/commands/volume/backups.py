@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -11,6 +11,7 @@ import click
 
 from daemon.api import volume_data as api
 from daemon.api.backups import BACKUP_PASSWORD, REPOSITORY_LIST
+from daemon.api.jobs import JOB_GET
 from daemon.api.private_network import ASKING_NODES_S, NETWORK_STATUS
 from daemon.api.rehearsals import REHEARSAL_LIST
 from daemon.api.volumes import VOLUME_GET, VOLUME_SUMMARIES, VolumeSummary
@@ -131,7 +132,7 @@ def confirm(session: Session, volume: str) -> None:
     "excluded",
     multiple=True,
     metavar="VOLUME",
-    help="With -job: a volume that keeps its data, such as one that is newer than the backup. Can be repeated.",
+    help="With -job or -lost: a volume to leave out, such as one that is newer than the backup. Can be repeated.",
 )
 @option(
     "-in-place",
@@ -199,7 +200,7 @@ def restore(
     _check_restore_options(session, options, job=job, lost=lost)
     restore_set = partial(_restore_set, session, options, yes=yes, detach=detach)
     if lost:
-        _restore_lost(session, restore_set)
+        _restore_lost(session, restore_set, options["excluded"])
         return
     if job:
         if options["force"]:
@@ -259,8 +260,8 @@ def _restore_set(
 
 def _check_restore_options(session: Session, options: dict[str, Any], *, job: str, lost: bool) -> None:
     """Refuse options that do not go together. Raises: InvalidInput."""
-    if options["excluded"] and not job:
-        raise InvalidInput("-exclude needs -job")
+    if options["excluded"] and not (job or lost):
+        raise InvalidInput("-exclude needs -job or -lost")
     if options["snapshot"] and (lost or options["cluster"]):
         raise InvalidInput("-snapshot names one snapshot, so it cannot be combined with -lost or -cluster")
     if lost and not options["force"]:
@@ -292,6 +293,8 @@ def _backed_up_volumes_of(session: Session, job: str, namespace: str) -> list[Dy
     """The volumes that the job writes to and that have a `backup` block. Raises: NotFound."""
     summaries = [summary for summary in _summaries(session, namespace) if job in summary.writers]
     volumes = [summary.volume for summary in summaries]
+    if not volumes:
+        _require_job(session, job, namespace)
     if not any(summary.volume.backup and not summary.is_vacant for summary in summaries):
         raise NotFound(
             f"job {job!r} writes to no volume with a backup block; `encamp help backups` shows how to add one"
@@ -299,6 +302,17 @@ def _backed_up_volumes_of(session: Session, job: str, namespace: str) -> list[Dy
     if without := [each.name for each in volumes if not each.backup]:
         session.console.warn(f"these volumes have no backup block, and are left out: {', '.join(without)}")
     return [each for each in volumes if each.backup]
+
+
+def _require_job(session: Session, job: str, namespace: str) -> None:
+    """Raises: NotFound."""
+    try:
+        with suppress(PermissionDenied):
+            session.call(JOB_GET, id=job, namespace=namespace)
+    except NotFound:
+        raise NotFound(
+            f"there is no job {job!r} in the namespace {namespace or 'default'}; `encamp job status` lists the jobs"
+        ) from None
 
 
 def _without(volumes: list[DynamicVolume], excluded: Sequence[str]) -> list[DynamicVolume]:
@@ -500,12 +514,28 @@ def _reasons_to_skip(
     return reasons
 
 
-def _restore_lost(session: Session, restore_set: Callable[[DynamicVolume], None]) -> None:
+def _how_to_give_up(volumes: Sequence[DynamicVolume]) -> str:
+    deletions = ", ".join(
+        f"`encamp volume delete -namespace {volume.namespace} -force {volume.id[:8]}`" for volume in volumes
+    )
+    return (
+        f"No backup is known of {', '.join(volume.name for volume in volumes)}. If there is none, give that data up: "
+        f"stop the job, run {deletions}, and repeat this command. Then run the job's file again: a Compose project "
+        "creates empty volumes, and another job needs `encamp volume create` first"
+    )
+
+
+def _restore_lost(
+    session: Session, restore_set: Callable[[DynamicVolume], None], excluded: Sequence[str]
+) -> None:
     _await_node_statuses(session, "*")
     summaries = _summaries_with_copies(session, "*")
     lost = [summary for summary in summaries if summary.is_lost and not summary.volume.copy_of]
+    if unknown := sorted(set(excluded) - {summary.volume.name for summary in lost}):
+        raise InvalidInput(f"-exclude takes only lost volumes, and these are not: {', '.join(unknown)}")
     if not lost:
         session.console.line("No volume is on a node that is down or gone.")
+    lost = [summary for summary in lost if summary.volume.name not in excluded]
     reasons = _reasons_to_skip(session, lost, summaries)
     failures = [f'volume "{name}" was not restored, because {why}' for (_, name, _), why in reasons.items()]
     volumes = [each.volume for each in lost if each.volume.key not in reasons]
@@ -522,6 +552,14 @@ def _restore_lost(session: Session, restore_set: Callable[[DynamicVolume], None]
         for each in _summaries(session, volume.namespace):
             if each.volume.id == volume.id and not each.is_lost:
                 raise Conflict(f'volume "{each.volume.name}" was not restored, because its node is up again')
-        restore_set(volume)
+        try:
+            restore_set(volume)
+        except (Conflict, NotFound) as error:
+            keys = _keys_of_set(session, volume)
+            remaining = (each for each in _summaries(session, volume.namespace) if each.volume.key in keys)
+            unsaved = [each.volume for each in remaining if each.is_lost and not each.snapshots]
+            if not unsaved:
+                raise
+            raise Conflict(f"{error.message.rstrip('.')}. {_how_to_give_up(unsaved)}") from None
 
     _run_one_at_a_time(representatives, restore_if_still_lost, failures)

@@ -1,18 +1,19 @@
 """`encamp volume move|accept|cancel|release|export|import`."""
 
+import shlex
 import sys
 
 import click
 
 from daemon.api import volume_data as api
-from daemon.api.volumes import VOLUME_GET
+from daemon.api.volumes import VOLUME_GET, VOLUME_SUMMARIES
 from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
 from daemon.cli.following.volume_follow import await_node, follow
 from daemon.cli.framework import command, option
 from daemon.cli.lookup import complete, resolve
 from daemon.cli.terminal.text import clean, size
-from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.errors import Conflict, InvalidInput, PermissionDenied
 from daemon.model.storage.volume import READY
 lazy from daemon.cli.compose import user_engine
 lazy from daemon.cli.volumes import archives as volume_archives
@@ -73,8 +74,23 @@ def release(session: Session, job: str, volume: str, host_paths: bool) -> None:
         raise InvalidInput("specify either the name of a volume or -host-paths")
     session, job = resolve.in_namespace(session, job)
     session.call(api.VOLUME_RELEASE, job_id=job, volume=volume)
+    if volume and _is_lost_everywhere(session, volume):
+        session.console.line(
+            f'Job "{job}" is released from the volume "{volume}", but no running node has another one of that name. '
+            f"`encamp job why {shlex.quote(job)}` shows how to start without its data."
+        )
+        return
     what = f'volume "{volume}"' if volume else "its host paths"
     session.console.line(f'Job "{job}" may now start without the data in {what}. No data was deleted.')
+
+
+def _is_lost_everywhere(session: Session, name: str) -> bool:
+    try:
+        summaries = [each for page in session.pages(VOLUME_SUMMARIES) for each in page.summaries]
+    except PermissionDenied:
+        return False
+    named = [each for each in summaries if each.volume.name == name]
+    return bool(named) and all(each.is_lost for each in named)
 
 
 @command("export", example="encamp volume export pg >pg.tar")

@@ -107,3 +107,35 @@ def test_an_empty_snapshot_is_not_the_newest(agent, encamp, words):
     result = encamp("volume", "restore", "-snapshot", "", *words)
     assert result.code == 1 and "-snapshot is empty" in result.err
     assert not agent.called(api.VOLUME_RESTORE)
+
+
+def test_a_volume_without_backups_is_given_up_or_excluded(agent, encamp):
+    def restore(request):
+        raise NotFound('volume "pg" has no snapshot to restore')
+
+    agent.on(api.VOLUME_SUMMARIES, lambda request: api.VolumeSummariesResponse(summaries=(LOST,)))
+    agent.on(api.REPOSITORY_LIST, lambda request: api.RepositoryListResponse(writer=BackupWriter(id="ours")))
+    agent.on(api.VOLUME_GET, lambda request: api.VolumeResponse(volume=VOLUME))
+    agent.on(api.VOLUME_RESTORE, restore)
+    words = ("volume", "restore", "-lost", "-force")
+    result = encamp(*words)
+    assert result.code == 1 and "volume delete -namespace default -force aaaaaaaa" in result.err
+    assert encamp(*words, "-exclude", "pg").code == 0
+    assert "these are not: typo" in encamp(*words, "-exclude", "typo").err
+
+
+@pytest.mark.parametrize("verb", ["backup", "restore"])
+def test_a_job_that_does_not_exist_is_called_so(agent, encamp, verb):
+    def get(request):
+        raise NotFound("job not found")
+
+    agent.on(api.VOLUME_SUMMARIES, api.VolumeSummariesResponse())
+    agent.on(api.JOB_GET, get)
+    assert "there is no job 'typo'" in encamp("volume", verb, "-job", "typo").err
+
+
+@pytest.mark.parametrize("is_lost", [True, False])
+def test_a_release_promises_no_start_without_a_volume(agent, encamp, is_lost):
+    agent.on(api.VOLUME_SUMMARIES, api.VolumeSummariesResponse(summaries=(replace(LOST, is_lost=is_lost),)))
+    agent.on(api.VOLUME_RELEASE, api.Empty())
+    assert ("`encamp job why db`" in encamp("volume", "release", "db", "pg").out) == is_lost
