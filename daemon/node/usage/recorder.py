@@ -7,11 +7,11 @@ its tasks at once, and independently of the others, so that an engine that hangs
 import asyncio
 import logging
 import sqlite3
+import time
 from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from time import monotonic, time
 
 from msgspec.structs import replace
 
@@ -73,7 +73,7 @@ class UsageRecorder:
         # what a user runs once says nothing about the needs of the job
         ids = (job.parent_id, job.id) if job.parent_id and not job.is_one_off else (job.id, "")
         key = Key(alloc.namespace, *ids, job.create_index, alloc.id, alloc.task_group, name)
-        self._runs[task_id] = driver, Run(key, size, monotonic(), is_new=is_new)
+        self._runs[task_id] = driver, Run(key, size, time.monotonic(), is_new=is_new)
         self._on_oom[task_id] = on_oom
         self._has_new_run.set()
 
@@ -83,16 +83,16 @@ class UsageRecorder:
             _, run = self._runs.pop(task_id)
             del self._on_oom[task_id]
             if self._file is not None:
-                run.end(result, int(time() - ago_s), self._unwritten[run.key])
+                run.end(result, int(time.time() - ago_s), self._unwritten[run.key])
 
     def add(self, key: Key, bucket: Bucket) -> None:
         """Record what another part of the agent has just measured."""
         if self._file is not None:
-            self._unwritten[key].add(int(time()), bucket)
+            self._unwritten[key].add(int(time.time()), bucket)
 
     async def measure(self) -> None:
         """Read each task when it is due. Runs for ever."""
-        node = Run(Key(), Bucket(), monotonic(), is_new=False)
+        node = Run(Key(), Bucket(), time.monotonic(), is_new=False)
         asking: dict[str, asyncio.Task[None]] = {}
         async with Scope("usage") as scope:
             while True:
@@ -100,7 +100,7 @@ class UsageRecorder:
                 if self._file is None and not self._runs:
                     await self._has_new_run.wait()
                     continue
-                now_s = monotonic()
+                now_s = time.monotonic()
                 due: dict[str, tuple[RemoteDriver, list[str]]] = {}
                 for task_id, (driver, run) in self._runs.items():
                     if run.due_s <= now_s:
@@ -115,9 +115,9 @@ class UsageRecorder:
                         self._read_node(node)
                 next_s = min([node.due_s, *(run.due_s for _, run in self._runs.values())])
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(next_s - monotonic()):
+                    async with asyncio.timeout(next_s - time.monotonic()):
                         await self._has_new_run.wait()
-                        await asyncio.sleep(1 - monotonic() % 1)
+                        await asyncio.sleep(1 - time.monotonic() % 1)
 
     async def _read_tasks(self, driver: RemoteDriver, ids: list[str]) -> None:
         try:
@@ -130,7 +130,7 @@ class UsageRecorder:
             self._failing.add(driver.name)
             return
         self._failing.discard(driver.name)
-        now = monotonic(), int(time()), self._resources().core_mhz
+        now = time.monotonic(), int(time.time()), self._resources().core_mhz
         for task_id, stats in found.items():
             if task_id in self._runs:
                 _, run = self._runs[task_id]
@@ -149,7 +149,9 @@ class UsageRecorder:
             memory_reserved_mb=sum(run.size.memory_reserved_mb for _, run in self._runs.values()),
             memory_limit_mb=total.memory_mb,
         )
-        node.read(_machine_stats(), monotonic(), int(time()), total.core_mhz, self._unwritten[node.key])
+        node.read(
+            _machine_stats(), time.monotonic(), int(time.time()), total.core_mhz, self._unwritten[node.key]
+        )
 
     async def write(self) -> None:
         """Write once a minute. Runs for ever."""
@@ -164,7 +166,7 @@ class UsageRecorder:
                 return
             batch, self._unwritten = self._unwritten, defaultdict(Unwritten)
             try:
-                await in_thread(self._file.write, batch, int(time()), self._lost_at)
+                await in_thread(self._file.write, batch, int(time.time()), self._lost_at)
                 self._problem, self._lost_at = "", 0
             except (OSError, sqlite3.Error) as error:
                 if not self._problem:
@@ -174,7 +176,7 @@ class UsageRecorder:
                     for key, each in batch.items():
                         self._unwritten[key].absorb(each)
                 else:
-                    self._lost_at = int(time())
+                    self._lost_at = int(time.time())
 
     @handles(USAGE_READ)
     async def read(self, request: ReadUsageRequest, call: Call) -> ReadUsageResponse:
@@ -185,7 +187,7 @@ class UsageRecorder:
             async with asyncio.timeout(_READ_S):
                 await self.flush()
                 async with self._lock:
-                    found = await in_thread(self._file.read, request, int(time()))
+                    found = await in_thread(self._file.read, request, int(time.time()))
         except (OSError, sqlite3.Error) as error:
             raise Unavailable(f"it cannot read its usage history: {_reason(error)}") from error
         return replace(found, problem=self._problem or found.problem)
