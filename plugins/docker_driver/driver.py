@@ -562,6 +562,9 @@ class DockerDriver(Driver):
                 await self._remove(task_id)
         except EngineDown as error:
             await self._leftovers.add(task_id)
+            if tracked is not None and tracked.state.first_task_id:
+                # a restarted agent finds the container only by that id
+                await self._leftovers.add(tracked.state.first_task_id)
             # these mounts would keep the allocation's volumes in use
             await self.launcher.let_go(tracked.state.name if tracked is not None else container_name(task_id))
             await self.launcher.let_go(former_container_name(task_id))
