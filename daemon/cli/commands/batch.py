@@ -262,7 +262,10 @@ def _refuse_twin(session: Session, job: Job) -> None:
     pages = session.pages(JOB_LIST, prefix=job.id.rpartition("-")[0], namespace=job.namespace)
     for stub in (stub for page in pages for stub in page.jobs if stub.status is not JobStatus.DEAD):
         other = session.call(JOB_GET, id=stub.id, namespace=job.namespace).job
-        if not other.stop and work_of(other) == work_of(job):
+        if other.stop or work_of(other) != work_of(job):
+            continue
+        # its status follows a moment after its last result
+        if not session.call(BATCH_STATUS, id=other.id, namespace=job.namespace).is_over:
             raise InvalidInput(
                 f'job "{other.id}" is still doing this very work; `encamp batch results {shlex.quote(other.id)}` '
                 "follows it, and -name starts another run beside it"
