@@ -230,14 +230,19 @@ class Status:
         """A development agent has no clients but its user, and often no Caddy."""
         if self._routes.is_development:
             return False
-        lacks_account = route.tls != NO_TLS and self._lacks_account(route.host)
+        lacks_certificate = route.tls != NO_TLS and self._lacks_acme_certificate(route.host)
         lacks_node = not any(node.approved for node in self.nodes)
         return (
             lacks_node
-            or lacks_account
+            or lacks_certificate
             or route.id in self._routes.problems
             or bool(self.certificate_fault(route))
         )
+
+    def _lacks_acme_certificate(self, host: str) -> bool:
+        """Whether it has no account, or its order has failed, as for a name that leads elsewhere."""
+        served = self._routes.served[host]
+        return served.wanted == ACME and served.source != ACME and bool(self._certificate(host).problem)
 
     def _fatal_problems(self, backend: Backend) -> list[str]:
         """The problems that each make a route unavailable."""

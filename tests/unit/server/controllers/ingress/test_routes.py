@@ -650,3 +650,10 @@ async def test_a_wrong_certificate_from_the_authority_is_not_served(kit):
     found = (await kit.route(20)).certificate
     assert found.source == "cluster"
     assert "the authority has sent a wrong certificate" in found.problem
+
+
+async def test_a_first_order_that_has_failed_needs_an_operator(kit):
+    kit.refusals["order"] = {"problem": "the name leads elsewhere"}
+    await kit.do(api.INGRESS_ACME, acme=ACME, accept_terms=True)
+    await kit.run(job())
+    assert (await kit.route(after_s=30)).needs_operator
