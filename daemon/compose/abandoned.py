@@ -171,11 +171,12 @@ def _of_mounts(before: list[Mount], after: list[Mount], services: set[str]) -> I
         elif same:
             is_kept = any(new.origin == old.origin or _is_link(old, new) for new in same)
         else:
-            # the data of a service that is removed stays where it is, and nobody misses it
             own = [new for new in after if new.service == old.service]
-            is_kept = old.service not in services or _is_in_outer_mount(old, own)
+            is_used_by_others = old.service not in services and any(new.origin == old.origin for new in after)
+            is_kept = is_used_by_others or _is_in_outer_mount(old, own)
         if not is_kept:
-            instead = f"would get {_in_words(same[0])}" if same else "would start without it"
+            without = "would start without it" if old.service in services else "would be removed"
+            instead = f"would get {_in_words(same[0])}" if same else without
             yield f'"{old.service}" has {_in_words(old)} at {old.target}, and {instead}'
 
 

@@ -187,7 +187,9 @@ def _stopped_by_profiles(project: Project, before: Job | None) -> Iterator[Diagn
 def _collisions(project: str, plan: ProjectPlan) -> Iterator[Diagnostic]:
     for volume in plan.generated_names:
         if owner := plan.cluster.other_owner(project, volume):
-            advice = f"give this project's volume another `name`; to share the data, set `name: {volume}`"
+            advice = (
+                f"give yours another `name`; to share the data, set `name: {volume}` and `external: true`"
+            )
             yield error(f'the volume "{volume}" belongs to the project "{owner}"', None, suggestion=advice)
 
 

@@ -255,12 +255,31 @@ class Storage:
         )
         if name != source:
             self.plan.generated_names.add(name)
+        elif is_own and not mount.get("read_only"):
+            self._refuse_volume_of_others(entry, name)
         self._use(label, name, source, is_own=is_own)
         self.plan.originals[self.service.name, mount["target"]] = source
         subpath = os.path.normpath(options["subpath"]) if options.get("subpath") else ""
         self._volume_mount(
             entry, mount, label, subpath, populate=not (subpath or options.get("nocopy")) or None
         )
+
+    def _refuse_volume_of_others(self, entry: Value, name: str) -> None:
+        """A second copy of a project has the same `name`, and would write to the data of the first."""
+        cluster = self.service.cluster
+        owner = cluster.owners.get(name, "")
+        if owner in ("", self.service.project.name) or cluster.is_hidden or cluster.find_job(owner) is None:
+            return
+        requests = (
+            request
+            for group in (cluster.job.task_groups if cluster.job else ())
+            for request in group.volumes.values()
+        )
+        if not any(request.source == name for request in requests):
+            advice = (
+                "remove its `name`, so that each project has its own; to share the data, add `external: true`"
+            )
+            self.service.error(entry, f'the volume "{name}" belongs to the project "{owner}"', advice)
 
     def _with_driver(self, entry: Value, mount: dict[str, Any], declared: dict[str, Any]) -> None:
         """Only the engine's own driver, whose options name a directory or a network share."""

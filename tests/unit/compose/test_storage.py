@@ -294,3 +294,17 @@ def test_a_folder_that_has_become_a_volume_is_mentioned_again_only_after_an_edit
 def test_the_warning_about_a_new_volume_says_how_a_folder_stays(tmp_path):
     files = "--- data/file\nx\n"
     assert "node allow -in-place" in render(read(tmp_path, project("[./data:/a]", files)).warnings)
+
+
+@pytest.mark.parametrize(
+    ("declared", "is_refused"), [("{name: rows}", True), ("{name: rows, external: true}", False)]
+)
+def test_a_second_copy_of_a_project_writes_to_its_volume_only_on_purpose(tmp_path, declared, is_refused):
+    text = one("volumes: ['data:/data']", f"volumes: {{data: {declared}}}")
+    production = read(tmp_path / "production", text).job
+    facts = ClusterFacts(
+        volumes=frozenset({"rows"}), owners={"rows": "production"}, find_job=lambda name: production
+    )
+    staging = read(tmp_path / "staging", text, lambda namespace, name: facts)
+    assert ('belongs to the project "production"' in str(staging.diagnostics)) == is_refused
+    assert (staging.job is None) == is_refused
