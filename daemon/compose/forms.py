@@ -36,6 +36,7 @@ PORTS_MAX = 2048
 _RANGE = r"[0-9]{1,5}(?:-[0-9]{1,5})?"
 _PORT = re.compile(rf"(?:(?:(\[.*\]|[0-9a-fA-F.:]*):)?({_RANGE})?:)?({_RANGE})(?:/(\w+))?")
 _QUOTED = re.compile(r"""'[^']*+'|"((?:\\.|[^"\\])*+)("?)|(\\.)""", re.DOTALL)
+_LISTED_KEYS_MAX = 12
 _ESCAPES = {"n": "\n", "t": "\t"}
 _TRUTH = dict.fromkeys(("true", "yes", "y", "on"), True) | dict.fromkeys(("false", "no", "n", "off"), False)
 
@@ -201,7 +202,10 @@ def _all(value: Value, forms: dict[str, Form], origin: Origin) -> dict[str, Valu
                 found += failure.diagnostics
         elif not key.startswith("x-"):
             place = value.keys.get(key, inner.range)
-            found.append(error(f'there is no key "{key}" here', place, suggestion=nearest(key, forms)))
+            listed = f"the keys are {', '.join(sorted(forms))}" if len(forms) <= _LISTED_KEYS_MAX else ""
+            found.append(
+                error(f'there is no key "{key}" here', place, suggestion=nearest(key, forms) or listed)
+            )
     if found:
         raise DiagnosticError(*found)
     return result

@@ -105,7 +105,10 @@ def approve(session: Session, node: str, revoke: bool) -> None:
     try:
         session.call(api.INGRESS_APPROVE, id=named[0] if named else node, revoke=revoke)
     except NotFound:
-        raise NotFound(f"no node {node!r} has enabled client.ingress; see `encamp ingress status`") from None
+        raise NotFound(
+            f"no node {node!r} has enabled client.ingress; install Caddy there, add "
+            "`client { ingress { enabled = true } }` to its configuration, and restart its agent"
+        ) from None
     session.console.line(
         f"{'Revoked the approval of' if revoke else 'Approved'} the ingress node {clean(node)}."
     )
