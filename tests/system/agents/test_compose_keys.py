@@ -31,7 +31,8 @@ def test_mounts_ports_and_routes_that_compose_accepts(agent, private_engine, tmp
         "stop_grace_period": "25s",
         "x-encamp": {"route": {"host": "web.example.com", "port": 80, "tls": "none"}},
     }
-    project.run()
+    unserved = project.run(check=False)
+    assert unserved.returncode == 2 and "there is no ingress node" in unserved.stderr
     script = "cp /bin/busybox /run; /run/busybox stat -c %u /run; ls /missing; touch /bin/new 2>&1; true"
     assert project.shell(script, "web") == "1000\ntouch: /bin/new: Read-only file system\n"
     assert agent.fetch(f"http://{HERE}:8080/") == "hello\n"

@@ -53,7 +53,9 @@ def test_a_namespace_pulls_with_its_login_and_no_other_gets_its_image(make_agent
         agent.run("job", "run", file, limit_s=60)
 
     agent.run("namespace", "apply", agent.job('name = "team"\nrestricted = true', "team.hcl"))
-    refused = agent.run("job", "run", agent.job(JOB % ("team", image, "")), check=False, limit_s=60)
+    refused = agent.run(
+        "job", "run", agent.job(JOB % ("team", image, 'network_mode = "none"')), check=False, limit_s=60
+    )
     assert refused.returncode == 1 and "encamp registry login" in refused.stdout + refused.stderr
 
     agent.run("operator", "snapshot", "save", str(agent.directory / "backup.snap"))

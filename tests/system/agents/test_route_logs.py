@@ -38,6 +38,7 @@ def test_each_team_sees_the_requests_of_its_own_paths_on_all_nodes(machines):
     invite(first, desk, "reader", 'namespace "shop" { capabilities = ["read-job"] }')
     invite(first, desk, "data", 'namespace "data" { capabilities = ["read-logs"] }')
     invite(first, desk, "shop", 'namespace "shop" { capabilities = ["read-logs"] }')
+    desk.run("context", "use", "shop")
     for node in (first, second):
         Browser(desk, node).wait()
         Browser(desk, node, "reports.example.com").wait(200, "/report")

@@ -49,8 +49,10 @@ def test_runs_get_the_names_secrets_and_volumes_of_their_project(agent, private_
         return agent.run("once", *words[:-1], "sh", "-c", words[-1], check=False)
 
     assert once("shop/web", "echo $SECRET; wget -qO- db:5432/row").stdout == "hunter2\nrow\n"
-    apart = once("shop/db", "cat /data/row /anonymous/row; wget -qO- db:5432/row")
-    assert apart.stdout == "row\n" and '"shop-data"' in apart.stderr and "-volumes" in apart.stderr
+    assert once("shop/db", "cat /data/row /anonymous/row; wget -qO- db:5432/row").stdout == "row\nown\nrow\n"
+    for path in ("/data/import", "/anonymous/import"):
+        refused = once("shop/db", f"touch {path}")
+        assert refused.returncode and '"shop-data"' in refused.stderr and "-volumes" in refused.stderr
     assert once("-volumes", "shop/db", "cat /data/row /anonymous/row").stdout == "row\nown\n"
 
     assert agent.run("job", "periodic", "force", "-wait", "shop/report", check=False).returncode == 2

@@ -34,7 +34,7 @@ def lead(tmp_path_factory):
         rules = 'namespace "shop" {\npolicy = "write"\ncapabilities = ["alloc-node-exec"]\n}'
         machine.as_root("acl", "policy", "apply", "shop", "-", stdin=rules)
         machine.as_root("acl", "role", "create", "-name", "members", "-policy", "shop")
-        for name, rights in (("member", ("-role", "members")), ("lead", ("-management",))):
+        for name, rights in (("lead", ("-management",)), ("member", ("-role", "members"))):
             machine.run(*machine.as_root("cluster", "invite", name, *rights).split()[1:], "-name", name)
         shop = project("shop", web="seq -f 'web %g' 12", db="echo db ready")
         machine.run("job", "run", "-namespace", "shop", "-", stdin=shop)
