@@ -9,7 +9,7 @@ from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.disks import Id, Size
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
-from daemon.model.storage.backup import SNAPSHOTS_LISTED, RepositoryAccess
+from daemon.model.storage.backup import SNAPSHOTS_LISTED, ExpectedStorage, RepositoryAccess
 from daemon.model.storage.snapshots import Snapshot
 from daemon.model.storage.volume import DynamicVolume, Step
 from plugins.images import PinnedImage
@@ -144,6 +144,7 @@ class RepositoryOrder(Wire, frozen=True, kw_only=True):
     removable: tuple[str, ...] = ()
     #: the tags of snapshots that stay, whatever `keep` says.
     spared: tuple[str, ...] = ()
+    expected: ExpectedStorage = ExpectedStorage()
 
 
 class ArrivingTask(Wire, frozen=True, kw_only=True):

@@ -29,7 +29,7 @@ from msgspec.structs import replace
 from daemon.aio.scope import Scope
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict
-from daemon.model.storage.backup import SNAPSHOTS_LISTED, RepositoryAccess
+from daemon.model.storage.backup import SNAPSHOTS_LISTED, ExpectedStorage, RepositoryAccess
 from daemon.model.storage.directories import INNER_COPY_GLOB
 from daemon.model.storage.snapshots import UNNAMED, BackedUpFile, Snapshot, without_repeated_images
 from plugins import syscalls
@@ -58,6 +58,7 @@ _OLD_WORDS = {
 _UPLOAD, _UPLOAD_TIME = "not-a-backup=", "2000-01-01 00:00:00"
 #: a storage that refuses deletions makes each attempt slow.
 _FORGET_S = 15.0
+_ANY_STORAGE = ExpectedStorage()
 #: (bytes done, bytes in all).
 Progress = Callable[[int, int], None]
 
@@ -148,15 +149,22 @@ class Restic:
         self._access = access
         self._options = ("--cache-dir", str(cache), "--cleanup-cache") if cache else ("--no-cache",)
 
-    async def prepare(self, stall_s: float = 0.0) -> bool:
+    async def prepare(self, stall_s: float = 0.0, expected: ExpectedStorage = _ANY_STORAGE) -> bool:
         """Make sure that the repository can be locked and written. Returns whether it had to be created."""
         stall_s = stall_s or OPEN_S
         folder = self._access.location.removeprefix("local:")
         above = os.path.dirname(folder)
+        if expected.marker and not await asyncio.to_thread(os.path.exists, expected.marker):
+            raise ResticError(
+                f"{above} is not the storage that the backup target was applied with, because it lacks the file "
+                f"{os.path.basename(expected.marker)}. Mount the same share there on all servers and nodes, or use "
+                "remote storage. If the storage was replaced, run `encamp backup-target apply` again"
+            )
         # restic would create it, and fill the disk on which a share should be mounted
         if above.startswith("/") and not await asyncio.to_thread(os.path.isdir, above):
             raise ResticError(
-                f"the directory {above} of the backup target does not exist on this machine; create or mount it"
+                f"the directory {above} of the backup target does not exist; mount a share or a disk, and "
+                "create the directory on it"
             )
         try:
             await self._run(_Run(stall_s=stall_s), "unlock")
@@ -166,6 +174,11 @@ class Restic:
                 raise ResticError(
                     f"the repository {folder} has snapshots, but lacks other files; put its `config` back, or move "
                     "the directory away"
+                ) from error
+            if expected.has_repository:
+                raise ResticError(
+                    f"the repository {self._access.location} has had snapshots, and has vanished. Put it back or, "
+                    "to start an empty one, run `encamp backup-target apply` again"
                 ) from error
             await self._run(_Run(stall_s=stall_s), "init")
             return True

@@ -118,7 +118,7 @@ class Leader:
         )
         self.rehearsals = add(RehearsalController(context, self.volumes, encrypter, ask_action))
         add(HostPathBinder(context))
-        self._add_backups(repositories, encrypter, blobs)
+        self._add_backups(config, repositories, encrypter, blobs)
         members = self.autopilot.health
         self.alerts = add(AlertController(context, members, pool, examine, routes, self.waits, encrypter))
         self.routes = add(routes)
@@ -155,8 +155,10 @@ class Leader:
     def _subscriptions(self) -> list[Subscription]:
         return [each for controller in self._controllers for each in controller.isolated_subscriptions()]
 
-    def _add_backups(self, repositories: Repositories, encrypter: Encrypter, blobs: Blobs) -> None:
-        self.state_backups = self._add(StateBackups(self._context, repositories, encrypter, blobs))
+    def _add_backups(
+        self, config: ServerConfig, repositories: Repositories, encrypter: Encrypter, blobs: Blobs
+    ) -> None:
+        self.state_backups = self._add(StateBackups(self._context, config, repositories, encrypter, blobs))
         self._add(UploadRecovery(self._context, repositories, blobs))
 
     def _add_route_watchers(self, routes: RouteController) -> None:

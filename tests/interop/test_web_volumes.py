@@ -38,7 +38,7 @@ def cluster(tmp_path):
         cluster.start()
         wait_for("the nodes", lambda: cluster.ready_nodes() == 2, 60)
         (tmp_path / "nas").mkdir()
-        apply("backup-target apply", f'name = "nas"\nrepository = "{tmp_path}/nas"')
+        apply("backup-target apply", f'name = "nas"\nrepository = "{tmp_path}/nas"\nlocal = true')
         node = next(each["ID"] for each in cluster.read("node", "status", "-json") if each["Name"] == "node1")
         for name in NAMES:
             apply("volume create", f'name = "{name}"\nnode_id = "{node}"\n{BACKUP}')
@@ -91,7 +91,7 @@ def test_a_reader_sees_a_failed_backup_and_can_change_nothing(agent, page, tmp_p
     token = team_token(agent, 'namespace "shop" { capabilities = ["host-volume-read"] }')
     admin(agent, "var", "put", "nas", "AWS_ACCESS_KEY_ID=id")
     (tmp_path / "nas").mkdir()
-    target = f'name = "nas"\nrepository = "{tmp_path}/nas"\nsecrets = "nas"'
+    target = f'name = "nas"\nrepository = "{tmp_path}/nas"\nlocal = true\nsecrets = "nas"'
     admin(agent, "backup-target", "apply", "-", stdin=target)
     admin(agent, "var", "purge", "nas")
     admin(agent, "volume", "create", "-namespace", "shop", "-", stdin=f'name = "pg"\n{BACKUP}')

@@ -189,7 +189,7 @@ def _servers(cluster: LocalCluster) -> None:
     start_release(cluster, 4)
     _take_snapshot(cluster, cluster.servers["server2"])
     (cluster.directory / "backups").mkdir()
-    said(cluster, "backup-target", "apply", backup_target(cluster))
+    said(cluster, "backup-target", "apply", backup_target(cluster, level=4))
 
     allow_stacks(cluster)
     start_release(cluster, 5)

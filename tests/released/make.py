@@ -13,6 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from contrib.cluster.local import LocalCluster
+from daemon.model.levels import LEVEL
 from tests.released.archives import directory_of, pack
 from tests.released.sources import unpack
 from tests.support.harness import wait_for
@@ -105,10 +106,11 @@ SHIPPED = service(
 WEBHOOK = ("127.4.242.99", 18080)
 
 
-def backup_target(cluster: LocalCluster) -> str:
+def backup_target(cluster: LocalCluster, level: int = LEVEL) -> str:
     """Write the file of a target in the cluster's own directory, and return its path."""
     path = cluster.directory / "target.hcl"
-    path.write_text(f'name = "offsite"\nrepository = "{cluster.directory}/backups"')
+    more = "local = true" if level >= 7 else ""
+    path.write_text(f'name = "offsite"\nrepository = "{cluster.directory}/backups"\n{more}')
     return str(path)
 
 
@@ -124,13 +126,13 @@ def main(level: int) -> None:
         try:
             cluster.start()
             wait_for("the node", lambda: cluster.ready_nodes() == 1, 60)
-            _work(cluster, place, version)
+            _work(cluster, place, version, level)
             pack(cluster, f"level{level}")
         finally:
             cluster.stop()
 
 
-def _work(cluster: LocalCluster, place: Path, version: dict[str, str]) -> None:
+def _work(cluster: LocalCluster, place: Path, version: dict[str, str], level: int) -> None:
     def run(*arguments: str) -> str:
         done = cluster.run(*arguments, environment=version)
         assert done.returncode == 0, done
@@ -157,7 +159,7 @@ def _work(cluster: LocalCluster, place: Path, version: dict[str, str]) -> None:
     (cluster.directory / "applied/declared.nomad.hcl").write_text(DECLARED)
     run("apply", "-yes", str(cluster.directory / "applied"))
     submit(ROUTED)
-    _store_secrets(cluster, place, run)
+    _store_secrets(cluster, place, run, level)
     submit(STICKY)
     submit(MOUNTING)
     run("alerts", "silence", "-job", "web", "-for", "7d")
@@ -178,7 +180,7 @@ def _work(cluster: LocalCluster, place: Path, version: dict[str, str]) -> None:
     assert is_first_run, "this took so long that the tasks have restarted; try again on an idle machine"
 
 
-def _store_secrets(cluster: LocalCluster, place: Path, run: Callable[..., str]) -> None:
+def _store_secrets(cluster: LocalCluster, place: Path, run: Callable[..., str], level: int) -> None:
     host, port = WEBHOOK
     (place / "notifier.hcl").write_text(f'name = "ops"\nurl = "http://{host}:{port}/kept"\nafter = "1h"')
     run("notifier", "apply", str(place / "notifier.hcl"))
@@ -187,7 +189,7 @@ def _store_secrets(cluster: LocalCluster, place: Path, run: Callable[..., str]) 
     (cluster.directory / "routes-ca.pem").write_text(run("ingress", "ca"))
 
     (cluster.directory / "backups").mkdir()
-    run("backup-target", "apply", backup_target(cluster))
+    run("backup-target", "apply", backup_target(cluster, level))
     (place / "volume.hcl").write_text('name = "data"\nbackup { target = "offsite" }')
     run("volume", "create", "-id", "data", str(place / "volume.hcl"))
     volume = json.loads(run("volume", "status", "-json", "data"))

@@ -98,7 +98,7 @@ class MemoryRestic:
         self._volume = data.volume_of(access.location)
         self._listed = data.listed[self._volume]
 
-    async def prepare(self):
+    async def prepare(self, expected):
         await self._data.take_time()
         return False
 

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Sequence
 from itertools import pairwise
+from typing import ClassVar
 
 from msgspec.structs import replace
 
@@ -13,6 +14,8 @@ from daemon.model.storage.snapshots import UNNAMED, BackupWriter, Snapshot
 
 #: the attribute of a node that has restic.
 RESTIC_ATTRIBUTE = "encamp.restic"
+#: from this feature level on, the state records which storage a target is, and which repositories may be missing.
+PROVES_STORAGE_SINCE = 7
 #: the keys of `keep`; each is one of restic's `--keep-*` options.
 KEEP_KEYS = ("last", "hourly", "daily", "weekly", "monthly", "yearly")
 #: the state lists only the newest snapshots of a repository.
@@ -31,6 +34,8 @@ _INDIRECT = r"AWS_.*_FILE|GOOGLE_EXTERNAL_.*"
 class BackupTarget(Wire, frozen=True, kw_only=True):
     """A storage location, below which each volume has a restic repository."""
 
+    newer: ClassVar[dict[str, int]] = {"local": 7}
+
     name: str
     repository: str = ""
     #: the path of a variable in the default namespace, whose items are restic's environment.
@@ -41,8 +46,16 @@ class BackupTarget(Wire, frozen=True, kw_only=True):
     append_only: bool = False
     #: checks also read a share of the data. None, in a request: true, unless the target has it off.
     verify_data: bool | None = None
+    #: the directory may be on a server's own disk, and be lost with it.
+    local: bool = False
     create_index: int = 0
     modify_index: int = 0
+
+    @property
+    def directory(self) -> str:
+        """The path in `repository`; "": it is remote storage."""
+        path = self.repository.removeprefix("local:")
+        return path if path.startswith("/") else ""
 
     @property
     def state_interval_ns(self) -> int:
@@ -55,6 +68,8 @@ class BackupRepository(Wire, frozen=True, kw_only=True):
 
     The record is never deleted, because its backups cannot be read without the password in `secret`.
     """
+
+    newer: ClassVar[dict[str, int]] = {"marker": 7, "may_be_missing": 7}
 
     target: str
     folder: str
@@ -78,6 +93,10 @@ class BackupRepository(Wire, frozen=True, kw_only=True):
     verified_day: int = 0
     #: restic has met corrupt data, which new snapshots may share. Backups read all data until a check passes.
     is_damaged: bool = False
+    #: for the state's repository: the path of a file that only the target's storage has.
+    marker: str = ""
+    #: since the last listing, the target was applied with a new location, or after a failed backup.
+    may_be_missing: bool = False
     create_index: int = 0
     modify_index: int = 0
 
@@ -143,6 +162,24 @@ class RepositoryAccess(Wire, frozen=True, kw_only=True):
     def __repr__(self) -> str:
         """Without the secrets."""
         return f"RepositoryAccess({self.location})"
+
+
+class ExpectedStorage(Wire, frozen=True, kw_only=True):
+    """What a machine must find in a target before it writes a backup there."""
+
+    #: the path of a file; "": none.
+    marker: str = ""
+    #: the repository has had snapshots, so it must not be created.
+    has_repository: bool = False
+
+
+def lost_with_server(target: BackupTarget, server: str) -> str:
+    """Why a directory on a server's own disk is no target, and the remedy."""
+    return (
+        f"{target.directory} is on the same disk as the system or the data of the server {server}, so the backups "
+        "would be lost with that machine. Use remote storage, or mount a share or a second disk there; if you mean "
+        "it, apply the target with `local = true`"
+    )
 
 
 def not_removed(why: str) -> str:

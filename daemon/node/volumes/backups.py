@@ -190,14 +190,14 @@ class Backups:
         ]
 
     async def _prepare(self, member: _Member) -> None:
-        """Create the repository if it is missing. An existing one is checked before tasks are paused for it."""
+        """Create the repository if it is new. An existing one is checked before tasks are paused for it."""
         path = await self._path(member)
         if subpaths := self._written_subpaths(member.record):
             self._warn_of_snapshot(await asyncio.to_thread(_links_out_of, path, subpaths))
         self._warn_of_snapshot(await self._writers_through_links(member.record.namespace, path))
         if not member.record.plugin_id:
             member.inner_disks = await asyncio.to_thread(inner_disks, path, [""])
-        if await member.restic.prepare():
+        if await member.restic.prepare(expected=member.order.expected):
             self.listings[member.record.storage_id] = ()
         elif Step.PAUSED_BACKUP in self._operation.steps:
             await member.restic.check(with_cache=member.order.checks_with_cache)

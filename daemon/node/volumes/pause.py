@@ -21,6 +21,11 @@ BATCH_S = 3600.0
 #: for a scheduled run that only needs the users. A backup matters more than a run that hangs.
 _SCHEDULED_RUN_S = 1800.0
 _POLL_S = 0.05
+_TASK_STOP_ADVICE = "raise its kill_timeout, or set the kill_signal that it expects"
+_SERVICE_STOP_ADVICE = (
+    "raise its stop_grace_period, set the stop_signal that it expects, "
+    "or add `init: true` if it ignores signals"
+)
 
 
 async def await_batch_jobs(
@@ -131,7 +136,7 @@ class Pause:
         """A warning for each task that had not ended by itself."""
         return [
             f'task "{name}" of job "{user.placed.job.id}" had to be killed, so it may not have saved all its data; '
-            "raise its kill_timeout, or set the kill_signal that it expects"
+            + (_SERVICE_STOP_ADVICE if user.placed.job.is_project else _TASK_STOP_ADVICE)
             for user in self._users
             for name in user.killed_writers
         ]

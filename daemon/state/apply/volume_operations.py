@@ -357,10 +357,10 @@ def apply_repository_update(draft: Draft, command: BackupRepositoryUpdate) -> No
         snapshots = {each.id: each.time_ns for each in command.details}
     if snapshots is not None:
         keep_for_snapshots(draft, row, snapshots)
-        have_all_vanished = bool(row.snapshots) and not snapshots
+        have_all_vanished = bool(row.snapshots) and not snapshots and not row.may_be_missing
         lost_ns = row.newest_ns if have_all_vanished else row.lost_ns
-        row = replace(row, snapshots=snapshots, lost_ns=lost_ns)
-    for field in ("error", "warning", "verified_day", "shrunk", "is_damaged"):
+        row = replace(row, snapshots=snapshots, lost_ns=lost_ns, may_be_missing=False)
+    for field in ("error", "warning", "verified_day", "shrunk", "is_damaged", "marker", "may_be_missing"):
         if (value := getattr(command, field)) is not None:
             row = replace(row, **{field: value})
     draft.upsert(draft.tables.backup_repositories, row)

@@ -105,6 +105,8 @@ class BackupRepositoryCreate(Command, frozen=True, kw_only=True):
 class BackupRepositoryUpdate(Command, frozen=True, kw_only=True):
     """Change the fields of a repository that are not None."""
 
+    newer: ClassVar[dict[str, int]] = {"marker": 7, "may_be_missing": 7}
+
     key: str
     snapshots: dict[str, int] | None = None
     error: str | None = None
@@ -114,6 +116,8 @@ class BackupRepositoryUpdate(Command, frozen=True, kw_only=True):
     verified_day: int | None = None
     shrunk: str | None = None
     is_damaged: bool | None = None
+    marker: str | None = None
+    may_be_missing: bool | None = None
 
 
 class BackupTargetTakeOver(Command, frozen=True, kw_only=True):

@@ -120,6 +120,28 @@ def test_the_volumes_of_a_job_are_backed_up_in_one_pause_and_restored_in_one_swi
         assert len(json.loads(site.type("job", "allocs", "-json", "db"))) == 1
 
 
+def test_no_backup_goes_to_other_storage_or_replaces_a_vanished_repository(place):
+    def apply(repository, fails=""):
+        site.type("backup-target", "apply", text=f'name = "nas"\nrepository = "{repository}"', fails=fails)
+
+    with running(place / "c", nodes=1) as site, disk(place / "share", 32) as share:
+        apply(site.backups, fails="local = true")
+        apply(share.place)
+        create(site, "pg", more='backup { target = "nas" }')
+        site.type("volume", "backup", "pg")
+
+        share.unmount()
+        site.type("volume", "backup", "pg", fails="Mount the same share")
+        assert "Mount the same share" in site.cluster.run("cluster", "status").stdout
+        assert not any(share.place.iterdir())
+        share.mount()
+
+        shutil.rmtree(next(share.place.glob("default.pg.*")))
+        site.type("volume", "backup", "pg", fails="has vanished")
+        apply(share.place)
+        assert "missing" not in stderr_of(site, "volume", "backup", "pg")
+
+
 @pytest.mark.long
 def test_rehearsals_harm_no_backup_and_the_real_data_returns_after_a_disaster(place):
     state = str(place / "state.snap")

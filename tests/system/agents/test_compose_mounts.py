@@ -160,7 +160,9 @@ def test_a_file_that_both_sides_have_changed_needs_a_choice(agent, private_engin
 @pytest.mark.parametrize("folder", ["stacks/shop", "shop"])
 def test_a_project_is_backed_up_and_restored_as_a_whole(agent, private_engine, tmp_path, folder):
     (tmp_path / "backups").mkdir()
-    agent.run("backup-target", "apply", agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"'))
+    agent.run(
+        "backup-target", "apply", agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"\nlocal = true')
+    )
     project = Project(agent, private_engine, tmp_path / folder)
     project.run()
     project.settings = {"backup": {"target": "nas", "cron": "0 3 1 1 *", "keep": {"last": 3}}}
@@ -206,7 +208,9 @@ def test_a_new_mount_below_another_hides_no_files_unasked(agent, private_engine,
 @pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")
 def test_a_backup_says_that_it_lacks_the_data_behind_a_link(agent, private_engine, tmp_path):
     (tmp_path / "backups").mkdir()
-    agent.run("backup-target", "apply", agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"'))
+    agent.run(
+        "backup-target", "apply", agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"\nlocal = true')
+    )
     project = Project(agent, private_engine, tmp_path / "stacks/shop", ["./empty:/empty"])
     project.settings = {"backup": {"target": "nas"}}
     project.run()
@@ -240,7 +244,9 @@ def test_no_other_source_takes_the_place_of_data_unasked(agent, private_engine, 
 @pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")
 def test_links_and_a_replaced_folder_do_not_stop_a_project_in_place(agent, private_engine, tmp_path):
     (tmp_path / "backups").mkdir()
-    agent.run("backup-target", "apply", agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"'))
+    agent.run(
+        "backup-target", "apply", agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"\nlocal = true')
+    )
     project = Project(agent, private_engine, tmp_path / "stacks/shop", ["./empty:/empty"])
     folder = project.folder
     (tmp_path / "stacks/shared").write_text("shared")
@@ -273,7 +279,9 @@ def test_links_and_a_replaced_folder_do_not_stop_a_project_in_place(agent, priva
 @pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")
 def test_backups_outlast_another_project_and_the_deletion_of_the_volumes(agent, private_engine, tmp_path):
     (tmp_path / "backups").mkdir()
-    agent.run("backup-target", "apply", agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"'))
+    agent.run(
+        "backup-target", "apply", agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"\nlocal = true')
+    )
     project = Project(agent, private_engine, tmp_path / "shop", ["named:/named", "/anonymous"])
     project.settings = {"backup": {"target": "nas", "keep": {"last": 30}}}
     project.run()
@@ -303,7 +311,9 @@ def test_backups_outlast_another_project_and_the_deletion_of_the_volumes(agent, 
 @pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")
 def test_anonymous_volumes_without_data_hinder_no_rename_and_no_restore(agent, private_engine, tmp_path):
     (tmp_path / "backups").mkdir()
-    agent.run("backup-target", "apply", agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"'))
+    agent.run(
+        "backup-target", "apply", agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"\nlocal = true')
+    )
     project = Project(agent, private_engine, tmp_path / "shop", ["named:/named"])
     project.settings = {"backup": {"target": "nas"}}
     store = IDLE | {"volumes": ["/data"]}

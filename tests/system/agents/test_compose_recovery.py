@@ -28,7 +28,9 @@ def backed_up(agent):
 @pytest.mark.parametrize("command", [("job", "run"), pytest.param(("apply", "-yes"), marks=pytest.mark.long)])
 def test_a_service_gets_a_volume_with_the_first_image_that_has_one(agent, private_engine, tmp_path, command):
     (tmp_path / "backups").mkdir()
-    agent.run("backup-target", "apply", agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"'))
+    agent.run(
+        "backup-target", "apply", agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"\nlocal = true')
+    )
     project = Project(agent, private_engine, tmp_path / "stacks/shop", ["./empty:/empty"])
     project.settings = {"backup": {"target": "nas"}, "directory": str(project.folder)}
     project.file()

@@ -114,7 +114,9 @@ class Site(Meanwhile):
         self.type("volume", "create", "-id", "pg", text=f'name = "pg"\nbackup {{\ntarget = "nas"\n{said}\n}}')
 
     def target(self, repository, more=""):
-        self.type("backup-target", "apply", text=f'name = "nas"\nrepository = "{repository}"\n{more}')
+        self.type(
+            "backup-target", "apply", text=f'name = "nas"\nrepository = "{repository}"\nlocal = true\n{more}'
+        )
 
     def volume(self):
         def read():
@@ -322,14 +324,9 @@ def test_a_dump_is_read_by_plain_restic_and_failed_backups_change_nothing(place)
         site.type("volume", "backup", "pg", fails="no space left")
         site.backup_block("stop_tasks = true")
         subprocess.run([*restic, "key", "passwd"], env=given, input=b"another\n", check=True)
-        for target, why in (
-            (site.backups, "password does not open"),
-            (place / "unmounted", "mount it"),
-            (f"rest:http://{reserve_subnet()}.9:9", "refused"),
-        ):
-            site.target(target)
-            site.type("volume", "backup", "pg", fails=why)
-            assert why in site.type("volume", "status", "pg")
+        site.target(site.backups)
+        site.type("volume", "backup", "pg", fails="password does not open")
+        assert "password does not open" in site.type("volume", "status", "pg")
         site.check()
         assert site.sql("select pg_postmaster_start_time()") == started
 

@@ -35,7 +35,9 @@ class Shop:
         (self.folder / ".env").write_text("SECRET=hunter2\n")
         (agent.directory / "backups").mkdir()
         agent.run(
-            "backup-target", "apply", agent.job(f'name = "nas"\nrepository = "{agent.directory}/backups"')
+            "backup-target",
+            "apply",
+            agent.job(f'name = "nas"\nrepository = "{agent.directory}/backups"\nlocal = true'),
         )
 
     def write(self, services, **backup):

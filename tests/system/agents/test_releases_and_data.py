@@ -21,7 +21,7 @@ class Shop:
     def __init__(self, site, tmp_path):
         self.site = site
         (tmp_path / "backups").mkdir()
-        target = site.agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"')
+        target = site.agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"\nlocal = true')
         site.agent.run("backup-target", "apply", target)
 
     def deploy(self, **others):

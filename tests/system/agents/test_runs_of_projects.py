@@ -186,7 +186,9 @@ def test_a_backup_does_not_wait_for_a_run_but_a_restore_or_move_ends_it(make_sit
     site = make_site(nodes=2)
     (tmp_path / "backups").mkdir()
     site.agent.run(
-        "backup-target", "apply", site.agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"')
+        "backup-target",
+        "apply",
+        site.agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"\nlocal = true'),
     )
     backup = {"x-encamp": {"backup": {"target": "nas"}}}
     site.write("", {"db": SLEEPER | {"volumes": ["data:/data"]}}, volumes={"data": {}}, **backup)
@@ -222,7 +224,9 @@ def test_a_backup_does_not_stop_the_database_under_a_scheduled_run(make_site, tm
     site = make_site()
     (tmp_path / "backups").mkdir()
     site.agent.run(
-        "backup-target", "apply", site.agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"')
+        "backup-target",
+        "apply",
+        site.agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"\nlocal = true'),
     )
     db = SLEEPER | {
         "command": ["sh", "-c", "touch /data/row; exec httpd -f -p 8099 -h /data"],

@@ -288,7 +288,9 @@ def test_the_first_deployment_after_a_restore_repeats_the_migration(make_site, t
     site = make_site()
     (tmp_path / "backups").mkdir()
     site.agent.run(
-        "backup-target", "apply", site.agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"')
+        "backup-target",
+        "apply",
+        site.agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"\nlocal = true'),
     )
     with_data = {"volumes": ["data:/data"]}
     migrate = BUILT | with_data | {"command": "cp /content /data/schema", "restart": "no"}

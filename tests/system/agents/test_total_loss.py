@@ -50,7 +50,7 @@ def starts(machine):
 
 
 def target(machine, repository, **more):
-    text = f'name = "nas"\nrepository = "{repository}"'
+    text = f'name = "nas"\nrepository = "{repository}"\nlocal = true'
     return machine.as_root("backup-target", "apply", "-", stdin=text, **more)
 
 
@@ -60,7 +60,7 @@ def test_a_cluster_comes_back_from_its_target_and_its_key(tmp_path_factory):
     with machines(tmp_path_factory.mktemp("m"), 1) as (lost,):
         lost.set_up("init")
         shutil.copy(lost.dir / "config/cluster.key", key)
-        assert "create or mount it" in target(lost, backups, code=1)
+        assert "does not exist" in target(lost, backups, code=1)
         assert json.loads(lost.as_root("backup-target", "list", "-json")) == []
         backups.mkdir()
         target(lost, backups)

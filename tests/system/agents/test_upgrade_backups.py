@@ -92,3 +92,8 @@ def test_old_and_new_nodes_back_up_and_restore(upgrade):
     upgrade.upgrade(members["node2"])
     site.run("volume", "restore", "-in-place", "node2")
     assert (site.root / "node2/photo").read_text() == "second"
+
+    wait_for("the warning", lambda: "local = true" in site.attempt("cluster", "status").stdout, 60)
+    (marker,) = upgrade.directory.glob("backups/encamp-marker-*")
+    marker.unlink()
+    assert "Mount the same share" in site.attempt("volume", "backup", "node2").stderr

@@ -32,7 +32,7 @@ def test_the_guide_works_as_written(tmp_path_factory):
         outside.shell("sh", "-c", f"python3 -P {APP} 80 hooks >/dev/null 2>&1 &")
         page = (ROOT / "docs/manual/production.md").read_text().partition("\n## 2.")[2]
         for theirs, ours in {
-            "/mnt/backups/encamp": f"{outside.home}/backups",
+            '"/mnt/backups/encamp"': f'"{outside.home}/backups"\nlocal = true',
             "https://hooks.example.com": f"http://{outside.ip}",
             "ingress acme": f"ingress acme {shlex.join(pebble.options)}",
             "\ncurl ": f"\ncurl -sS --noproxy '*' --cacert root.pem --resolve shop.example.com:443:{machines[2].ip} ",

@@ -21,7 +21,7 @@ from daemon.model.storage.snapshots import (
 )
 from daemon.model.storage.volume import BACKUP, RESTORE, DynamicVolume, VolumeOperation, anonymous_name
 from daemon.model.wording import iso
-from daemon.server.controllers.volumes.repositories import find_target
+from daemon.server.controllers.volumes.repositories import expected_storage, find_target
 from daemon.state.state import State
 
 #: for so long, the backup from before an update outlasts `keep`.
@@ -61,6 +61,7 @@ class Members:
         schedule, keep = self._retention(record)
         return replace(
             order,
+            expected=expected_storage(self._state, target, row),
             cluster=writer.id,
             tags=(
                 *writer.tags(target.name),

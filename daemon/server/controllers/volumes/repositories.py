@@ -2,25 +2,32 @@
 
 import asyncio
 import re
+from pathlib import PurePath
 
 from msgspec.structs import replace
 
+from daemon.aio.threads import in_thread
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.scopes import DEFAULT
 from daemon.model.storage.backup import (
+    PROVES_STORAGE_SINCE,
     BackupRepository,
     BackupTarget,
+    ExpectedStorage,
     RepositoryAccess,
     check_credentials,
     location_of,
+    lost_with_server,
     state_folder,
 )
 from daemon.model.storage.volume import DynamicVolume
 from daemon.rpc.dispatch import Call
 from daemon.server.auth.tokens import TokenStore
+from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
-from daemon.state.commands import BackupRepositoryCreate
+from daemon.state.commands import BackupRepositoryCreate, BackupRepositoryUpdate
 from daemon.state.state import State
+lazy from daemon.restic import directory
 
 _TABLE = "backup_repositories"
 
@@ -77,6 +84,20 @@ def find_target(state: State, name: str) -> BackupTarget:
     return target
 
 
+def marker_of(state: State, target: BackupTarget) -> str:
+    """The path of the marker in a target's directory; "": the leader has put none there."""
+    rows = (row for row in state.volumes.repositories.values() if row.target == target.name and row.marker)
+    return next((row.marker for row in rows if PurePath(row.marker).parent == PurePath(target.directory)), "")
+
+
+def expected_storage(state: State, target: BackupTarget, row: BackupRepository) -> ExpectedStorage:
+    """What the writer of a repository must find."""
+    if state.feature_level < PROVES_STORAGE_SINCE:
+        return ExpectedStorage()
+    has_repository = bool(row.snapshots) and not row.may_be_missing
+    return ExpectedStorage(marker=marker_of(state, target), has_repository=has_repository)
+
+
 def same_backup(rows: dict[str, list[BackupRepository]], snapshot: str) -> dict[str, str]:
     """By volume: the snapshots that were taken together with this one, also those of deleted volumes."""
     short_id = snapshot[:8]
@@ -112,6 +133,14 @@ def choose_snapshot(rows: list[BackupRepository], volume: DynamicVolume, snapsho
     return max(candidates, key=lambda row: (row.newest_ns, row.create_index))
 
 
+async def unmeant_locality(target: BackupTarget, config: ServerConfig) -> str:
+    """Why a target would be lost with this server, although nobody has accepted that; or ""."""
+    if not target.directory or target.local or config.dev or config.data_dir is None:
+        return ""
+    is_local = await in_thread(directory.dies_with_machine, target.directory, config.data_dir)
+    return lost_with_server(target, config.name) if is_local else ""
+
+
 class Repositories:
     """Access to the backup repositories in the state; cheap to make."""
 
@@ -129,10 +158,27 @@ class Repositories:
             command = BackupRepositoryCreate(
                 time_ns=context.clock.now_ns(), repository=replace(wanted, secret=secret)
             )
-            # the first entry that a request's task proposes gets the id by which retries of the request are detected.
-            # That id must go to the caller's own entry, so this one is proposed from another task
-            await asyncio.ensure_future(context.propose(command))
+            await self._propose(command)
         return self.get(wanted.key)
+
+    async def _propose(self, command: BackupRepositoryCreate | BackupRepositoryUpdate) -> None:
+        # the first entry that a request's task proposes gets the id by which retries of the request are detected.
+        # That id must go to the caller's own entry, so this one is proposed from another task
+        await asyncio.ensure_future(self._context.propose(command))
+
+    async def mark(self, target: BackupTarget) -> None:
+        """Make the directory that this server sees the storage of a target. Raises: Conflict."""
+        known = marker_of(self._context.state, target)
+        marker = await in_thread(directory.mark, target.directory, known)
+        if marker != known:
+            row = await self.of_state(target.name)
+            now_ns = self._context.clock.now_ns()
+            await self._propose(BackupRepositoryUpdate(time_ns=now_ns, key=row.key, marker=marker))
+
+    async def allow_missing(self, row: BackupRepository) -> None:
+        """Let the next backup create the repository anew, if it does not find it."""
+        now_ns = self._context.clock.now_ns()
+        await self._propose(BackupRepositoryUpdate(time_ns=now_ns, key=row.key, may_be_missing=True))
 
     async def of_state(self, target: str) -> BackupRepository:
         """The stored record of the state's repository in a target."""

@@ -21,16 +21,24 @@ from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, EncampError, Unavailable
 from daemon.model.storage.backup import (
     DAY_NS,
+    PROVES_STORAGE_SINCE,
     BackupRepository,
     BackupTarget,
     not_removed,
     taken_by_another_cluster,
 )
 from daemon.model.storage.snapshots import OWN_SCHEDULE, Snapshot
+from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.subscriptions import Subscription, on_topic
-from daemon.server.controllers.volumes.repositories import Repositories, find_target
+from daemon.server.controllers.volumes.repositories import (
+    Repositories,
+    expected_storage,
+    find_target,
+    marker_of,
+    unmeant_locality,
+)
 from daemon.server.controllers.volumes.upload_backups import uploads_repository
 from daemon.server.uploads.on_demand import Blobs
 from daemon.server.variables.encrypter import Encrypter
@@ -65,9 +73,15 @@ class StateBackups(Controller):
     failure = "storing the state in a backup target failed and will be retried"
 
     def __init__(
-        self, context: ServerContext, repositories: Repositories, encrypter: Encrypter, blobs: Blobs
+        self,
+        context: ServerContext,
+        config: ServerConfig,
+        repositories: Repositories,
+        encrypter: Encrypter,
+        blobs: Blobs,
     ) -> None:
         super().__init__(context)
+        self._config = config
         self._repositories = repositories
         self._encrypter = encrypter
         self._blobs = blobs
@@ -133,12 +147,21 @@ class StateBackups(Controller):
 
     def _is_due(self, target: BackupTarget) -> bool:
         last = self._last_attempts[target.name]
+        if self._lacks_marker(target) and not last.error:
+            return True
         needed_index = self._needed_index(target)
         is_behind = self._stored_index.get(target.name, 0) < needed_index
         is_awaited = is_behind and self._awaited_index > last.state_index
         return (
             is_awaited or needed_index > last.state_index or self._context.clock.mono_s() >= last.next_due_s
         )
+
+    def _lacks_marker(self, target: BackupTarget) -> bool:
+        """True for a directory that an earlier version has stored, unless the target was changed meanwhile."""
+        state = self._context.state
+        is_provable = bool(target.directory) and state.feature_level >= PROVES_STORAGE_SINCE
+        is_current = state.table("backup_targets").get(target.name) == target
+        return is_provable and is_current and not marker_of(state, target)
 
     async def _attempt(self, target: BackupTarget, row: BackupRepository) -> None:
         """Try to store a snapshot, schedule the next attempt, and record the result in the repository's row."""
@@ -161,6 +184,10 @@ class StateBackups(Controller):
             retry_s=next_retry_s,
             error=update.error or "",
         )
+        current = context.state.table("backup_targets").get(target.name)
+        if current is not None and current.repository != target.repository:
+            # the listing says nothing about the new location
+            return
         await context.propose(replace(update, time_ns=context.clock.now_ns()))
 
     def _needed_index(self, target: BackupTarget) -> int:
@@ -192,11 +219,13 @@ class StateBackups(Controller):
         """Upload a snapshot of the state. Returns the command that records it."""
         restic = Restic(self._repositories.access(row))
         passwords = [state_password(each) for each in self._encrypter.wrapping_keys]
+        state = self._context.state
         try:
-            await restic.prepare()
+            await restic.prepare(expected=expected_storage(state, target, row))
         except WrongPassword:
             raise WrongPassword(taken_by_another_cluster(target)) from None
-        state = self._context.state
+        if self._lacks_marker(target):
+            await self._repositories.mark(target)
         tags = (*state.volumes.writer.tags(target.name), OWN_SCHEDULE)
         # frozen first, so that the blobs of all its uploads are stored before it
         frozen = state.snapshot()
@@ -211,7 +240,8 @@ class StateBackups(Controller):
         await restic.set_other_passwords(passwords, keeps_earlier=keeps_keys)
         self._stored_index[target.name] = index
         update = await self._maintain(restic, target, row, listed)
-        return replace(update, error=uploads_error)
+        warning = await unmeant_locality(target, self._config) or update.warning
+        return replace(update, error=uploads_error, warning=warning)
 
     async def _store_uploads(self, target: BackupTarget, row: BackupRepository, tags: tuple[str, ...]) -> str:
         """Store the blobs of uploads. Returns why that has failed, or "": the state is worth storing in any case."""

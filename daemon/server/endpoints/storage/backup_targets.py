@@ -10,14 +10,16 @@ from daemon.api.base import Empty
 from daemon.api.resource import payload
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.storage.backup import (
+    PROVES_STORAGE_SINCE,
     BackupTarget,
+    ExpectedStorage,
     RepositoryAccess,
     location_of,
     state_folder,
     taken_by_another_cluster,
 )
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.controllers.volumes.repositories import find_target
+from daemon.server.controllers.volumes.repositories import find_target, marker_of, unmeant_locality
 from daemon.server.endpoints.base import Parts
 from daemon.server.endpoints.resource import PlainEndpoints
 from daemon.state.commands import BackupRepositoryUpdate, BackupTargetTakeOver
@@ -44,9 +46,12 @@ class BackupTargetEndpoints(PlainEndpoints):
         self.resource.validate(target)
         if not context.state.volumes.writer.is_rehearsal:
             try:
-                await self._test(target)
+                await self._accept_storage(target)
             except (Conflict, InvalidInput) as error:
-                raise InvalidInput(f'backup target "{target.name}" was not stored: {error.message}') from None
+                raise InvalidInput(
+                    f'backup target "{target.name}" was not stored, because it has failed its test on the server '
+                    f"{self._config.name}: {error.message}"
+                ) from None
         before = self._table.get(target.name)
         if target.verify_data is None:
             # some storage providers charge for reads, so a target that has it off keeps that
@@ -63,6 +68,23 @@ class BackupTargetEndpoints(PlainEndpoints):
                 )
         return answer
 
+    async def _accept_storage(self, target: BackupTarget) -> None:
+        """Test the storage, and make it the one that backups expect. Raises: InvalidInput, Conflict."""
+        state = self._context.state
+        if state.feature_level < PROVES_STORAGE_SINCE:
+            await self._test(target)
+            return
+        if why := await unmeant_locality(target, self._config):
+            raise InvalidInput(why)
+        await self._test(target)
+        if target.directory:
+            await self._repositories.mark(target)
+        before = self._table.get(target.name)
+        is_new_location = before is None or before.repository != target.repository
+        for row in list(state.volumes.repositories.values()):
+            if row.target == target.name and row.snapshots and (is_new_location or row.error):
+                await self._repositories.allow_missing(row)
+
     async def delete(self, request: api.Write, call: Call) -> Empty:
         """Raises: Conflict, while a volume names the target."""
         for each in self._context.state.volumes.all():
@@ -78,10 +100,11 @@ class BackupTargetEndpoints(PlainEndpoints):
         """Write to the storage from this server. Raises: InvalidInput, Conflict."""
         state = self._context.state
         state.volumes.writer.require_real("writes to no backup target")
-        await self._test(find_target(state, request.name))
+        target = find_target(state, request.name)
+        await self._test(target, marker_of(state, target))
         return Empty(index=state.index)
 
-    async def _test(self, target: BackupTarget) -> None:
+    async def _test(self, target: BackupTarget, marker: str = "") -> None:
         """Check that the storage takes data, and would take this cluster's state. Raises: InvalidInput, Conflict."""
         environment = self._repositories.credentials(target)
 
@@ -89,7 +112,7 @@ class BackupTargetEndpoints(PlainEndpoints):
             location = location_of(target.repository, folder)
             return Restic(RepositoryAccess(location=location, password=password, environment=environment))
 
-        await repository(_TEST, _TEST).prepare(_TEST_S)
+        await repository(_TEST, _TEST).prepare(_TEST_S, ExpectedStorage(marker=marker))
         password = self._repositories.state_password(target.name) or _TEST
         try:
             with suppress(MissingRepository):

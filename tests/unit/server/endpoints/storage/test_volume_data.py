@@ -476,16 +476,24 @@ async def test_a_schedule_begins_backups_and_their_password_outlives_the_volume(
     await site.call(api.TARGET_DELETE, name="offsite")
 
 
-async def test_snapshots_that_have_vanished_from_the_target_are_reported(site):
+async def test_a_repository_may_be_missing_once_after_its_target_has_moved(site):
+    async def must_exist():
+        grant = await site.report(await site.perform(Step.CHECK), api.NODE_BEGIN_STEP)
+        return grant.orders[0].expected.has_repository
+
     await site.volume(backup=NIGHTLY)
     await site.call(api.VOLUME_BACKUP, id="pg")
     await site.perform()
     await site.call(api.TARGET_PUT, target=BackupTarget(name="offsite", repository="/elsewhere"))
     assert "new location" in (await site.call(api.VOLUME_GET, id="pg")).repository.error
     await site.call(api.VOLUME_BACKUP, id="pg")
+    assert not await must_exist()
     site.listed.clear()
     await site.perform()
-    assert (await site.call(api.VOLUME_GET, id="pg")).repository.lost_ns == 5
+    repository = (await site.call(api.VOLUME_GET, id="pg")).repository
+    assert not repository.lost_ns and not repository.error
+    await site.call(api.VOLUME_BACKUP, id="pg")
+    assert await must_exist()
 
 
 async def test_accepting_confirming_and_taking_over_can_arrive_twice(site):
