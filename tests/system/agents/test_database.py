@@ -294,7 +294,7 @@ def test_a_restored_cluster_puts_a_lost_volume_on_no_node_of_the_old_one(place):
 
 @pytest.mark.long
 def test_a_dump_is_read_by_plain_restic_and_failed_backups_change_nothing(place):
-    with disk(place / "small", 2), running(place / "c", nodes=1) as site, site:
+    with disk(place / "small", 32) as small, running(place / "c", nodes=1) as site, site:
         site.deploy()
         site.target(site.backups)
         site.backup_block('before = "dump"\nkeep = { last = 1 }\ncron = "never"')
@@ -320,7 +320,8 @@ def test_a_dump_is_read_by_plain_restic_and_failed_backups_change_nothing(place)
         site.backup_block('before = "missing"')
         site.type("volume", "backup", "pg", fails='the action "missing"')
         site.backup_block("")
-        site.target(place / "small")
+        site.target(small.place)
+        small.fill()
         site.type("volume", "backup", "pg", fails="no space left")
         site.backup_block("stop_tasks = true")
         subprocess.run([*restic, "key", "passwd"], env=given, input=b"another\n", check=True)
