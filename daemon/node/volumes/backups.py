@@ -150,7 +150,7 @@ class Backups:
                 return
             raise ResticError(
                 f'volume "{member.record.copy_of}" has no repository: it was never backed up, or the storage is not '
-                f"mounted. With -job, -exclude leaves it out ({error.message})"
+                f"mounted. -exclude leaves it out ({error.message})"
             ) from None
         snapshots = await member.restic.with_sizes(snapshots, member.order.measured, member.stored)
         self.listings[member.record.storage_id] = tuple(snapshots)
