@@ -196,7 +196,7 @@ def ports(cluster: Cluster) -> None:
 
 
 def probes(cluster: Cluster) -> None:
-    """The quiet job declares no check, so only its visitors may send it a GET."""
+    """The quiet job declares no check, so only its visitors may GET more than its front page."""
     strangers = cluster.clients.outside.strangers
     count = len(strangers)
     if count:

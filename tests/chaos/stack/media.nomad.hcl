@@ -1,4 +1,4 @@
-# A quiet route without a check, so encamp has no path that it may request with GET.
+# A quiet route without a check, so encamp may GET only its front page.
 job "media" {
   update { min_healthy_time = "3s" }
   migrate { min_healthy_time = "3s" }

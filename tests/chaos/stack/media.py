@@ -19,7 +19,9 @@ class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def do_GET(self):
-        if self.headers["User-Agent"] != "visitor":
+        agent = self.headers["User-Agent"] or ""
+        is_first_probe = self.path == "/" and agent.endswith("(route probe)")
+        if agent != "visitor" and not is_first_probe:
             self.report_stranger()
         path, _, seconds = self.path.partition("?")
         # visitors leave in the middle of a response
