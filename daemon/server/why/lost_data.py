@@ -102,7 +102,7 @@ def _restores(state: State, job: Job, lost: list[_Lost]) -> Iterator[str]:
 
 def _without_data(state: State, job: Job, lost: list[_Lost]) -> str:
     """A release is enough unless the job needs a volume that no running node has."""
-    job_id = shlex.quote(state.volumes.bound_id(job))
+    typed_id = shlex.quote(state.volumes.bound_id(job))
     available = {each.name for each in state.volumes.of_job(job) if not _is_lost(state, each.node_id)}
     available.update(name for node in state.nodes() if not node.lost for name in node.host_volumes)
     releases, deletions = [], []
@@ -110,17 +110,17 @@ def _without_data(state: State, job: Job, lost: list[_Lost]) -> str:
         if each.record is not None and each.name not in available:
             deletions.append(f"`encamp volume delete -force {_typed(state, each.record)}`")
         elif each.name:
-            releases.append(f"`encamp volume release {job_id} {shlex.quote(each.name)}`")
+            releases.append(f"`encamp volume release {typed_id} {shlex.quote(each.name)}`")
         else:
-            releases.append(f"`encamp volume release -host-paths {job_id}`")
+            releases.append(f"`encamp volume release -host-paths {typed_id}`")
     commands = ", ".join([*dict.fromkeys(releases), *deletions])
     if not deletions:
         return f"to start without that data, run {commands}"
     if job.is_project:
-        then = f"run the project's file again, which creates empty volumes; `encamp job source {job_id}` gives it back"
+        then = f"run the project's file again, which creates empty volumes; `encamp job source {typed_id}` shows it"
     else:
         then = "create each volume again with `encamp volume create FILE`, and run the job's file again"
-    return f"to start without that data, run `encamp job stop {job_id}`, {commands}; then {then}"
+    return f"to start without that data, run `encamp job stop {typed_id}`, {commands}; then {then}"
 
 
 def _typed(state: State, volume: DynamicVolume) -> str:
