@@ -9,9 +9,9 @@ Linux only. It calls mount(2) and umount2(2) directly, so that no program is nee
 import errno
 import os
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from pathlib import Path
+from pathlib import Path, PurePath
 
 from plugins import syscalls
 from plugins.folder import Folder, by_descriptor
@@ -36,6 +36,12 @@ _FLAGS = {
     "noatime": 1024,
     "nodiratime": 2048,
 }
+#: the file systems that other machines can mount too. An unknown one counts as local, which loses no data.
+SHARED_FILE_SYSTEMS = frozenset({
+    "afs", "beegfs", "ceph", "cifs", "gfs2", "glusterfs", "gpfs", "lustre", "nfs", "nfs4", "ocfs2", "smb3",
+    "fuse.ceph-fuse", "fuse.gcsfuse", "fuse.glusterfs", "fuse.juicefs", "fuse.mfs", "fuse.rclone", "fuse.s3fs",
+    "fuse.seaweedfs", "fuse.sshfs",
+})  # fmt: skip
 
 
 def can_mount() -> bool:
@@ -185,3 +191,9 @@ def _mount_point(root: Path, target: Path) -> Iterator[str]:
     *parts, last = target.relative_to(root.parent).parts
     with Folder.at(root.parent) as top, top.reach(parts) as parent, parent.handle(last) as handle:
         yield by_descriptor(handle)
+
+
+def is_in_share(path: str, types: Mapping[str, str]) -> bool:
+    """Whether a path without links is on a network share, by the result of `file_systems`."""
+    innermost_first = map(str, (path, *PurePath(path).parents))
+    return next((types[point] for point in innermost_first if point in types), "") in SHARED_FILE_SYSTEMS

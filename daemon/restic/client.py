@@ -163,7 +163,7 @@ class Restic:
         # restic would create it, and fill the disk on which a share should be mounted
         if above.startswith("/") and not await asyncio.to_thread(os.path.isdir, above):
             raise ResticError(
-                f"the directory {above} of the backup target does not exist; mount a share or a disk, and "
+                f"the directory {above} of the backup target does not exist; mount a network share, and "
                 "create the directory on it"
             )
         try:

@@ -7,27 +7,12 @@ that sees this marker writes there.
 
 import os
 import secrets
-from pathlib import Path, PurePath
-from typing import NamedTuple
+from pathlib import Path
 
 from daemon.model.errors import Conflict
+from plugins.mounts import file_systems, is_in_share
 
 _MARKER_TEXT = "encamp writes backups here only while it sees this file.\n"
-
-
-class _Mount(NamedTuple):
-    """The first fields of a line of mountinfo. Source: proc_pid_mountinfo(5)."""
-
-    id: str
-    parent_id: str
-    device: str
-    root: str
-    point: str
-
-    def only_repeats(self, parent: _Mount) -> bool:
-        """Whether it shows what is at its place anyway, as the mounts of systemd's ReadWritePaths do."""
-        covered = PurePath(parent.root, os.path.relpath(self.point, parent.point))
-        return self.device == parent.device and PurePath(self.root) == covered
 
 
 def mark(directory: str, marker: str) -> str:
@@ -45,23 +30,6 @@ def mark(directory: str, marker: str) -> str:
     return str(path)
 
 
-def dies_with_machine(directory: str, data_dir: Path) -> bool:
-    """Whether it is on the mount of the root file system, or on that of the agent's data. Not if it is missing."""
-    if not os.path.isdir(directory):
-        return False
-    lines = Path("/proc/self/mountinfo").read_text(errors="replace").splitlines()
-    mounts = {mount.id: mount for mount in (_Mount(*line.split()[:5]) for line in lines)}
-    return _mount_id(directory, mounts) in {_mount_id(path, mounts) for path in ("/", str(data_dir))}
-
-
-def _mount_id(path: str, mounts: dict[str, _Mount]) -> str:
-    descriptor = os.open(path, os.O_PATH)
-    try:
-        mount_id = Path(f"/proc/self/fdinfo/{descriptor}").read_text().partition("mnt_id:")[2].split()[0]
-    finally:
-        os.close(descriptor)
-    while (mount := mounts.get(mount_id)) and (parent := mounts.get(mount.parent_id)):
-        if parent is mount or not mount.only_repeats(parent):
-            break
-        mount_id = parent.id
-    return mount_id
+def dies_with_machine(directory: str) -> bool:
+    """Whether it is on one of this machine's own disks. Not if it is missing."""
+    return os.path.isdir(directory) and not is_in_share(os.path.realpath(directory), file_systems())

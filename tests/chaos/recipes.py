@@ -12,6 +12,8 @@ from tests.chaos.timeline import JOBS
 
 #: where these machines differ from those of the production guide.
 _DIFFERENCES = {
+    # the share of these machines is a folder of their host
+    '"/mnt/backups/encamp"': '"/mnt/backups/encamp"\nlocal = true',
     "/mnt/backups/encamp": "/mnt/share/backups",
     "visits": "orders",
     "uninstall": "uninstall -keep-program",

@@ -24,6 +24,8 @@ _COMPOSE = "chaos/compose/bin/docker-compose"
 _VERSIONS = (1, 2, 3)
 _QUESTIONS = ("node allow", "rollback -with-data", "delete -superseded", "cluster recover", "cluster remove")
 _DIFFERENCES = {
+    # the share of these machines is a folder of their host
+    '"/mnt/backups/encamp"': '"/mnt/backups/encamp"\nlocal = true',
     "/mnt/backups/encamp": f"/mnt/share/{_BACKUPS}",
     "example/photos": f"{REGISTRY}/photos",
     "postgres:17": f"{REGISTRY}/postgres:17",

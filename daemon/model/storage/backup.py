@@ -176,9 +176,8 @@ class ExpectedStorage(Wire, frozen=True, kw_only=True):
 def lost_with_server(target: BackupTarget, server: str) -> str:
     """Why a directory on a server's own disk is no target, and the remedy."""
     return (
-        f"{target.directory} is on the same disk as the system or the data of the server {server}, so the backups "
-        "would be lost with that machine. Use remote storage, or mount a share or a second disk there; if you mean "
-        "it, apply the target with `local = true`"
+        f"{target.directory} is on a disk of the server {server}, so the backups would be lost with that machine. "
+        "Use remote storage, or mount a network share there; if you mean it, apply the target with `local = true`"
     )
 
 

@@ -5,7 +5,6 @@ import os
 import stat
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from pathlib import PurePath
 from typing import Any
 
 from msgspec.structs import replace
@@ -19,18 +18,12 @@ from daemon.model.storage.local_data import written_host_paths
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.taskconfig import NodeView
 from daemon.node.services.registrations import interpolator_of
-from plugins.mounts import file_systems
+from plugins.mounts import SHARED_FILE_SYSTEMS, file_systems, is_in_share
 
 #: a share may be mounted or unmounted at any time.
 _CHECK_S = 10.0
 #: the least time between two looks at all allocations.
 _PAUSE_S = 0.1
-#: the file systems that other machines can mount too. An unknown one counts as local, which loses no data.
-_SHARED = frozenset({
-    "afs", "beegfs", "ceph", "cifs", "gfs2", "glusterfs", "gpfs", "lustre", "nfs", "nfs4", "ocfs2", "smb3",
-    "fuse.ceph-fuse", "fuse.gcsfuse", "fuse.glusterfs", "fuse.juicefs", "fuse.mfs", "fuse.rclone", "fuse.s3fs",
-    "fuse.seaweedfs", "fuse.sshfs",
-})  # fmt: skip
 
 
 class Localities:
@@ -94,7 +87,7 @@ def _attributes(mounts: list[tuple[Task, str, str]]) -> dict[str, str]:
 def of_path(path: str, types: Mapping[str, str]) -> Locality:
     """The path need not exist. `types`: those of the file systems, by their mount points. Blocking."""
     # a share may hang, so nothing in it is touched
-    if _is_in_share(os.path.normpath(path), types) or _is_in_share(os.path.realpath(path), types):
+    if is_in_share(os.path.normpath(path), types) or is_in_share(os.path.realpath(path), types):
         return Locality.SHARE
     with suppress(OSError):
         mode = os.stat(path).st_mode  # path: only its type is read
@@ -103,17 +96,12 @@ def of_path(path: str, types: Mapping[str, str]) -> Locality:
     return Locality.LOCAL
 
 
-def _is_in_share(path: str, types: Mapping[str, str]) -> bool:
-    innermost_first = map(str, (path, *PurePath(path).parents))
-    return next((types[point] for point in innermost_first if point in types), "") in _SHARED
-
-
 def of_engine_volume(task: Task, name: str) -> Locality:
     """Only the engine's own driver with the options of a share is known to keep the data elsewhere."""
     blocks = [mount.entry for mount in config_mounts(task) if mount.engine_volume == name]
     for key in ("volume_options", "driver_config", "options"):
         blocks = _inner(blocks, key)
-    is_share = any(str(options.get("type")) in _SHARED for options in blocks)
+    is_share = any(str(options.get("type")) in SHARED_FILE_SYSTEMS for options in blocks)
     return Locality.SHARE if is_share else Locality.LOCAL
 
 

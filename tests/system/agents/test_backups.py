@@ -121,11 +121,13 @@ def test_the_volumes_of_a_job_are_backed_up_in_one_pause_and_restored_in_one_swi
 
 
 def test_no_backup_goes_to_other_storage_or_replaces_a_vanished_repository(place):
-    def apply(repository, fails=""):
-        site.type("backup-target", "apply", text=f'name = "nas"\nrepository = "{repository}"', fails=fails)
+    def apply(repository, more="local = true", fails=""):
+        text = f'name = "nas"\nrepository = "{repository}"\n{more}'
+        site.type("backup-target", "apply", text=text, fails=fails)
 
     with running(place / "c", nodes=1) as site, disk(place / "share", 32) as share:
-        apply(site.backups, fails="local = true")
+        for own_disk in (site.backups, share.place):
+            apply(own_disk, more="", fails="local = true")
         apply(share.place)
         create(site, "pg", more='backup { target = "nas" }')
         site.type("volume", "backup", "pg")

@@ -137,7 +137,7 @@ async def unmeant_locality(target: BackupTarget, config: ServerConfig) -> str:
     """Why a target would be lost with this server, although nobody has accepted that; or ""."""
     if not target.directory or target.local or config.dev or config.data_dir is None:
         return ""
-    is_local = await in_thread(directory.dies_with_machine, target.directory, config.data_dir)
+    is_local = await in_thread(directory.dies_with_machine, target.directory)
     return lost_with_server(target, config.name) if is_local else ""
 
 
