@@ -11,7 +11,7 @@ from daemon.api.autopilot import SERVER_MEMBERS
 from daemon.api.backups import REPOSITORY_LIST, TARGET_LIST
 from daemon.api.diagnosis import NODE_DIAGNOSE, SERVER_DIAGNOSE
 from daemon.api.https import HTTPS_ROOT
-from daemon.api.ingress import ROUTE_LIST
+from daemon.api.ingress import INGRESS_STATUS, ROUTE_LIST
 from daemon.api.node_list import NODE_LIST
 from daemon.api.operation import Operation
 from daemon.api.private_network import ASKING_NODES_S, NETWORK_STATUS
@@ -90,6 +90,8 @@ async def _gather(ask: Ask, *, everything: bool) -> Facts:
         notifiers = (await ask(NOTIFIER_LIST)).notifiers
         facts.notifiers = {notifier.name: notifier.problem for notifier in notifiers}
         facts.routes = (await ask(ROUTE_LIST, namespace="*")).routes
+        if facts.routes:
+            facts.ingress_nodes = [node.name for node in (await ask(INGRESS_STATUS)).nodes if node.approved]
         alert_pages = await _pages(ask, ALERT_LIST, namespace="*")
         facts.alerts = [alert for page in alert_pages for alert in page.alerts]
         facts.spreads = await ask(REBALANCE_UNMET_SPREADS, namespace="*")

@@ -66,6 +66,8 @@ class Facts:
     #: name -> why it fails, or "". None: not known.
     notifiers: dict[str, str] | None = None
     routes: Sequence[RouteStatus] = ()
+    #: the names of the approved ones, if there are routes.
+    ingress_nodes: Sequence[str] = ()
     spreads: UnmetSpreadsResponse = field(default_factory=UnmetSpreadsResponse)
     #: None: not known.
     private_network: NetworkStatusResponse | None = None

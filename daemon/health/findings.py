@@ -430,6 +430,13 @@ def _routes(facts: Facts) -> Found:
         yield "note", f"not ready: {some_names(pending)}", f"See `encamp route status {pending[0]}`."
     elif facts.routes:
         yield "ok", f"{many(len(facts.routes), 'route')} without a problem", ""
+    if len(facts.ingress_nodes) == 1 and sum(node.status == "ready" for node in facts.nodes) > 1:
+        yield (
+            "note",
+            f"only {facts.ingress_nodes[0]} serves routes, so they are down whenever it is",
+            "On other nodes, set `client { ingress { enabled = true } }` and restart the agent. Then run "
+            "`encamp ingress approve NODE`, and add them to DNS.",
+        )
 
 
 def _namespaces(facts: Facts) -> Found:

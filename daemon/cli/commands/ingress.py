@@ -106,7 +106,7 @@ def approve(session: Session, node: str, revoke: bool) -> None:
         session.call(api.INGRESS_APPROVE, id=named[0] if named else node, revoke=revoke)
     except NotFound:
         raise NotFound(
-            f"no node {node!r} has enabled client.ingress; install Caddy there, add "
+            f"no node {node!r} has enabled client.ingress; add "
             "`client { ingress { enabled = true } }` to its configuration, and restart its agent"
         ) from None
     session.console.line(

@@ -101,3 +101,14 @@ def test_idle_broken_pairs_and_nodes_outside_the_private_network_are_notes():
         ("note", "0 of 1 pair connected in the private network"),
         ("note", "not in the private network: c: wg is missing"),
     ]
+
+
+@pytest.mark.parametrize(
+    ("nodes", "ingress", "is_said"), [("ab", "a", True), ("ab", "ab", False), ("a", "a", False)]
+)
+def test_a_single_ingress_node_among_several_nodes_is_named(nodes, ingress, is_said):
+    stubs = [
+        NodeStub(id=name, name=name, datacenter="", node_class="", node_pool="", **NODE) for name in nodes
+    ]
+    facts = Facts(NOW, [ServerHealth(**SERVER)], nodes=stubs, ingress_nodes=list(ingress))
+    assert ("only a serves routes" in str(list(findings(facts)))) == is_said
