@@ -22,7 +22,9 @@ JOB = (ROOT / "contrib/demo/redis.nomad.hcl").read_text().replace("redis:3.2", R
 def agent(make_agent: AgentFactory, docker_engine: str) -> Agent:
     """A configured agent whose docker driver speaks to the test's engine."""
     plugin = f'plugin "docker" {{\n  config {{\n    endpoint = "{docker_engine}"\n  }}\n}}\n'
-    return make_agent(BOTH_ROLES + plugin, dev=False).start()
+    # only one agent of a machine can guard ports at a public address, and other tests run agents too
+    roles = BOTH_ROLES.replace("client {", 'client {\n  network_interface = "lo"')
+    return make_agent(roles + plugin, dev=False).start()
 
 
 def ping(address: tuple[str, int]) -> bytes:
