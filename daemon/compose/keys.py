@@ -36,7 +36,7 @@ _ROUTE = keyed(
         **forms(f.text, "host path tls protocol basic_auth sticky response_timeout max_latency"),
         **forms(_TEXT_OR_MORE, "allow redirect_from error_statuses"),
         **forms(f.integer, "port max_error_percent"),
-        **forms(f.flag, "strip_path redirect_http probe"),
+        **forms(f.flag, "strip_path redirect_http probe public"),
     },
     lambda value, _: {"host": f.text(value)},
 )

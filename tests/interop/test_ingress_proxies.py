@@ -129,7 +129,7 @@ def test_only_listed_proxies_can_name_the_client(machines):
         browser.send(f"PROXY TCP4 192.0.2.7 {node.ip} 1234 80\r\n".encode())
         assert (browser.once()["status"] == 200) == (machine is tcp_proxy)
 
-    node.as_root("job", "run", "-", stdin=routed(route='tls = "none"', bridge=True))
+    node.as_root("job", "run", "-", stdin=routed(route='tls = "none"\npublic = true', bridge=True))
     assert Browser(http_proxy, node).wait(X_Forwarded_For="192.0.2.7, unix:")["X-Real-Ip"] == http_proxy.ip
 
 

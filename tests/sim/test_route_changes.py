@@ -83,7 +83,10 @@ async def test_a_removal_applies_at_once_and_survives_a_failure(user, auto_rever
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("routes", [(route(),), (route(), route(path="/admin")), RENAMED])
+@pytest.mark.parametrize(
+    "routes",
+    [(route(), route(path="/admin", public=True)), (route(NEW, redirect_from=(OLD,), public=True),)],
+)
 @story(replace(SHOP, routes=(route(), route(path="/admin", allow=OFFICE))))
 async def test_old_instances_keep_a_protection_that_the_new_version_drops(user, routes):
     before = set(user.tasks)
@@ -165,6 +168,13 @@ async def test_the_protection_of_a_job_that_replaces_another_applies_at_once(use
     await asyncio.sleep(2)
     assert user.frontend().route.allow == OFFICE
     assert set(user.reached()) == set(user.tasks)
+
+
+@story(replace(SHOP, routes=(route(allow=OFFICE),)))
+async def test_a_job_that_replaces_another_does_not_drop_its_protection(user):
+    store = service_job(replace(SHOP, name="store", routes=(route(),)))
+    with pytest.raises(Refused, match="public = true"):
+        await user.call(api.JOB_REGISTER, api.JobRegisterRequest(job=store, replaces=("shop",)))
 
 
 @pytest.mark.thorough

@@ -13,7 +13,7 @@ from daemon.compose.abandoned import copies_into_volumes
 from daemon.compose.facts import ClusterFacts
 from daemon.model.errors import Conflict
 from daemon.model.job import Job, TaskGroup
-from daemon.model.networking.route_changes import lost_hosts_warning, lost_protection_warning
+from daemon.model.networking.route_changes import lost_hosts_warning
 from daemon.model.releases.projects import ENCRYPTS_IN_PLACE_SINCE, has_plain_values
 from daemon.model.releases.start_order import overlap_obstacle
 
@@ -37,7 +37,7 @@ def check_update(console: Console, job: Job, cluster: ClusterFacts, options: Rel
     if not options.shares_data:
         for group in _sharing_data(running, job):
             _confirm_sharing(console, group, options)
-    _confirm_routes(console, running, job, options)
+    _confirm_hosts(console, running, job, options)
 
 
 def _restarts(running: Job, job: Job) -> Iterator[str]:
@@ -96,19 +96,14 @@ def _confirm_sharing(console: Console, group: TaskGroup, options: ReleaseOptions
     confirm()
 
 
-def _confirm_routes(console: Console, running: Job, job: Job, options: ReleaseOptions) -> None:
+def _confirm_hosts(console: Console, running: Job, job: Job, options: ReleaseOptions) -> None:
     """With the values of a staging copy but without its -name, production would turn into that copy.
 
-    Where nobody is asked, the servers warn of it. The same goes for a route that loses its protection.
+    Where nobody is asked, the servers warn of it.
     """
     needs_consent = options.may_ask or (options.is_deploy and not (options.yes or options.is_dry))
-    if not needs_consent:
-        return
-    if lost_hosts := lost_hosts_warning(running, job):
+    if needs_consent and (lost_hosts := lost_hosts_warning(running, job)):
         console.warn(clean(f"{lost_hosts}; a second copy of a project needs its own -name"))
-    if lost_protection := lost_protection_warning(running, job):
-        console.warn(clean(f"{lost_protection}, because the file has no `allow` or `basic_auth` for it"))
-    if lost_hosts or lost_protection:
         confirm()
 
 

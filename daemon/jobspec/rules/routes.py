@@ -141,6 +141,8 @@ def check_route(route: Route, report: Report) -> None:
     report.need(route.tls in TLS_MODES or is_variable, "tls", message)
     _check_limits(route, report)
     one_of(report, "protocol", route.protocol, ("http", "h2c"))
+    message = "a public route cannot have allow or basic_auth"
+    report.need(not (route.public and route.is_protected), "public", message, "remove public, or those keys")
     if route.basic_auth:
         message = "basic_auth must be the path of a variable, whose items are user names with their passwords"
         report.need(bool(_VARIABLE.fullmatch(route.basic_auth)), "basic_auth", message)

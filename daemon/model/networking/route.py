@@ -1,6 +1,6 @@
 """The `route` block of a service: which HTTP requests the ingress nodes send to it. Pure."""
 
-from typing import NamedTuple
+from typing import ClassVar, NamedTuple
 lazy import hashlib
 
 from daemon.model.base import NS_PER_S, Wire
@@ -46,6 +46,10 @@ class Route(Wire, frozen=True, kw_only=True):
     max_latency_ns: int = 0
     #: ingress nodes may send its instances requests of their own.
     probe: bool = True
+    #: its author means it to have neither `allow` nor `basic_auth`, also if an earlier version had them.
+    public: bool = False
+
+    newer: ClassVar[dict[str, int]] = {"public": 7}
 
     @property
     def id(self) -> str:

@@ -21,15 +21,21 @@ def lost_hosts_warning(old: Job, new: Job) -> str:
     return f'"{new.id}" will no longer serve {", ".join(sorted(lost))}' if lost else ""
 
 
-def lost_protection_warning(old: Job, new: Job) -> str:
-    """ "": no request that needed a password or an allowed address is open to everybody in the new version."""
-    claims = {claim.route.id: claim for claim in new.claims if not claim.redirect_to}
-    opened = set()
-    for route in (claim.route for claim in old.claims if claim.route.is_protected):
-        claim = claims.get(route.id) or covering_claim(claims, route)
-        if claim is not None and not claim.route.is_protected:
-            opened.add(route.id)
-    return f"everybody will be able to request {', '.join(sorted(opened))}" if opened else ""
+def exposed_routes(old: Job, new: Job) -> list[Route]:
+    """The routes at which everybody could request what the old job protects, and which do not say `public`.
+
+    A removed route is among them if a shorter path takes its requests. The `public` of that path says nothing of them.
+    """
+    changes = RouteChanges(old, new)
+    exposed = {}
+    for claim in (claim for claim in changes.old.values() if claim.route.is_protected):
+        successor = changes.successor(claim)
+        if successor is not None and not (successor.route.is_protected or successor.route.public):
+            exposed[successor.route.id] = successor.route
+        above = None if claim.route.id in changes.new else covering_claim(changes.new, claim.route)
+        if above is not None and not above.route.is_protected:
+            exposed[claim.route.id] = claim.route
+    return list(exposed.values())
 
 
 class RouteChanges:
@@ -86,7 +92,10 @@ def covering_claim(claims: dict[str, Claim], route: Route) -> Claim | None:
 def with_protection(route: Route, *, preferred: Route) -> Route:
     """The route with the `allow` and `basic_auth` of the other one, where that has any."""
     return replace(
-        route, allow=preferred.allow or route.allow, basic_auth=preferred.basic_auth or route.basic_auth
+        route,
+        allow=preferred.allow or route.allow,
+        basic_auth=preferred.basic_auth or route.basic_auth,
+        public=route.public and not preferred.is_protected,
     )
 
 

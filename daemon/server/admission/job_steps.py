@@ -13,7 +13,7 @@ from daemon.model.defaults import canonicalize
 from daemon.model.enums import JobType
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, TaskGroup
-from daemon.model.networking.route_changes import lost_hosts_warning, lost_protection_warning
+from daemon.model.networking.route_changes import lost_hosts_warning
 from daemon.model.runs.completion import counted_version
 from daemon.model.runs.job_kinds import is_parent
 from daemon.model.wording import many
@@ -209,9 +209,8 @@ def warn_of_deferred_changes(submission: Submission) -> Iterator[str]:
 
 def warn_of_lost_hosts(submission: Submission) -> Iterator[str]:
     current = submission.current
-    if current is not None and not current.stop:
-        job = submission.job
-        yield from filter(None, (lost_hosts_warning(current, job), lost_protection_warning(current, job)))
+    if current is not None and not current.stop and (warning := lost_hosts_warning(current, submission.job)):
+        yield warning
 
 
 def warn_of_repeated_work(submission: Submission) -> Iterator[str]:

@@ -49,6 +49,7 @@ RARE_KEYS = [
     one("x-encamp: {route: {host: a.b, port: 1, path: /a, strip_path: true, tls: none, protocol: h2c}}"),
     one("x-encamp: {route: {host: a.b, port: 1, sticky: cookie, redirect_http: false}}"),
     one("x-encamp: {route: {host: a.b, port: 1, response_timeout: 9s, max_latency: 1s, probe: false}}"),
+    one("x-encamp: {route: {host: a.b, port: 1, public: true}}"),
     one("x-encamp: {route: {host: a.b, port: 1, max_error_percent: 5, error_statuses: [403]}}"),
     one("x-encamp: {route: {host: a.b, port: 1, basic_auth: a, allow: 10.0.0.1, redirect_from: c.d}}"),
     one("expose: [80]\nx-encamp: {route: a.b}"),

@@ -102,6 +102,7 @@ ADMISSION_STEPS: tuple[Step, ...] = (
     Check(job_steps.check_priority),
     Check(place_steps.check_limits),
     Check(ingress.check_conflicts, only=Feature.SERVICES),
+    Check(ingress.check_protection, only=Feature.SERVICES),
     Check(dependencies.check_cycles),
     Check(vault.check_secrets, only=Feature.SECRETS),
     Check(uploads.check_uploads, only=Feature.IMAGES_OR_FILES),

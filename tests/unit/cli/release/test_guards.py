@@ -86,13 +86,50 @@ def test_a_dry_run_shows_the_refusal_and_changes_nothing(submit, regions):
         assert shown.code == 1 and "would fail: with `order: start-first`" in shown.err
 
 
-def test_deploy_asks_before_a_route_loses_its_protection(submit, regions):
-    open_route = routed("shop.example.com")
-    route = {"host": "shop.example.com", "port": 80, "allow": "10.0.0.0/8"}
-    submit(COMMANDS["job run"], open_route | {"x-encamp": {"route": route}})
-    done = submit(COMMANDS["deploy"], open_route)
-    assert "everybody will be able to request shop.example.com" in done.err
-    assert (done.code, regions.job("shop").version) == (1, 0)
+def with_routes(*routes):
+    common = {"host": "shop.example.com", "port": 80}
+    return {"image": "web:1", "restart": "always", "x-encamp": {"route": [common | each for each in routes]}}
+
+
+OFFICE, ADMIN, PUBLIC = {"allow": "10.0.0.0/8"}, {"path": "/admin"}, {"public": True}
+
+
+@pytest.mark.parametrize("words", [COMMANDS["job run"], (*COMMANDS["deploy"], "-yes"), COMMANDS["apply"]])
+def test_a_route_loses_its_protection_only_if_the_file_says_so(submit, regions, words):
+    submit(COMMANDS["job run"], with_routes(OFFICE))
+    refused = submit(words, with_routes({}))
+    assert "everybody could request shop.example.com" in refused.err and "`public: true`" in refused.err
+    assert (refused.code, regions.job("shop").version) == (1, 0)
+    done = submit(words, with_routes(PUBLIC))
+    assert (done.code, regions.job("shop").version) == (0, 1) and "everybody" not in done.err
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "refusal"),
+    [
+        ([{"basic_auth": "nomad/jobs/shop"}], [{}], "request shop.example.com,"),
+        ([OFFICE], [{"host": "store.example.com"}], "request store.example.com,"),
+        ([PUBLIC, ADMIN | OFFICE], [PUBLIC], "request shop.example.com/admin,"),
+        ([OFFICE], [OFFICE | PUBLIC], "a public route cannot have"),
+        ([{}, ADMIN | OFFICE], [{}, ADMIN | PUBLIC], ""),
+        ([OFFICE, ADMIN | OFFICE], [OFFICE], ""),
+        ([{}, {"host": "admin.example.com"} | OFFICE], [{}], ""),
+        ([PUBLIC], [{}], ""),
+    ],
+)
+def test_every_way_to_open_protected_pages_is_refused(submit, before, after, refusal):
+    assert submit(COMMANDS["job run"], with_routes(*before)).code == 0
+    done = submit(COMMANDS["job run"], with_routes(*after))
+    assert done.code == bool(refusal) and refusal in done.err
+
+
+def test_a_stopped_job_keeps_its_protection_but_a_revert_may_drop_it(submit, regions, encamp):
+    submit(COMMANDS["job run"], with_routes({}))
+    submit(COMMANDS["job run"], with_routes(OFFICE))
+    assert encamp("job", "stop", "-detach", "-yes", "shop").code == 0
+    assert submit(COMMANDS["job run"], with_routes({})).code == 1
+    assert encamp("job", "revert", "-detach", "shop", "0").code == 0
+    assert [claim.route.allow for claim in regions.job("shop").claims] == [()]
 
 
 @pytest.mark.parametrize(("command", "is_submitted"), [("job run", True), ("apply", True), ("deploy", False)])
