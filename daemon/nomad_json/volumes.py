@@ -38,6 +38,7 @@ shape(
         "revision",
         "directory",
         "backup_tried_ns",
+        "awaits_first_backup",
         "identity",
         "adoption",
         "is_unfilled",

@@ -179,6 +179,17 @@ def follow(session: Session, name: str, *, detach: bool, namespace: str = "") ->
         await_lost_jobs(session, namespace, initial.bound_jobs)
 
 
+def await_scheduled_backup(session: Session, name: str, namespace: str) -> None:
+    """Follow a backup that the servers have begun, which the user could not foresee, to its end."""
+    current = _await_change(session, namespace, name, 0)
+    operation = current.volume.operation
+    if operation is None or not (operation.is_scheduled and operation.steps):
+        return
+    session.console.progress([f'==> Waiting for the scheduled backup of volume "{current.volume.name}"'])
+    with Meter() as meter:
+        _show_steps(session, meter, namespace, current, operation.id)
+
+
 def _final_record(followed: VolumeOperation, newest: VolumeOperation | None) -> VolumeOperation | None:
     """The followed operation with its result, given the volume's newest one. None if it is no longer known."""
     if newest is None or newest.id == followed.id:

@@ -160,7 +160,7 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
     snapshot: str = ""
     #: the jobs that were stopped for it.
     jobs: tuple[str, ...] = ()
-    #: a backup that its `cron` has begun.
+    #: a backup that the servers have begun: the first one, or one that its `cron` calls for.
     is_scheduled: bool = False
     #: the users keep their allocations until the switch.
     pauses: bool = False
@@ -234,7 +234,7 @@ def backup_after(stored: BackupPolicy | None, written: BackupPolicy | None) -> B
 class DynamicVolume(Wire, frozen=True, kw_only=True):
     """One volume. `capabilities`: the pairs of access mode and attachment mode that it supports."""
 
-    newer: ClassVar[dict[str, int]] = {"recorded_kind": 7, "recorded_owner": 7}
+    newer: ClassVar[dict[str, int]] = {"recorded_kind": 7, "recorded_owner": 7, "awaits_first_backup": 7}
 
     id: str
     name: str
@@ -260,6 +260,8 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
     backup: BackupPolicy | None = None
     #: the time of day from which the next scheduled backup is counted.
     backup_tried_ns: int = 0
+    #: no backup was tried since it got its `backup` block. False for a block from before feature level 7.
+    awaits_first_backup: bool = False
     #: the one in progress, or else the last one.
     operation: VolumeOperation | None = None
     #: identifies its data on the node, if `id` does not: a volume keeps its id when it gets another directory.

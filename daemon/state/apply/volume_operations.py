@@ -265,6 +265,7 @@ def _switch(draft: Draft, records: list[DynamicVolume]) -> None:
             copy_of="",
             backup=old.backup,
             backup_tried_ns=old.backup_tried_ns,
+            awaits_first_backup=old.awaits_first_backup,
             create_index=old.create_index,
         )
         superseded = replace(

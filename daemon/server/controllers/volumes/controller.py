@@ -30,7 +30,7 @@ from daemon.server.controllers.base import Controller
 from daemon.server.controllers.disruptions.grants import Grants
 from daemon.server.controllers.launches.pauses import awaits_run
 from daemon.server.controllers.subscriptions import Changed, Subscription, on_nodes, on_topic
-from daemon.server.controllers.volumes import rules
+from daemon.server.controllers.volumes import first_backups, rules
 from daemon.server.controllers.volumes.found import successor
 from daemon.server.controllers.volumes.moves import Planner, backed_up_together, require_idle
 from daemon.server.controllers.volumes.placement import lacks_identity, out_of_reach
@@ -149,10 +149,20 @@ class VolumeController(Controller):
         due_ns = rules.backup_due_ns(volume, wall_ns)
         if not due_ns:
             return None
-        if due_ns > wall_ns:
+        if due_ns > wall_ns and not self._is_first_backup_due(volume):
             return min(_IDLE_S, (due_ns - wall_ns) / NS_PER_S)
         await self._begin_scheduled_backup(volume)
         return _IDLE_S
+
+    def _is_first_backup_due(self, volume: DynamicVolume) -> bool:
+        if not volume.awaits_first_backup:
+            return False
+        try:
+            volumes = self.backup_set(volume)
+        except Conflict:
+            return False
+        clock = self._context.clock
+        return first_backups.is_due(self._context.state, volumes, clock.now_ns(), clock.wall_ns())
 
     async def _release_room(self) -> float | None:
         """Release the room of ended operations once it is taken or expired. Returns the seconds until the next pass."""
@@ -227,6 +237,8 @@ class VolumeController(Controller):
             return
         users = state.volumes.users(records, leaving=operation.kind == MOVE)
         is_overdue = operation.is_scheduled and now_ns - operation.modify_time_ns >= rules.BACKUP_WAIT_NS
+        if operation.is_scheduled and not is_overdue and first_backups.awaits_release(state, records, now_ns):
+            return
         blocking = rules.blocking_groups(state, users, now_ns, is_overdue=is_overdue)
         disruption = Disruption.MOVE if operation.kind == MOVE else Disruption.BACKUP
         for key, group in blocking:
@@ -341,7 +353,9 @@ class VolumeController(Controller):
             assert volume.backup is not None and first.backup is not None
             require_idle(state, volume)
             row = await self._repositories.ensure(repository_of(volume, volume.backup.target))
-            record = replace(volume, operation=replace(operation, repository=row.key))
+            record = replace(
+                volume, operation=replace(operation, repository=row.key), awaits_first_backup=False
+            )
             if volume.backup.schedule == first.backup.schedule:
                 record = replace(record, backup_tried_ns=self._context.clock.wall_ns())
             records.append(record)

@@ -168,12 +168,16 @@ def changed(stored: DynamicVolume, wanted: DynamicVolume) -> DynamicVolume:
     old_schedule = stored.backup.schedule if stored.backup else None
     new_schedule = wanted.backup.schedule if wanted.backup else None
     tried_ns = stored.backup_tried_ns if old_schedule == new_schedule else wanted.backup_tried_ns
+    awaits_first = stored.awaits_first_backup if stored.backup else wanted.awaits_first_backup
     if (stored.backup or wanted.backup) and stored.state == READY and not node_changes(stored, wanted):
         # the node has nothing to do, so the volume may be in use
-        return replace(stored, backup=wanted.backup, backup_tried_ns=tried_ns)
+        return replace(
+            stored, backup=wanted.backup, backup_tried_ns=tried_ns, awaits_first_backup=awaits_first
+        )
     return replace(
         wanted,
         backup_tried_ns=tried_ns,
+        awaits_first_backup=awaits_first,
         directory=stored.directory,
         identity=stored.identity,
         adoption=stored.adoption,

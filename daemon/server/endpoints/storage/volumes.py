@@ -101,6 +101,7 @@ class VolumeEndpoints(Endpoints):
 
     def _requested_volume(self, request: api.VolumePutRequest) -> DynamicVolume:
         """The request's volume, after resetting the fields that a client may not set."""
+        records_first_backup = self._context.state.feature_level >= DynamicVolume.newer["awaits_first_backup"]
         return replace(
             request.volume,
             namespace=namespace_of(request.namespace),
@@ -118,6 +119,7 @@ class VolumeEndpoints(Endpoints):
             mounted_at=tuple(place[:1000] for place in request.volume.mounted_at[:MOUNTED_AT_MAX]),
             adoption=Adoption.NONE,
             backup_tried_ns=self._context.clock.wall_ns() if request.volume.backup else 0,
+            awaits_first_backup=records_first_backup and request.volume.backup is not None,
         )
 
     async def _create(self, wanted: DynamicVolume, space: Namespace, request: api.VolumePutRequest) -> Empty:
