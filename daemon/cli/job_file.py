@@ -158,7 +158,7 @@ adopt_option = option(
 prefer_option = option(
     "-prefer",
     type=click.Choice(["folder", "service"]),
-    help="Compose: whose version to use of a mounted file that both have changed.",
+    help="Compose: who wins if your changes to a mounted path conflict with what a service has written.",
 )
 pull_option = option(
     "-pull",

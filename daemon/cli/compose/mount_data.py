@@ -123,9 +123,13 @@ def _check_folder(session: Session, job: Job, plan: ProjectPlan) -> None:
             raise Conflict(f'the job "{job.id}" was not updated: {error.message}') from None
 
 
+def _deployed_seeds(plan: ProjectPlan) -> dict[str, dict[str, str]]:
+    return _seeds(plan.cluster.job) if plan.cluster.job is not None else {}
+
+
 def _edited_seeds(job: Job, plan: ProjectPlan) -> dict[str, dict[str, str]]:
     """Those of `_seeds` that exist, and whose files differ from those of the deployed job."""
-    deployed = _seeds(plan.cluster.job) if plan.cluster.job is not None else {}
+    deployed = _deployed_seeds(plan)
     return {
         name: digests
         for name, digests in _seeds(job).items()
@@ -139,10 +143,11 @@ def asks_about_data(job: Job, plan: ProjectPlan) -> bool:
 
 
 def check_edits(session: Session, job: Job, plan: ProjectPlan, winner: str = "") -> None:
-    """Raises Conflict if a service has changed a file that was edited here too. `winner`: `folder` or `service`."""
+    """Raises Conflict if an edit here could harm what a service has written. `winner`: `folder` or `service`."""
     _check_folder(session, job, plan)
     _require_empty(session, job, plan.covered, "a new mount would hide")
-    files = []
+    deployed = _deployed_seeds(plan)
+    files, added = [], []
     for name, digests in _edited_seeds(job, plan).items():
         found = session.call(
             VOLUME_CHECK_SEED,
@@ -151,23 +156,33 @@ def check_edits(session: Session, job: Job, plan: ProjectPlan, winner: str = "")
             wins=winner == "folder" if winner else None,
             namespace=job.namespace,
         )
-        files += [os.path.relpath(plan.sources[name] + path.removeprefix(DATA)) for path in found.conflicts]
+        for path in found.conflicts:
+            file = os.path.relpath(plan.sources[name] + path.removeprefix(DATA))
+            files.append(file)
+            if path not in deployed.get(name, ()):
+                added.append(file)
     if winner and not files:
         session.console.warn(
             "-prefer has no effect: it applies only to files that were edited since the last run"
         )
     if files and not winner:
-        reason = _conflict_in_words(files)
+        reason = _conflict_in_words(files, added)
         raise Conflict(
             clean(f'the job "{job.id}" was not updated: {reason}. ')
-            + "Choose with `encamp job run -prefer folder` or `-prefer service`"
+            + "Choose with `encamp job run -prefer service` to leave that out, or `-prefer folder` to go ahead"
         )
 
 
-def _conflict_in_words(files: list[str]) -> str:
+def _conflict_in_words(files: list[str], added: list[str]) -> str:
+    """`added`: those of the files that the deployed job lacks."""
+    present = [file for file in files if os.path.lexists(file)]
     reasons = []
-    if edited := [file for file in files if os.path.lexists(file)]:
+    if edited := [file for file in present if file not in added]:
         reasons.append(f"both you and its services have changed {', '.join(edited[:10])}")
-    if missing := [file for file in files if file not in edited]:
+    if new := [file for file in present if file in added]:
+        reasons.append(
+            f"{', '.join(new[:10])} would be added to data that its services have written, which can damage a database"
+        )
+    if missing := [file for file in files if file not in present]:
         reasons.append(f"this folder lacks {', '.join(missing[:10])}, which may be data of its services")
     return "; ".join(reasons)

@@ -55,21 +55,25 @@ class SeededVolume:
             self.manifest = msgspec.json.decode(file.read(_MANIFEST_BYTES_MAX), type=Manifest)
 
     def conflicts(self, seed: Mapping[str, str]) -> list[str]:
-        """The files that both this seed and the service have changed, and those whose removal might lose data."""
+        """The files that both this seed and the service have changed, or whose removal or arrival might harm data."""
         return sorted(path for path, outcome in self._outcomes(seed) if outcome is Outcome.CONFLICT)
 
     def _outcomes(self, seed: Mapping[str, str]) -> Iterator[tuple[str, Outcome]]:
         """What a merge of this seed would do to each path.
 
-        Removals come first, because a folder may take the place of a file.
+        Removals come first, because a folder may take the place of a file. A new file does not join what the service
+        has written: a database would take the journal of another copy for its own.
         """
         missing = sorted(self.manifest.base.keys() - seed.keys())
         removal = Outcome.CONFLICT if missing and self._may_hold_data(seed) else Outcome.REPLACE
+        added = seed.keys() - self.manifest.base.keys()
+        unwelcome = added if added and self._is_written() else set()
         for path in missing:
             if self._outcome(path, ABSENT) is Outcome.REPLACE:
                 yield path, removal
         for path, digest in seed.items():
-            yield path, self._outcome(path, digest)
+            outcome = self._outcome(path, digest)
+            yield path, Outcome.CONFLICT if outcome is Outcome.REPLACE and path in unwelcome else outcome
 
     def _may_hold_data(self, seed: Mapping[str, str]) -> bool:
         """Whether it is unsafe to remove the files that the new seed lacks.
@@ -77,12 +81,12 @@ class SeededVolume:
         It is unsafe if the seed has only dotfiles, or if the service has written to the volume. The seed may then come
         from a checkout without a database's files, and a database needs even the files that it has never changed.
         """
-        if all(os.path.basename(path).startswith(".") for path in seed):
-            return True
-        base = self.manifest.base
-        paths = (DATA + inner for inner, facts in _walk(self._root, DATA) if not stat.S_ISDIR(facts.st_mode))
+        return all(os.path.basename(path).startswith(".") for path in seed) or self._is_written()
+
+    def _is_written(self) -> bool:
+        """Whether the service has added, changed or removed a file since the last seed."""
         try:
-            return any(path not in base or _digest(self._root, path) != base[path] for path in paths)
+            return DATA in self._root.names() and differs(self._root, DATA, self.manifest.base)
         except FileNotFoundError:
             return True  # the service has just removed a file
 
@@ -100,13 +104,16 @@ class SeededVolume:
             return Outcome.KEEP
         current = _digest(self._root, path)
         # SQLite may have all its changes in a file beside the database
-        journals = {path + suffix for suffix in ("-wal", "-journal")} - self.manifest.base.keys()
-        if current == base and any(_digest(self._root, journal) != ABSENT for journal in journals):
+        if current == base and any(self._has_own(path + suffix) for suffix in ("-wal", "-journal")):
             current = _NO_FILE  # matches no digest, so the database counts as changed by the service
         # an empty file in the seed may be a mere placeholder, and must not replace data
         if digest == _EMPTY and current not in (ABSENT, _EMPTY):
             return Outcome.CONFLICT
         return merge(base, digest, current)
+
+    def _has_own(self, path: str) -> bool:
+        """Whether the volume has a file there that is not from the last seed."""
+        return _digest(self._root, path) not in (ABSENT, self.manifest.base.get(path))
 
     def merge_seed(self, key: str, source: Folder, name: str) -> list[str]:
         """Merge the entry `name` of `source`, once for each `key`. Returns the conflicts, in which the service wins."""
@@ -120,6 +127,11 @@ class SeededVolume:
             for path, facts in entries.items()
             if stat.S_ISREG(facts.st_mode)
         }
+        added = seed.keys() - self.manifest.base.keys()
+        if added and not self._is_written():
+            # after a crash, the half-merged volume would count as written; this lets the other new files in
+            absent = {path: seed[path] for path in added if _digest(self._root, path) == ABSENT}
+            self.prefer(self.manifest.preferred | absent)
         conflicts = []
         for path, outcome in self._outcomes(seed):
             is_preferred = self.manifest.preferred.get(path) == seed.get(path, ABSENT)

@@ -156,6 +156,22 @@ def test_a_file_that_both_sides_have_changed_needs_a_choice(agent, private_engin
 
 
 @pytest.mark.long
+def test_a_new_file_needs_a_choice_once_the_service_has_written(agent, private_engine, tmp_path):
+    project = Project(agent, private_engine, tmp_path / "shop", ["./settings:/settings"])
+    project.run()
+    (project.folder / "settings/app.db").write_text("first rows")
+    project.run()
+    project.shell("echo more >>/settings/app.db")
+    (project.folder / "settings/app.db-wal").write_text("stale")
+    refused = project.run(check=False)
+    assert refused.returncode == 1 and "settings/app.db-wal would be added" in refused.stderr
+    project.run("-prefer", "service")
+    (project.folder / "settings/wanted").write_text("new")
+    project.run("-prefer", "folder")
+    assert project.shell("ls /settings").split() == ["app.conf", "app.db", "wanted"]
+
+
+@pytest.mark.long
 @pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")
 @pytest.mark.parametrize("folder", ["stacks/shop", "shop"])
 def test_a_project_is_backed_up_and_restored_as_a_whole(agent, private_engine, tmp_path, folder):

@@ -38,7 +38,7 @@ def test_an_edit_arrives_unless_the_service_has_written_the_file(volume, written
     # the restart of the older version
     volume.merge("first", db="base")
     assert (file.read_text() if file.exists() else None) == (edited if written == "base" else written)
-    assert bool(conflicts) == ((written, edited) == ("written", "edited"))
+    assert ("data/db" in conflicts) == ((written, edited) == ("written", "edited"))
     assert written in {each.read_text() for each in volume.data.parent.rglob("db")}
 
 
@@ -53,6 +53,41 @@ def test_a_database_with_a_journal_counts_as_written(volume):
     (volume.data / "db-wal").write_text("rows")
     volume.merge("second", other="new")
     assert (volume.data / "db").exists()
+
+
+WRITES = {
+    "changed": lambda data: (data / "db").write_text("rows"),
+    "added": lambda data: (data / "log").write_text("rows"),
+    "removed": lambda data: (data / "db").unlink(),
+}
+
+
+@pytest.mark.parametrize("is_preferred", [False, True])
+@pytest.mark.parametrize("write", WRITES)
+def test_a_new_file_joins_the_data_of_a_service_only_if_told(volume, write, is_preferred):
+    WRITES[write](volume.data)
+    new = {"data/db-wal": hashlib.sha256(b"stale").hexdigest()}
+    with seeded.opened(str(volume.data.parent)) as opened:
+        assert opened.conflicts({"data/db": hashlib.sha256(b"base").hexdigest()} | new) == ["data/db-wal"]
+        opened.prefer(new if is_preferred else {})
+    for key in ("second", "third"):
+        volume.merge(key, **{"db": "base", "db-wal": "stale"})
+        assert (volume.data / "db-wal").exists() is is_preferred
+
+
+def test_a_folder_that_no_service_writes_gets_new_files_also_after_a_crash(volume, monkeypatch):
+    files = {"a": "new", "db": "edited", "z": "new"}
+    with monkeypatch.context() as patch, pytest.raises(ZeroDivisionError):
+        patch.setattr(seeded.shutil, "copyfileobj", lambda *_: 1 / 0)
+        volume.merge("second", **files)
+    assert volume.merge("second", **files) == volume.merge("third", **files, later="new") == []
+    assert {each.name: each.read_text() for each in volume.data.iterdir()} == files | {"later": "new"}
+
+
+def test_a_journal_that_was_left_out_does_not_hide_that_of_the_service(volume):
+    (volume.data / "db-wal").write_text("rows")
+    volume.merge("second", **{"db": "base", "db-wal": "stale"})
+    assert volume.merge("third", **{"db": "edited", "db-wal": "stale"}) == ["data/db"]
 
 
 def test_no_link_of_a_service_is_followed(volume, tmp_path):
@@ -71,7 +106,7 @@ def test_a_checkout_without_the_data_removes_it_only_if_told(volume, written, le
     if written:
         (volume.data / written).write_text("rows")
     with seeded.opened(str(volume.data.parent)) as opened:
-        assert opened.conflicts({f"data/{left}": "digest"}) == ["data/db"]
+        assert opened.conflicts({f"data/{left}": "digest"}) == ["data/README"] * bool(written) + ["data/db"]
         opened.prefer({"data/db": ""} if is_preferred else {})
     volume.merge("second", **{left: ""})
     assert (volume.data / "db").exists() is not is_preferred

@@ -109,7 +109,7 @@ class SeedsHook(TaskHook):
             conflicts = volume.merge_seed(f"{self.context.placed().alloc.id[:8]}-{task}", source, name)
         if not conflicts:
             return []
-        return [f"the service's version of {', '.join(conflicts[:5])} stays, not the job's"]
+        return [f"the job's changes of {', '.join(conflicts[:5])} are left out, to keep the service's data"]
 
 
 def _subpath(job: Job, label: str, name: str, target: str) -> str:
