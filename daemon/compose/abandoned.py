@@ -79,8 +79,10 @@ def covered(job: Job, cluster: ClusterFacts) -> dict[str, dict[str, str]]:
 
 def left_by_images(job: Job, cluster: ClusterFacts) -> dict[str, dict[str, str]]:
     """Like `covered`, for each VOLUME that a newly pinned image no longer has. The service would start without it."""
+    if cluster.job is None:
+        return {}
     left: dict[str, dict[str, str]] = {}
-    for group in cluster.job.task_groups if cluster.job is not None else ():
+    for group in cluster.job.task_groups:
         volume = anonymous_name(job.id, group.name)
         new_group = job.group(group.name)
         if volume not in cluster.volumes or new_group is None:

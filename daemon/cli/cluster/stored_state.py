@@ -40,7 +40,9 @@ def _opened(location: str, key_path: Path) -> tuple[Restic, list[Snapshot]]:
         if not name.startswith(("RESTIC_PASSWORD", "RESTIC_REPOSITORY"))
     }
     keys = read_keys(key_path).cluster
-    for key in derive(keys).wrapping if keys else ():
+    if not keys:
+        raise InvalidInput(f"{key_path} has no cluster key; use the key file that the servers had last")
+    for key in derive(keys).wrapping:
         restic = Restic(
             RepositoryAccess(location=location, password=state_password(key), environment=environment)
         )

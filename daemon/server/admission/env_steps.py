@@ -134,7 +134,9 @@ def check_waiting_values(submission: Submission) -> Iterator[str]:
     """A value can change what a program does, so whoever has set it must have the rights that the job takes."""
     job = submission.job
     waiting = submission.state.table("waiting_env").get(job.key)
-    for author in waiting.authors if waiting is not None else ():
+    if waiting is None:
+        return
+    for author in waiting.authors:
         rights = submission.parts.rights_of_token(author)
         if lacking := [each for each in volume_capabilities(job) if not rights.has(*each)]:
             yield (

@@ -44,7 +44,9 @@ def _without_network_mode(task: Task) -> Task:
 def check_shared_settings(submission: Submission) -> Iterator[str]:
     """The containers of a group with its own network would fail to start with these."""
     for group in submission.job.task_groups:
-        for task in group.tasks if group.has_own_network else ():
+        if not group.has_own_network:
+            continue
+        for task in group.tasks:
             if task.driver == "docker" and not group.engine_network(task):
                 for key in filter(task.config.get, _SHARED_SETTINGS):
                     yield f'task "{task.name}" cannot have {key}; set hostname and dns in the network block'

@@ -138,7 +138,9 @@ class Release:
 
     def _page_error(self, group: TaskGroup, errors: Mapping[str, PageError]) -> str:
         """How a new instance keeps failing at its front page; "": none does."""
-        for alloc in self._of(group) if errors else ():
+        if not errors:
+            return ""
+        for alloc in self._of(group):
             error = errors.get(alloc.id)
             if error is None or alloc.job_version != self.job.version or error.status in _STARTING_STATUSES:
                 continue
