@@ -129,7 +129,7 @@ def _empty_plan(
         discards=project.options.discards,
         files=tuple(map(os.path.abspath, project.paths)),
         place=place,
-        backup=_backup(project),
+        backup=_backup(project, cluster),
         homes={} if is_in_place else Homes(project, services, cluster).by_path,
         bypassed=sorted(_names_of_paths(project, services) & cluster.volumes) if is_bypassing else [],
         builds=builds_of(services),
@@ -146,11 +146,13 @@ def _names_of_paths(project: Project, services: list[Service]) -> set[str]:
     }
 
 
-def _backup(project: Project) -> BackupPolicy | None:
+def _backup(project: Project, cluster: ClusterFacts) -> BackupPolicy | None:
     if (value := project.section("x-encamp").get("backup")) is None:
         return None
     given = {key: each for key, each in value.plain().items() if not key.startswith("x-")}
     given["cron"] = stored_cron(given.get("cron"))
+    if cluster.feature_level >= BackupPolicy.newer["project"]:
+        given["project"] = project.name
     policy = BackupPolicy(**given, stop_tasks=True)
     sample = DynamicVolume(
         id=str(UUID(int=0)),

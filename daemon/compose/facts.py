@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from daemon.model.job import Job, Task
 from daemon.model.levels import LEVEL
+from daemon.model.storage.volume import BackupPolicy
 
 
 class Registered(NamedTuple):
@@ -38,11 +39,12 @@ class ClusterFacts:
     has_private_ports: bool = False
     guards_ports: bool = True
     has_public_nodes: bool = False
-    #: the names of the dynamic volumes in the project's namespace. The next three are by these names.
+    #: the names of the dynamic volumes in the project's namespace. The next four are by these names.
     volumes: frozenset[str] = frozenset()
     registered: Mapping[str, Registered] = field(default_factory=dict)
     mounted_at: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     owners: Mapping[str, str] = field(default_factory=dict)
+    backups: Mapping[str, BackupPolicy] = field(default_factory=dict)
     #: takes a folder and the project's `x-encamp`. Returns the id of the node that may mount that very folder, or "".
     find_node: Callable[[str, Mapping[str, Any]], str] = lambda folder, settings: ""
     #: finds the node on which the command runs, if the cluster has others too.

@@ -98,7 +98,11 @@ class HostVolume(Resource):
                 f'{count} nodes have a volume "{found.name}", one for each replica, and only one of them is backed '
                 "up; keep that data in a named volume, or set `x-encamp: {stateless: true}`"
             )
-        spec = replace(self.spec, backup=backup_after(found.backup, self.spec.backup))
+        written = self.spec.backup
+        if written.project and found.backup and replace(found.backup, project=written.project) == written:
+            # to record only who has set the block would take rights that an unchanged project does not need
+            return Difference()
+        spec = replace(self.spec, backup=backup_after(found.backup, written))
         difference = changed_fields(found, spec, ("backup",))
         if difference.action and found.backup is not None and self._is_of_others(found):
             session.console.warn(

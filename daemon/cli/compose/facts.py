@@ -53,6 +53,7 @@ def cluster_facts(session: Session, namespace: str, name: str) -> ClusterFacts:
         },
         mounted_at={each.name: each.mounted_at for each in records if not each.copy_of},
         owners={each.name: each.owner for each in records if not each.copy_of},
+        backups={each.name: each.backup for each in records if each.backup and not each.copy_of},
         find_own_node=partial(find_own_node, session),
         find_job=partial(_other_job, session, namespace),
         find_node=partial(node_with, session, namespace),

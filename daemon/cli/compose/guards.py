@@ -5,12 +5,14 @@ from collections.abc import Iterator
 import click
 from msgspec.structs import replace
 
+from daemon.cli.compose.provisions import ended_schedules
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.terminal.confirm import confirm
 from daemon.cli.terminal.console import Console
 from daemon.cli.terminal.text import clean
 from daemon.compose.abandoned import copies_into_volumes
 from daemon.compose.facts import ClusterFacts
+from daemon.compose.plan import ProjectPlan
 from daemon.model.errors import Conflict
 from daemon.model.job import Job, TaskGroup
 from daemon.model.networking.route_changes import lost_hosts_warning
@@ -104,6 +106,21 @@ def _confirm_hosts(console: Console, running: Job, job: Job, options: ReleaseOpt
     needs_consent = options.may_ask or (options.is_deploy and not (options.yes or options.is_dry))
     if needs_consent and (lost_hosts := lost_hosts_warning(running, job)):
         console.warn(clean(f"{lost_hosts}; a second copy of a project needs its own -name"))
+        confirm()
+
+
+def confirm_end_of_backups(console: Console, job: Job, plan: ProjectPlan, options: ReleaseOptions) -> None:
+    """A key is easily lost, as with a forgotten override file. Raises: Conflict, click.Abort."""
+    if not (ended := ended_schedules(job, plan)):
+        return
+    effect = clean(
+        f'"{job.id}" no longer has `x-encamp.backup`, which ends the scheduled backups of {", ".join(sorted(ended))}; '
+        "the snapshots stay"
+    )
+    if not (options.may_ask or options.yes or options.is_dry):
+        raise Conflict(f"{effect}. Put the key back, with `cron: never` to end them; or add -yes")
+    console.warn(effect)
+    if options.may_ask:
         confirm()
 
 

@@ -22,7 +22,14 @@ from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.storage.local_data import anonymous_paths, leaves_anonymous_volume_unused
 from daemon.model.storage.seeds import writable_copies
 from daemon.model.storage.shared_volumes import HAS_DOCKER, circle_of, volume_constraints, without_volumes
-from daemon.model.storage.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume, VolumeKind, anonymous_name
+from daemon.model.storage.volume import (
+    MKDIR,
+    USUAL_CAPABILITIES,
+    BackupPolicy,
+    DynamicVolume,
+    VolumeKind,
+    anonymous_name,
+)
 
 
 def project_volume(job: Job, name: str) -> DynamicVolume:
@@ -42,10 +49,25 @@ def project_volume(job: Job, name: str) -> DynamicVolume:
     )
 
 
+def ended_schedules(job: Job, plan: ProjectPlan) -> dict[str, BackupPolicy]:
+    """By volume, what remains of a `backup` key that the file no longer has. A block stays, for restores."""
+    if plan.backup is not None:
+        return {}
+    names = {name for name, is_own in plan.volumes.items() if is_own}
+    names.update(
+        anonymous_name(job.id, group.name) for group in job.task_groups if group.keep_anonymous_volumes
+    )
+    return {
+        name: replace(policy, cron="", rehearse="")
+        for name, policy in plan.cluster.backups.items()
+        if name in names and policy.project == job.id and policy.cron
+    }
+
+
 def _own_volume(job: Job, plan: ProjectPlan, name: str, node_id: str) -> DynamicVolume:
     volume = replace(
         project_volume(job, name),
-        backup=plan.backup,
+        backup=plan.backup or ended_schedules(job, plan).get(name),
         node_id=plan.place.node_id or node_id,
         mounted_at=mounted_at(job, name),
     )
@@ -103,7 +125,7 @@ def needed(
 ) -> Iterator[Resource]:
     """`node_id`: for new volumes. `is_pinned_later`: without the volumes that only a pin can call for."""
     job = _with_deployed_pins(job, plan.cluster.job)
-    names = dict(plan.volumes)
+    names = plan.volumes | dict.fromkeys(ended_schedules(job, plan), True)
     if plan.backup is not None:
         groups = (
             group

@@ -55,6 +55,8 @@ class ProjectRelease(Release):
             self._require_stored_secrets()
             return
         self._require_rights()
+        # `apply` changes the volumes also of a job that stays as it is
+        guards.confirm_end_of_backups(session.console, job, plan, options)
         if not self._admit():
             return
         guards.check_update(session.console, job, plan.cluster, options)

@@ -187,6 +187,8 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
 class BackupPolicy(Wire, frozen=True, kw_only=True):
     """The `backup` block of a volume."""
 
+    newer: ClassVar[dict[str, int]] = {"project": 7}
+
     target: str = ""
     #: "": only on request.
     cron: str = ""
@@ -198,6 +200,8 @@ class BackupPolicy(Wire, frozen=True, kw_only=True):
     stop_tasks: bool = False
     #: when the jobs that write to the volume are rehearsed, as a cron expression; "": only on request.
     rehearse: str = ""
+    #: the Compose project whose file has set it; "": a volume file has, or that is not known.
+    project: str = ""
 
     @property
     def schedule(self) -> tuple[str, str]:
