@@ -31,6 +31,20 @@ Json = dict[str, Any]
 _ADDRESSES_MAX, _CHECK_S, _REQUEST_S, _ORDER_S = 8, 4, 20, 90
 _REDIRECTS_MAX = 10
 _PORTS = {"http": 80, "https": 443}
+#: the leader stores 500 characters of a problem, and the remedy comes last.
+_DETAILS_MAX = 300
+_ANOTHER_SERVER = (
+    "point all A and AAAA records of the name at ingress nodes, or let your proxy pass the challenge on"
+)
+#: by the type of a failed challenge. Source: RFC 8555, section 6.7.
+_REMEDIES = {
+    "connection": "point all A and AAAA records of the name at ingress nodes, and open their port 80 to the authority",
+    "dns": "give the name a public A or AAAA record that points at an ingress node, and check its name servers",
+    "unauthorized": _ANOTHER_SERVER,
+    "incorrectResponse": _ANOTHER_SERVER,
+    "tls": _ANOTHER_SERVER,
+    "caa": "allow this authority in the CAA records of the domain",
+}
 
 
 def _addresses(host: str, resolver: str) -> list[str]:
@@ -205,6 +219,13 @@ def _renewals(client: ClientV2, chains: dict[str, str]) -> Json:
     return result
 
 
+def _not_validated(problems: list[messages.Error]) -> str:
+    """The authority's reasons, and the remedies for their types."""
+    details = "; ".join(str(each.detail) for each in problems)[:_DETAILS_MAX]
+    remedies = dict.fromkeys(_REMEDIES[each.code] for each in problems if each.code in _REMEDIES)
+    return "; ".join([f"the authority cannot validate the name: {details}", *remedies])
+
+
 def at_authority(asked: Json) -> Json:
     """The steps `terms`, `renewal_info`, `register` and `order`."""
     result: Json = {}
@@ -223,9 +244,7 @@ def at_authority(asked: Json) -> Json:
             )
     except errors.ValidationError as error:
         found = (each.error for failed in error.failed_authzrs for each in failed.body.challenges)
-        result["problem"] = "the authority cannot validate the name: " + "; ".join(
-            str(each.detail) for each in found if each
-        )
+        result["problem"] = _not_validated([each for each in found if each])
     except (messages.Error, errors.IssuanceError) as error:
         refusal = error.error if isinstance(error, errors.IssuanceError) else error
         result["problem"] = f"the authority refuses: {refusal.detail} ({refusal.code})"

@@ -72,6 +72,17 @@ def test_three_lines_give_https_on_every_node_after_one_order(machines):
     assert "Refused" in browsers[2].once()["status"]
 
 
+@pytest.mark.long
+def test_a_failed_challenge_comes_with_the_remedy_for_its_type(machines):
+    node, *_, desk = machines
+    pebble = Pebble(desk, 3600)
+    form_cluster(node)
+    pebble.point(SHOP, desk)
+    node.as_root("ingress", "acme", *pebble.options, "-accept-terms", "-skip-check")
+    said = run(node, routed(), code=None)
+    assert "connection refused" in said and "open their port 80" in said
+
+
 def test_an_upload_outlasts_a_restart_and_a_renamed_job_takes_over_the_route(machines):
     node, *_, desk = machines
     form_cluster(node)
