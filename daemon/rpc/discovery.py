@@ -26,15 +26,19 @@ async def resolve(address: str) -> tuple[str, ...]:
     if parsed.transport != "tcp":
         return (address,)
     port = int(parsed.target.rpartition(":")[2])
-    if literal := parse_ip(parsed.host):
-        return (host_port(str(literal), port),)
-    loop = asyncio.get_running_loop()
+    return tuple(host_port(ip, port) for ip in await resolve_host(parsed.host)) or (parsed.target,)
+
+
+async def resolve_host(host: str) -> tuple[str, ...]:
+    """The IP addresses of a host; (): the name is unknown."""
+    if literal := parse_ip(host):
+        return (str(literal),)
     try:
         async with asyncio.timeout(_RESOLVE_S):
-            found = await loop.getaddrinfo(parsed.host, port, type=socket.SOCK_STREAM)
+            found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except OSError, TimeoutError, UnicodeError:
-        return (parsed.target,)
-    return tuple(dict.fromkeys(host_port(str(entry[4][0]), port) for entry in found))
+        return ()
+    return tuple(dict.fromkeys(str(entry[4][0]) for entry in found))
 
 
 async def resolve_all(addresses: Iterable[str]) -> tuple[str, ...]:

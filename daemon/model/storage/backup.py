@@ -25,6 +25,8 @@ _PARTS = 30
 DAY_NS = 24 * 3600 * NS_PER_S
 _STATE_INTERVAL_NS = 3600 * NS_PER_S
 _LOCATION = r"/|(local:/|(s3|sftp|rest|b2|azure|gs|swift|rclone):.)"
+#: the locations that name their server, as a URL or as `[USER@]HOST`, which a port or a path follows.
+_SERVER = r"(rest|s3|sftp):((https?:)?//)?([^/]*@)?(\[(?P<ipv6>[^]]+)\]|(?P<name>[^:/]+))"
 #: variables that only select and unlock a storage. Others, such as PATH, would let their author run programs on nodes.
 _CREDENTIAL = r"(AWS|B2|AZURE|GOOGLE|OS|ST|RESTIC_REST|RESTIC_AWS)_[A-Z0-9_]+|RESTIC_CACERT|(HTTPS?|NO)_PROXY"
 #: a credentials file can name a program, too.
@@ -46,7 +48,7 @@ class BackupTarget(Wire, frozen=True, kw_only=True):
     append_only: bool = False
     #: checks also read a share of the data. None, in a request: true, unless the target has it off.
     verify_data: bool | None = None
-    #: the directory may be on a server's own disk, and be lost with it.
+    #: the storage may be on one of the cluster's own machines, and be lost with it.
     local: bool = False
     create_index: int = 0
     modify_index: int = 0
@@ -56,6 +58,14 @@ class BackupTarget(Wire, frozen=True, kw_only=True):
         """The path in `repository`; "": it is remote storage."""
         path = self.repository.removeprefix("local:")
         return path if path.startswith("/") else ""
+
+    @property
+    def host(self) -> str:
+        """The name or address of the server in `repository`; "": it names none."""
+        if self.repository.startswith("rest:http+unix:"):
+            return "localhost"
+        found = re.match(_SERVER, self.repository)
+        return (found["ipv6"] or found["name"]) if found else ""
 
     @property
     def state_interval_ns(self) -> int:
@@ -178,6 +188,15 @@ def lost_with_server(target: BackupTarget, server: str) -> str:
     return (
         f"{target.directory} is on a disk of the server {server}, so the backups would be lost with that machine. "
         "Use remote storage, or mount a network share there; if you mean it, apply the target with `local = true`"
+    )
+
+
+def lost_with_machine(target: BackupTarget, machine: str) -> str:
+    """Why a storage server on one of the cluster's machines is no target, and the remedy."""
+    return (
+        f"{target.host} leads to the cluster's own machine {machine}, so the backups would be lost with it. Use "
+        "storage outside the cluster; if you mean it, or that address only forwards to such storage, apply the "
+        "target with `local = true`"
     )
 
 

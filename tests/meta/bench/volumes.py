@@ -218,7 +218,11 @@ def first_backup(hosts, file_mb):
     program = s3.install(Path(os.environ.get("ENCAMP_TEST_CACHE", cluster.directory)))
     with s3.serving(program, cluster.directory / "s3", storage.address, storage.prefix) as repository:
         cluster.run("var", "put", "s3", *s3.ASSIGNMENTS).check_returncode()
-        submit(cluster, "backup-target apply", f'name = "t"\nrepository = "{repository}"\nsecrets = "s3"')
+        submit(
+            cluster,
+            "backup-target apply",
+            f'name = "t"\nrepository = "{repository}"\nsecrets = "s3"\nlocal = true',
+        )
         submit(
             cluster, "volume create -id data", 'name = "data"\nbackup {\ntarget = "t"\nstop_tasks = true\n}'
         )

@@ -128,6 +128,9 @@ def test_no_backup_goes_to_other_storage_or_replaces_a_vanished_repository(place
     with running(place / "c", nodes=1) as site, disk(place / "share", 32) as share:
         for own_disk in (site.backups, share.place):
             apply(own_disk, more="", fails="local = true")
+        for server in (site.cluster.nodes["node1"].address, "localhost"):
+            apply(f"rest:http://{server}:8000", more="", fails="own machine")
+        apply(f"rest:http+unix://{place}/rest.socket:/backups", more="", fails="own machine")
         apply(share.place)
         create(site, "pg", more='backup { target = "nas" }')
         site.type("volume", "backup", "pg")

@@ -17,13 +17,11 @@ from daemon.model.storage.backup import (
     RepositoryAccess,
     check_credentials,
     location_of,
-    lost_with_server,
     state_folder,
 )
 from daemon.model.storage.volume import DynamicVolume
 from daemon.rpc.dispatch import Call
 from daemon.server.auth.tokens import TokenStore
-from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
 from daemon.state.commands import BackupRepositoryCreate, BackupRepositoryUpdate
 from daemon.state.state import State
@@ -131,14 +129,6 @@ def choose_snapshot(rows: list[BackupRepository], volume: DynamicVolume, snapsho
         missing = "such snapshot" if snapshot else "backups"
         raise NotFound(f'volume "{volume.name}" has no {missing}{advice}')
     return max(candidates, key=lambda row: (row.newest_ns, row.create_index))
-
-
-async def unmeant_locality(target: BackupTarget, config: ServerConfig) -> str:
-    """Why a target would be lost with this server, although nobody has accepted that; or ""."""
-    if not target.directory or target.local or config.dev or config.data_dir is None:
-        return ""
-    is_local = await in_thread(directory.dies_with_machine, target.directory)
-    return lost_with_server(target, config.name) if is_local else ""
 
 
 class Repositories:

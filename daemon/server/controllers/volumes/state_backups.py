@@ -37,8 +37,8 @@ from daemon.server.controllers.volumes.repositories import (
     expected_storage,
     find_target,
     marker_of,
-    unmeant_locality,
 )
+from daemon.server.controllers.volumes.target_locality import unmeant_locality
 from daemon.server.controllers.volumes.upload_backups import uploads_repository
 from daemon.server.uploads.on_demand import Blobs
 from daemon.server.variables.encrypter import Encrypter
@@ -240,7 +240,7 @@ class StateBackups(Controller):
         await restic.set_other_passwords(passwords, keeps_earlier=keeps_keys)
         self._stored_index[target.name] = index
         update = await self._maintain(restic, target, row, listed)
-        warning = await unmeant_locality(target, self._config) or update.warning
+        warning = await unmeant_locality(target, self._config, state) or update.warning
         return replace(update, error=uploads_error, warning=warning)
 
     async def _store_uploads(self, target: BackupTarget, row: BackupRepository, tags: tuple[str, ...]) -> str:

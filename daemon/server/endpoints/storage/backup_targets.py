@@ -19,7 +19,8 @@ from daemon.model.storage.backup import (
     taken_by_another_cluster,
 )
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.controllers.volumes.repositories import find_target, marker_of, unmeant_locality
+from daemon.server.controllers.volumes.repositories import find_target, marker_of
+from daemon.server.controllers.volumes.target_locality import unmeant_locality
 from daemon.server.endpoints.base import Parts
 from daemon.server.endpoints.resource import PlainEndpoints
 from daemon.state.commands import BackupRepositoryUpdate, BackupTargetTakeOver
@@ -74,7 +75,7 @@ class BackupTargetEndpoints(PlainEndpoints):
         if state.feature_level < PROVES_STORAGE_SINCE:
             await self._test(target)
             return
-        if why := await unmeant_locality(target, self._config):
+        if why := await unmeant_locality(target, self._config, state):
             raise InvalidInput(why)
         await self._test(target)
         if target.directory:
