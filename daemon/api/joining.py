@@ -18,7 +18,8 @@ class JoinTokenCreateRequest(Write, frozen=True, kw_only=True):
     node_pool: str = "default"
     ttl_ns: int = 3600 * NS_PER_S
     max_uses: int = 0
-    ingress: bool = False
+    #: None: true for servers, if the cluster has an ingress node.
+    ingress: bool | None = None
 
 
 class JoinTokenResponse(Answer, frozen=True, kw_only=True):

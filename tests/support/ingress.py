@@ -45,7 +45,8 @@ def form_cluster(first, *others, role="server", caddy=CADDY, settings=""):
     for each in (first, *others):
         bridge = f'bridge_network_name = "e{os.getpid()}{each.name}"'
         each.add_settings(f'client {{\n{bridge}\ningress {{\ncaddy = "{caddy}"\n{settings}\n}}\n}}')
-        words = ("init",) if each is first else ("join", first.token("-role", role, "-ingress"))
+        options = ("-role", "server") if role == "server" else ("-ingress",)
+        words = ("init",) if each is first else ("join", first.token(*options))
         assert "It is an ingress node" in each.set_up(*words)
 
 

@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+import socket
 import sys
 import time
 
@@ -13,6 +14,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from contrib.cluster import local
 from tests.released.sources import unpack
 from tests.support.harness import wait_for
+from tests.support.ingress import on
 from tests.support.jobs import service
 from tests.support.loginkit import signed
 from tests.support.members import (
@@ -59,6 +61,28 @@ def test_three_servers_and_a_user_who_continues_when_one_dies(machines):
     wait_for("the loss", lambda: "m1 does not respond" in second.status(), 60, second.status)
     third.agent().kill()
     wait_for("no quorum", lambda: "there is no leader" in second.status(), 60, second.status)
+
+
+def test_a_server_serves_routes_like_the_first_unless_its_ports_are_taken(machines):
+    first, second, third, _ = machines
+
+    def grants_ingress(*words):
+        made = json.loads(first.as_root("cluster", "token", "-json", *words))
+        return made["JoinToken"]["Ingress"]
+
+    first.set_up("init")
+    assert not grants_ingress() and not grants_ingress("-role", "server", "-ingress=false")
+    token = first.token("-role", "server", "-uses", "2")
+    assert "It is an ingress node" in second.set_up("join", token)
+    with on(third, lambda: socket.create_server(("", 443))):
+        said = third.set_up("join", token, code=None)
+    assert "as a server" in said and "will not serve routes, as it cannot listen on port 443" in said
+    serving = json.loads(first.as_root("ingress", "status", "-json"))["Nodes"]
+    assert {node["Name"]: node["Approved"] for node in serving} == {"m1": True, "m2": True}
+
+    for name in ("m1", "m2"):
+        first.as_root("ingress", "approve", "-revoke", name)
+    assert not grants_ingress("-role", "server") and grants_ingress("-role", "server", "-ingress")
 
 
 def test_a_failed_join_names_its_cause_and_leaves_nothing(machines):

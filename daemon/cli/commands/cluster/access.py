@@ -49,9 +49,9 @@ lazy from daemon.jobspec.policy_file import read_policy
     help="How many machines may join. Default: one server, or any number of nodes.",
 )
 @option(
-    "-ingress",
-    is_flag=True,
-    help="Machines that join become ingress nodes, and get the private keys of all routes.",
+    "-ingress/-no-ingress",
+    default=None,
+    help="Machines that join serve routes, and get their private keys. Default: servers do, if any machine does.",
 )
 @option(
     "-via",
@@ -70,7 +70,7 @@ def token(
     pool: str | None,
     ttl_s: float | None,
     uses: int | None,
-    ingress: bool,
+    ingress: bool | None,
     entrances: tuple[str, ...],
     lists: bool,
     revoke: str | None,
@@ -80,7 +80,7 @@ def token(
 
     Needs a management token, or root on a server. A server's token yields the cluster key, so treat it like that key.
     """
-    creates = ingress or bool(entrances) or any(value is not None for value in (role, pool, ttl_s, uses))
+    creates = bool(entrances) or any(value is not None for value in (role, pool, ttl_s, uses, ingress))
     if sum((lists, revoke is not None, creates)) > 1:
         raise InvalidInput(
             "-list and -revoke cannot be combined with each other, or with the options of a new token"

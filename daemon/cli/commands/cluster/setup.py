@@ -183,8 +183,6 @@ def _open_cluster(session: Session, machine: Machine, config: AgentConfig) -> li
         session.console.warn(
             f'your commands still go to the context "{current}"; `encamp context use none` selects this cluster'
         )
-    # or else all routes would go down with this machine
-    options = "-role server -ingress" if config.client.ingress.enabled else "-role server"
     return [
         f"The cluster is running, with {config.name} as its first server. Configuration: {machine.config_file}",
         *machine.agent_hint(config),
@@ -194,7 +192,7 @@ def _open_cluster(session: Session, machine: Machine, config: AgentConfig) -> li
         "",
         "To add a node, run this on it within an hour:",
         f"    encamp cluster join {session.call(api.JOIN_TOKEN_CREATE).text}",
-        f"To add a server, run `encamp cluster token {options}` here; to add a user, `encamp cluster invite`.",
+        "To add a server, run `encamp cluster token -role server` here; to add a user, `encamp cluster invite`.",
         "",
         f"Sign in to the web UI within ten minutes (`encamp ui -context {name}` makes another link):",
         f"    {url}/ui/?ott={session.call(api.ONE_TIME_CREATE, token=secret).one_time_secret_id}",
@@ -282,8 +280,8 @@ def _ingress_settings(console: Console) -> dict[str, Any]:
         except OSError as error:
             why = os.strerror(error.errno or 0)
             console.warn(
-                f"this machine will not serve routes, as it cannot listen on port {port}: {why}; see `encamp help "
-                f"https`"
+                f"this machine will not serve routes, as it cannot listen on port {port}: {why}. Point no "
+                "route's name at it; `encamp help https` shows how to make it an ingress node later"
             )
             return {}
     return {"client.ingress.enabled": True}

@@ -60,6 +60,8 @@ class JoinEndpoints(Endpoints):
         addresses = tuple(sorted(filter(None, (each.rpc_address for each in context.state.servers()))))
         ticket = JoinTicket(request.role, addresses, keys, context.ids.secret(tokens.SECRET_BYTES))
         default_uses = 1 if request.role == "server" else 0  # 0: any number
+        # or else all routes would go down with the first machine
+        default_ingress = request.role == "server" and bool(context.state.routes.settings.approved)
         token = JoinToken(
             id=ticket.id,
             role=request.role,
@@ -67,7 +69,7 @@ class JoinEndpoints(Endpoints):
             secret_hash=hash_secret(ticket.secret),
             expires_ns=context.clock.wall_ns() + request.ttl_ns,
             max_uses=request.max_uses or default_uses,
-            ingress=request.ingress,
+            ingress=default_ingress if request.ingress is None else request.ingress,
             created_by=context.who(call),
             creators=context.creators(call),
         )
