@@ -151,6 +151,8 @@ class Cluster:
             "stranger.nomad.hcl",
         ]
         at_once(self.encamp, [*(f"job run {file}" for file in files), self.run_ledger()])
+        # otherwise the servers would take the first backup, and pause the database in a round that expects no pause
+        self.encamp("volume backup -job db")
         # a new host name has a certificate from this authority until the ordered one arrives
         self.clients.tls.load_verify_locations(cadata=self.encamp("ingress ca"))
         with self.clients.watching():
