@@ -37,7 +37,7 @@ async def _run_if_confirmed(
 async def roll_back(app: Host, target: Target, *, with_data: bool = False) -> None:
     """The versions and the snapshot are named, so the command refuses to do anything but what was shown."""
     job_id, namespace = target["job"], target["namespace"]
-    plan = await app.runner.ask(JOB_ROLLBACK_PLAN, namespace, id=job_id)
+    plan = await app.runner.ask(JOB_ROLLBACK_PLAN, namespace, id=job_id, with_data=with_data)
     command = ["rollback", f"-prior-version={plan.current_version}", f"-version={plan.job.version}"]
     question = f"Roll back job {named(target)} to version {plan.job.version}?"
     if with_data:

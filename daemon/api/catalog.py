@@ -49,6 +49,7 @@ from daemon.api.rebalance import *
 from daemon.api.regions import *
 from daemon.api.registry_logins import *
 from daemon.api.rehearsals import *
+from daemon.api.releases import *
 from daemon.api.removal import *
 from daemon.api.resources import RESOURCES as RESOURCES
 from daemon.api.restarts import *

@@ -17,21 +17,22 @@ def kept_values_warning(names: Sequence[str]) -> str:
     return f"these values were different in that version, and stay as they are now: {some_names(names)}"
 
 
+def restored_values_warning(names: Sequence[str]) -> str:
+    return f"that version differs only in these values, so their earlier ones return: {some_names(names)}"
+
+
 def rollback_warnings(plan: RollbackPlan, *, with_data: bool) -> Iterator[str]:
     if plan.kept_values:
         yield kept_values_warning(plan.kept_values)
-    if plan.failed_version >= 0:
-        yield (
-            f"the failed version {plan.failed_version} was rolled back already; this leaves the release that runs "
-            "now, for the one that ran before it"
-        )
+    if plan.restored_values:
+        yield restored_values_warning(plan.restored_values)
     if plan.data_at_risk and not with_data:
         yield f"{risk(plan.data_at_risk)}; go on only if the old image can read that"
 
 
 def data_warnings(data: DataRevertPlan) -> Iterator[str]:
     if data.kept:
-        yield f"these volumes have no backup, and keep their data: {', '.join(data.kept)}"
+        yield f"these volumes are not restored, and keep their data: {', '.join(data.kept)}"
     if data.other_jobs:
         yield f"these jobs lose their writes there too: {', '.join(data.other_jobs)}"
 

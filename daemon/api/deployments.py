@@ -1,5 +1,7 @@
 """Messages about deployments and the versions of a job. Pure."""
 
+from typing import ClassVar
+
 from daemon.api.access import Filtered, InNamespace, Target
 from daemon.api.allocs import AllocListResponse
 from daemon.api.base import Answer, Empty, IdQuery, Query, Write
@@ -81,9 +83,13 @@ class JobRevertRequest(Write, frozen=True, kw_only=True):
 
 
 class DataRevertRequest(JobRevertRequest, frozen=True, kw_only=True):
-    """Also restore the job's volumes. `snapshot` "": the newest backup that was taken under that version."""
+    """Also restore the job's volumes. `snapshot` "": the last backup of that version's release."""
 
     snapshot: str = ""
+    #: the names of the only volumes to restore; (): all.
+    volumes: tuple[str, ...] = ()
+
+    newer: ClassVar[dict[str, int]] = {"volumes": 7}
 
 
 class DataRevertPlan(Answer, frozen=True, kw_only=True):
@@ -91,7 +97,7 @@ class DataRevertPlan(Answer, frozen=True, kw_only=True):
 
     volume_id: str
     snapshot: Snapshot
-    #: the names of the volumes that return to that backup, and of those that have none.
+    #: the names of the volumes that return to that backup, and of those that keep their data.
     restored: tuple[str, ...] = ()
     kept: tuple[str, ...] = ()
     #: they have data in the restored volumes too.
@@ -111,8 +117,14 @@ class RollbackPlan(Answer, frozen=True, kw_only=True):
     kept_values: tuple[str, ...] = ()
     #: the data that would get an older image, which may be unable to read it.
     data_at_risk: tuple[KeptData, ...] = ()
-    #: the failed version whose automatic revert the current one is; -1: it is none.
-    failed_version: int = -1
+    #: the names that get their earlier values, because that version differs in nothing else.
+    restored_values: tuple[str, ...] = ()
+
+
+class RollbackPlanRequest(IdQuery, frozen=True, kw_only=True):
+    """`with_data`: undo the last deployment, also past changes of values, and also if its code is reverted."""
+
+    with_data: bool = False
 
 
 class RevertPlanRequest(Query, frozen=True, kw_only=True):
@@ -120,6 +132,8 @@ class RevertPlanRequest(Query, frozen=True, kw_only=True):
 
     job_id: str
     job_version: int = 0
+    #: the data will return too.
+    with_data: bool = False
 
 
 class JobStableRequest(Write, frozen=True, kw_only=True):
@@ -165,7 +179,7 @@ JOB_REVERT_WITH_DATA = Operation(
     "Job.RevertWithData", DataRevertRequest, Empty, Kind.WRITE,
     needs=InNamespace("revert-job", of=Target("job", "job_id")), http="PUT /v1/encamp/job/{job_id}/revert-with-data")
 JOB_ROLLBACK_PLAN = Operation(
-    "Job.PlanRollback", IdQuery, RollbackPlan, Kind.LEADER_READ,
+    "Job.PlanRollback", RollbackPlanRequest, RollbackPlan, Kind.LEADER_READ,
     needs=InNamespace("read-job", of=Target("job")), http="GET /v1/encamp/job/{id}/rollback-plan")
 JOB_REVERT_PLAN = Operation(
     "Job.PlanRevert", RevertPlanRequest, RollbackPlan, Kind.LEADER_READ,

@@ -51,6 +51,9 @@ TABLE: tuple[Entry, ...] = (
     Entry("config validate", "config_validate:validate", "Check an agent's configuration. Needs no agent."),
     Entry("deploy", "deploy:deploy", "Build, upload and release the project in a folder."),
     Entry("rollback", "rollback:rollback", "Return a job to its previous stable release."),
+    Entry("releases", "releases:releases", "List a job's releases, with their users and commits."),
+    Entry("lock", "releases:lock", "Refuse new releases of a job."),
+    Entry("unlock", "releases:unlock", "Allow releases of a job again."),
     Entry("env", "", "Manage the encrypted environment variables of a job."),
     Entry("env set", "env:set_", "Store environment variables, and roll them out."),
     Entry("env unset", "env:unset", "Remove environment variables, and roll that out."),
@@ -474,7 +477,8 @@ MISSING = {
 #: the commands of the top level by task, the everyday ones first.
 SECTIONS = {
     "Run and watch jobs": (
-        "deploy rollback once env forward cp batch job image alloc deployment eval apply var alerts tui ui"
+        "deploy rollback releases lock unlock once env forward cp batch job image alloc deployment eval apply var "
+        "alerts tui ui"
     ),
     "Run a cluster": "cluster node server region agent config operator system monitor agent-info uninstall",
     "Expose services": "route ingress service intention connect",

@@ -22,6 +22,8 @@ class ProjectPlan:
     arguments: tuple[str, ...]
     #: the absolute paths of the Compose files that were merged. The first is the main file.
     files: tuple[str, ...]
+    #: as in `Project`.
+    is_named_by_folder: bool
     builds: list[Build]
     #: for all its own volumes.
     backup: BackupPolicy | None

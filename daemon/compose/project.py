@@ -23,7 +23,7 @@ from daemon.compose.variables import Variables
 from daemon.compose.yaml_text import Document, read_yaml
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error
-from daemon.jobspec.source import Source
+from daemon.jobspec.source import Range, Source
 
 
 @dataclass(frozen=True)
@@ -56,6 +56,8 @@ class Project:
     """The long form of all files together. Keys with the value null are left out."""
 
     name: str
+    #: neither the command nor a file has named it.
+    is_named_by_folder: bool
     whole: Value
     environment: Mapping[str, str]
     files: Files
@@ -99,7 +101,9 @@ def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
     counts = _override_setting(documents[-1], environment)
     overrides = beside.before(options.overrides) if counts else options.overrides
     documents += [document for path in overrides for document in read_yaml(files.text(path, None), found)]
-    environment["COMPOSE_PROJECT_NAME"] = name = _name(documents, options, folder, environment, found)
+    own_name, place = _own_name(documents, options, environment, found)
+    name = _usable_name(own_name or options.default_name or Path(folder).resolve().name, place)
+    environment["COMPOSE_PROJECT_NAME"] = name
     whole = Assembly(files, environment, folder, found).project(documents)
     disabled = _disabled(whole, options, environment)
     services = entries(whole, "services")
@@ -116,6 +120,7 @@ def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
     whole.data["services"].data = resolved
     return Project(
         name=name,
+        is_named_by_folder=not own_name,
         whole=whole,
         environment=environment,
         files=files,
@@ -144,13 +149,10 @@ def _override_setting(document: Document, environment: Mapping[str, str]) -> boo
     return None if written is None else forms.flag(Variables(environment, []).value(written))
 
 
-def _name(
-    documents: Sequence[Document],
-    options: Options,
-    folder: str,
-    environment: Mapping[str, str],
-    found: list[Diagnostic],
-) -> str:
+def _own_name(
+    documents: Sequence[Document], options: Options, environment: Mapping[str, str], found: list[Diagnostic]
+) -> tuple[str, Range | None]:
+    """The name that the command or a file gives the project, or ""; and where it is written."""
     name = options.name or environment.get("COMPOSE_PROJECT_NAME", "")
     written = [value for document in documents if (value := _written(document, "name")) is not None]
     place = None
@@ -158,7 +160,10 @@ def _name(
         name, place = forms.text(Variables(environment, found).value(written[-1])), written[-1].range
         if not name and len(written) > 1:
             forms.refuse(written[-1], "this name is empty", "remove it to keep the earlier one, or use -name")
-    name = name or options.default_name or Path(folder).resolve().name
+    return name, place
+
+
+def _usable_name(name: str, place: Range | None) -> str:
     if usable := re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-"):
         return usable
     message = f'"{name}" cannot be the name of a project, in which only a-z, 0-9, - and _ count'

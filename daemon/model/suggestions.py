@@ -13,7 +13,18 @@ NAMESPACED_GROUPS = (
     "job", "alloc", "deployment", "eval", "image", "var", "env", "volume", "service", "intention", "registry", "vault",
     "batch",
 )  # fmt: skip
-NAMESPACED_COMMANDS = ("deploy", "rollback", "logs", "exec", "once", "forward", "cp")
+NAMESPACED_COMMANDS = (
+    "deploy",
+    "rollback",
+    "releases",
+    "lock",
+    "unlock",
+    "logs",
+    "exec",
+    "once",
+    "forward",
+    "cp",
+)
 #: these ask the same cluster, but need no namespace. The rest run elsewhere, as `cluster join` does, or need no agent.
 _CLUSTER_GROUPS = ("node", "route", "ingress", "alerts", "notifier", "namespace", "quota")
 

@@ -47,6 +47,10 @@ class Feature(IntEnum):
     VOLUMES = auto()
 
 
+class RevertWithValues(JobRequest, frozen=True, kw_only=True):
+    """For a revert that also brings back the values of the earlier version. Only the servers make it."""
+
+
 @dataclass(frozen=True)
 class AdmissionParts:
     """What steps need of the server, besides its context."""

@@ -38,7 +38,7 @@ def last_releases(versions: Iterable[Job]) -> list[Job]:
     """The newest stable versions that differ in more than counts and encrypted values. `versions`: newest first."""
     releases: list[Job] = []
     for job in versions:
-        if job.stable and not job.stop and not any(_same_code(job, newer) for newer in releases):
+        if job.stable and not job.stop and not any(same_code(job, newer) for newer in releases):
             releases.append(job)
             if len(releases) == RELEASES_KEPT:
                 break
@@ -136,8 +136,8 @@ def repeated(version: Job, submit_time_ns: int, submitted_by: str = "") -> Job:
     )
 
 
-def _same_code(one: Job, other: Job) -> bool:
-    """A rollback keeps the current values, so changed passwords must not push out the release that it would choose."""
+def same_code(one: Job, other: Job) -> bool:
+    """True when both are the same release: they differ at most in counts and in the values that a rollback keeps."""
     return same_release(
         *(
             without_overrides(job).with_tasks(

@@ -46,6 +46,7 @@ from daemon.state.commands.base import SCHEMA
 from daemon.state.job_index import Children, JobKey
 from daemon.state.key_table import KeyTable
 from daemon.state.private_network import PrivateNetworkView
+from daemon.state.releases import Releases
 from daemon.state.routes import Routes
 from daemon.state.scopes import Scopes
 from daemon.state.service_table import ServiceTable
@@ -353,6 +354,9 @@ class State:
 
     def env_overrides(self, namespace: str, job_id: str) -> tuple[EnvOverride, ...]:
         return self._tables.env_overrides((namespace, job_id))
+
+    def releases(self, namespace: str, job_id: str) -> Releases:
+        return Releases(self._tables, (namespace, job_id))
 
     def job_source(self, namespace: str, job_id: str, version: int) -> JobSource | None:
         """The text that a version was made from."""

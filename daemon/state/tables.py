@@ -31,6 +31,7 @@ from daemon.model.node import Node, RemovedNode
 from daemon.model.releases.deployment import Deployment
 from daemon.model.releases.encrypted_env import EncryptedValue
 from daemon.model.releases.env_overrides import WaitingEnv
+from daemon.model.releases.history import ReleaseHistory
 from daemon.model.releases.rehearsal import JobRehearsals
 from daemon.model.releases.rollout import Rollout
 from daemon.model.runs.launch import Launches
@@ -240,6 +241,7 @@ class Tables:
         self.former_nodes = table("former_nodes", FormerNodes, _job_key, "former_nodes")
         self.volumes = table("volumes", DynamicVolume, lambda row: row.key, "volumes")
         self.reserved_room = table("reserved_room", ReservedRoom, lambda row: row.key, "volumes", _FEW)
+        self.release_histories = table("release_histories", ReleaseHistory, _job_key, "jobs")
         self.bindings = table("bindings", JobBindings, _job_key, "volumes")
         #: claims of a job's sticky groups.
         self.claims = table("claims", tuple[VolumeClaim, ...], lambda row: _job_key(row[0]), "volumes")

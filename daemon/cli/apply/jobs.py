@@ -26,6 +26,7 @@ from daemon.model.base import encode
 from daemon.model.enums import JobType
 from daemon.model.job import Job, JobSource
 from daemon.model.releases.rollout import for_region
+lazy from daemon.cli.release.pipeline import with_wish
 
 if TYPE_CHECKING:
     from daemon.cli.uploads.folders import Folders
@@ -86,6 +87,8 @@ class DeclaredJob(Resource):
     def compare(self, session: Session, job: Job | None = None) -> Difference:
         """The servers also check the job. `job`: what they will make of it, where that is not what they would now."""
         details, actions, self.absent = [], set(), ()
+        if self.project is not None:
+            job = with_wish(job or self.job, is_declared=True)
         for key in self.keys:
             wish = {"job": job or self.job, "only_diff": True, "replaces": self.replaces, **key.at(session)}
             if self.job.multiregion is not None:

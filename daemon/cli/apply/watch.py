@@ -12,7 +12,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NoReturn
 
-from daemon.cli.apply import git, health
+from daemon.cli import git
+from daemon.cli.apply import health
 from daemon.cli.apply.changes import Prune, Run
 from daemon.cli.apply.drift import correct_drift
 from daemon.cli.apply.folder import Folder

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import click
 
-from daemon.cli.apply import git, health
+from daemon.cli import git
+from daemon.cli.apply import health
 from daemon.cli.apply.changes import Prune, Run
 from daemon.cli.apply.folder import Folder
 from daemon.cli.apply.record import Record

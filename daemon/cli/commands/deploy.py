@@ -10,9 +10,10 @@ from daemon.cli.connection.session import Session
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, current_console, current_settings, option, verbose_option
 from daemon.cli.release.choice import release_of
+from daemon.cli.release.colleagues import Colleagues, is_overtaken
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.release.submission import FOLLOW_S, submit
-from daemon.model.errors import InvalidInput
+from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.job import Job
 lazy from daemon.cli.release.dry_run import DryRun
 lazy from daemon.cli.views import plan as view
@@ -23,7 +24,8 @@ _JOB_FILES = ("*.nomad.hcl", "*.nomad", "*.hcl")
 @command("deploy", example="encamp deploy\nencamp deploy -name staging -env-file staging.env ~/shop")
 @job_file.file_options
 @job_file.pull_option
-@option("-yes", is_flag=True, help="Ask no question, also if a host name is no longer served.")
+@option("-now", is_flag=True, help="Supersede a release that is under way, instead of waiting for it.")
+@option("-yes", is_flag=True, help="Ask no question, also if a host name or a commit would be lost.")
 @option("-dry-run", is_flag=True, help="Only show what would change. Builds nothing.")
 @job_file.adopt_option
 @option(
@@ -77,23 +79,36 @@ def deploy(file: str, dry_run: bool, adopts: bool, **wishes: Any) -> int:
     given = {name: wishes.pop(name) for name in (*job_file.OPTIONS, "discards")}
     if os.path.isdir(file):
         file = _job_file_in(Path(file))
-    loaded = job_file.load(console, settings, file=file, adopts=adopts, **given)
-    with connect.session(settings, console) as session:
-        if dry_run:
-            return _show(session, DryRun(session, loaded, options), wishes)
+    colleagues = Colleagues(yes=options.yes, supersedes=wishes.pop("now"), limit_s=wishes["timeout_s"])
+    while True:
+        loaded = job_file.load(console, settings, file=file, adopts=adopts, **given)
+        with connect.session(settings, console) as session:
+            if dry_run:
+                return _show(session, DryRun(session, loaded, options), wishes)
+            try:
+                return _release(session, loaded, options, colleagues, wishes)
+            except Conflict as refusal:
+                if file == "-" or not is_overtaken(refusal):
+                    raise
+        console.progress([f'==> "{loaded.job.id}" has changed meanwhile, so this release begins again'])
 
-        def send(job: Job) -> int:
-            console.progress([f'==> Releasing "{job.id}"'])
-            fixed: dict[str, Any] = {
-                "check_index": None,
-                "wait": False,
-                "until": "promotable",
-                "priority": None,
-            }
-            return submit(session, job, loaded.source, is_brief=True, follows_revert=True, **fixed, **wishes)
 
-        with release_of(session, loaded, options) as release:
-            return release.submit(send)
+def _release(
+    session: Session,
+    loaded: job_file.Loaded,
+    options: ReleaseOptions,
+    colleagues: Colleagues,
+    wishes: dict[str, Any],
+) -> int:
+    def send(job: Job) -> int:
+        session.console.progress([f'==> Releasing "{job.id}"'])
+        fixed: dict[str, Any] = {"check_index": None, "wait": False, "until": "promotable", "priority": None}
+        return submit(session, job, loaded.source, is_brief=True, follows_revert=True, **fixed, **wishes)
+
+    with release_of(session, loaded, options) as release:
+        release.check()
+        colleagues.look(session, loaded.job, Path(loaded.file).parent)
+        return release.submit_in_turn(send, colleagues)
 
 
 def _show(session: Session, run: DryRun, wishes: dict[str, Any]) -> int:

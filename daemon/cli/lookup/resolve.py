@@ -77,6 +77,15 @@ def job(session: Session, typed: str) -> JobStub:
     return stub
 
 
+def exact_job(session: Session, typed: str, what: str) -> tuple[Session, JobStub]:
+    """A job by its whole name, and the session for its namespace. `what` takes no prefix. Raises: NotFound."""
+    session, job_id = in_namespace(session, typed)
+    stub = job(session, job_id)
+    if stub.id != job_id:
+        raise NotFound(f'no job has the id "{job_id}", and {what} takes no prefix. Did you mean "{stub.id}"?')
+    return session, stub
+
+
 def only_exact(session: Session, job_id: str, stubs: Sequence[JobStub]) -> JobStub | None:
     """The one of these jobs that has exactly this id. Raises: InvalidInput if several namespaces have it."""
     exact = [stub for stub in stubs if stub.id == job_id]

@@ -6,28 +6,38 @@ uses changes before its nodes have the new images.
 """
 
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import cached_property
-from typing import Self
+from typing import Any, Self
 lazy from pathlib import Path
 
 from msgspec.structs import replace
 
-from daemon.api.jobs import JOB_GET
+from daemon.api.jobs import JOB_GET, JOB_PLAN
 from daemon.cli.connection.session import Session
 from daemon.cli.job_file import Loaded
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.uploads.folders import upload_folders
-from daemon.model.errors import Conflict, InvalidInput, NotFound
+from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import Job
-lazy from daemon.cli.apply.git import commit_of
+from daemon.model.releases.enclosure import Enclosure
+from daemon.model.releases.history import ReleaseWish
+lazy from daemon.cli import git
 lazy from daemon.cli.commands.volume.backups import back_up_job
 lazy from daemon.cli.images.shipment import Shipment
+lazy from daemon.cli.release.colleagues import Colleagues, is_overtaken
 lazy from daemon.compose.build import Build
 lazy from plugins.images import UPLOAD_SCHEME
 
 #: submits a job, and returns a number for the caller of `Release.submit`.
 Send = Callable[[Job], int]
+
+
+def with_wish(job: Job, **fields: Any) -> Job:
+    """The job with these fields of its `ReleaseWish`."""
+    enclosure = job.enclosure or Enclosure()
+    wish = replace(enclosure.release or ReleaseWish(), **fields)
+    return replace(job, enclosure=replace(enclosure, release=wish))
 
 
 class Release:
@@ -71,9 +81,20 @@ class Release:
     def submit(self, send: Send) -> int:
         """Provide what the job needs, and send it."""
         self._run_through(self._provide)
-        if self._options.backs_up:
-            self._back_up()
         return self._send(send)
+
+    def submit_in_turn(self, send: Send, colleagues: Colleagues) -> int:
+        """Like `submit`, after the release that is under way. Raises Conflict if another one has come meanwhile."""
+        self._run_through(self._provide)
+        self._job = with_wish(self._job, seen_version=colleagues.seen_version)
+        while True:
+            try:
+                if self._options.backs_up:
+                    self._back_up()
+                return self._send(send)
+            except Conflict as refusal:
+                if not (is_overtaken(refusal) and colleagues.wait(self._session, self._job)):
+                    raise
 
     def _run_through(self, last: Callable[[], None]) -> None:
         while last in self._steps_left:
@@ -106,7 +127,11 @@ class Release:
     def _record_commit(self) -> None:
         """The git commit of the file's folder, if that has one."""
         if self._loaded.file != "-":
-            self._job = replace(self._job, commit=commit_of(Path(self._loaded.file).parent))
+            folder = Path(self._loaded.file).parent
+            commit = git.commit_of(folder)
+            self._job = replace(self._job, commit=commit)
+            if commit:
+                self._job = with_wish(self._job, subject=git.subject_of(folder))
 
     def _builds(self) -> Sequence[Build]:
         """`encamp deploy` builds an image `upload://NAME` without a tag from the Dockerfile beside the file."""
@@ -136,15 +161,25 @@ class Release:
         ]
 
     def _back_up(self) -> None:
-        """A first deployment has no data. Raises Conflict if there is no backup, so that nothing is released."""
+        """Raises Conflict if there is no backup, so that nothing is released."""
         session, job = self._session, self._job
         namespace = job.namespace or session.namespace
-        try:
-            session.call(JOB_GET, id=job.id, namespace=namespace)
-        except NotFound:
+        if not self._is_update():
             return
         session.console.progress([f'==> Backing up "{job.id}"'])
         try:
             back_up_job(session, job.id, namespace)
         except (NotFound, Conflict) as error:
             raise Conflict(f"nothing was released: {error.message}") from None
+        self._job = with_wish(job, is_backed_up=True)
+
+    def _is_update(self) -> bool:
+        """A first deployment has no data, and a repeated one has its backup. Raises what the release is refused for."""
+        session, job = self._session, self._job
+        try:
+            plan = session.call(JOB_PLAN, job=job, only_diff=True, namespace=job.namespace)
+        except PermissionDenied:
+            with suppress(NotFound):
+                return bool(session.call(JOB_GET, id=job.id, namespace=job.namespace))
+            return False
+        return bool(plan.job_modify_index) and plan.diff is not None

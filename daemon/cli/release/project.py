@@ -3,9 +3,11 @@
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cached_property
+from pathlib import Path
 
 from msgspec.structs import replace
 
+from daemon.cli import git
 from daemon.cli.apply.resources import CREATE, Secrets
 from daemon.cli.compose import guards, local_engine
 from daemon.cli.compose.admission import require_admission
@@ -16,7 +18,7 @@ from daemon.cli.compose.rights import require_rights
 from daemon.cli.connection.session import Session
 from daemon.cli.job_file import Loaded
 from daemon.cli.release.options import ReleaseOptions
-from daemon.cli.release.pipeline import Release, Send
+from daemon.cli.release.pipeline import Release, Send, with_wish
 from daemon.cli.terminal.text import clean
 from daemon.jobspec.difftypes import JobDiff
 from daemon.jobspec.hidden import changed_values
@@ -41,6 +43,14 @@ class ProjectRelease(Release):
         self._stored = loaded.plan.cluster.job
         #: the file asks for no other container, so a newer image must not bring one about.
         self._keeps_images = False
+        if not options.is_rehearsal:
+            self._job = with_wish(
+                self._job,
+                origin=git.origin_of(Path(loaded.file).parent) if loaded.file != "-" else None,
+                # `apply` has its own record of which folder owns a job
+                is_named_by_folder=loaded.plan.is_named_by_folder and not options.is_declared,
+                is_declared=options.is_declared,
+            )
         if options.adopts and loaded.plan.cluster.guards_ports and not loaded.plan.cluster.has_private_ports:
             # whoever reaches them under Compose must not lose them by the adoption
             self._job = with_undecided_ports(self._job, lambda port: replace(port, public=True))

@@ -189,14 +189,13 @@ def follow_submission(
     )
 
 
-def follow_restored(
-    follower: follow.Follower, job_id: str, answer: JobRegisterResponse, *, has_switched_data: bool = False
-) -> Verdict:
+def follow_restored(follower: follow.Follower, job_id: str, answer: JobRegisterResponse) -> Verdict:
     """Follow an earlier version that was registered again: its evaluation, then the health of a service."""
     job = follower.fetch(JOB_GET, id=job_id).job
     has_health = job.type in (JobType.SERVICE, JobType.SYSTEM)
-    # after a switch of data, the first evaluation meets the ports of instances whose end is not reported yet
-    if not (has_switched_data and has_health):
+    if not (answer.eval_id or has_health):
+        return follower.end(Verdict(Outcome.REGISTERED, f'Job "{job_id}" is at version {answer.version}'))
+    if answer.eval_id:
         verdict = follower.evaluation(answer.eval_id)
         if verdict.exit_code or not has_health:
             return follower.end(verdict)

@@ -186,7 +186,7 @@ def snapshots(rows: Sequence[BackupRepository], writer: BackupWriter, now_ns: in
             "-" if snapshot.size_bytes is None else size(snapshot.size_bytes),
             "-" if snapshot.files is None else str(snapshot.files),
             f"{cluster} (this one)" if cluster == writer.id else cluster,
-            _method(snapshot),
+            _method(snapshot) + (", abandoned" if snapshot.id in repository.abandoned else ""),
             clean(", ".join(f"{release.job_id} v{release.version}" for release in snapshot.releases)) or "-",
         )
         for snapshot, cluster, repository in sorted(found, key=lambda item: item[0].time_ns)

@@ -74,8 +74,9 @@ async def run_again(exchange: Exchange) -> JobRegisterResponse:
 @route(deployments.JOB_ROLLBACK_PLAN)
 async def rollback_plan(exchange: Exchange) -> dict[str, Any]:
     """The version to which `encamp rollback` would return, with `Diff` and `Warnings`; `with_data` as its option."""
-    plan = await exchange.ask(deployments.JOB_ROLLBACK_PLAN, **exchange.path)
-    warnings = consequences.rollback_warnings(plan, with_data=exchange.flag("with_data"))
+    with_data = exchange.flag("with_data")
+    plan = await exchange.ask(deployments.JOB_ROLLBACK_PLAN, with_data=with_data, **exchange.path)
+    warnings = consequences.rollback_warnings(plan, with_data=with_data)
     return {**to_nomad(plan), "Warnings": list(warnings)}
 
 

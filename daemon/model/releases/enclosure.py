@@ -1,6 +1,9 @@
 """Enclosure: what a command sends inside a job, although it is no part of any version. Pure."""
 
+from typing import ClassVar
+
 from daemon.model.base import Wire
+from daemon.model.releases.history import ReleaseWish
 from daemon.model.releases.project_files import ProjectFiles
 
 
@@ -24,6 +27,9 @@ class Enclosure(Wire, frozen=True, kw_only=True):
     env_file_tasks: tuple[str, ...] | None = None
     #: for `Job.files_id`; without files, if they are too large.
     files: ProjectFiles | None = None
+    release: ReleaseWish | None = None
+
+    newer: ClassVar[dict[str, int]] = {"release": 7}
 
     def by_task(self) -> dict[tuple[str, str], dict[str, str]]:
         """The values by the names of group and task."""

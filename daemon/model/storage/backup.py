@@ -79,7 +79,7 @@ class BackupRepository(Wire, frozen=True, kw_only=True):
     The record is never deleted, because its backups cannot be read without the password in `secret`.
     """
 
-    newer: ClassVar[dict[str, int]] = {"marker": 7, "may_be_missing": 7}
+    newer: ClassVar[dict[str, int]] = {"marker": 7, "may_be_missing": 7, "abandoned": 7}
 
     target: str
     folder: str
@@ -107,6 +107,8 @@ class BackupRepository(Wire, frozen=True, kw_only=True):
     marker: str = ""
     #: since the last listing, the target was applied with a new location, or after a failed backup.
     may_be_missing: bool = False
+    #: the snapshots that a restore of an older one has given up. Only their ids choose them.
+    abandoned: tuple[str, ...] = ()
     create_index: int = 0
     modify_index: int = 0
 
@@ -126,6 +128,21 @@ class BackupRepository(Wire, frozen=True, kw_only=True):
             known.get(id_) or Snapshot(id=id_, time_ns=time_ns) for id_, time_ns in self.snapshots.items()
         )
         return sorted(found, key=lambda each: each.time_ns)
+
+    @property
+    def restorable(self) -> list[Snapshot]:
+        """Those among which a restore may choose by itself, the oldest first."""
+        return [each for each in self.listed if each.id not in self.abandoned]
+
+    def after_restore(self, snapshot_id: str) -> BackupRepository:
+        """The snapshots after the restored one have data that the user no longer wants."""
+        restored_ns = self.snapshots.get(snapshot_id)
+        if restored_ns is None:
+            return self
+        given_up = (
+            id_ for id_, time_ns in self.snapshots.items() if time_ns > restored_ns or id_ in self.abandoned
+        )
+        return replace(self, abandoned=tuple(sorted(set(given_up) - {snapshot_id})))
 
     @property
     def shrinkage(self) -> str:

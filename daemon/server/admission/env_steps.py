@@ -16,7 +16,7 @@ from daemon.model.runs.job_kinds import is_parent
 from daemon.model.wording import some_names
 from daemon.server.auth.authorize import volume_capabilities
 from daemon.server.context import ServerContext
-from daemon.server.submission import Submission
+from daemon.server.submission import RevertWithValues, Submission
 from daemon.state.job_versions import newest_stable
 
 _ID_BYTES = 8
@@ -208,6 +208,8 @@ def keep_present_values(submission: Submission) -> Job:
     assert current is not None
     if earlier.env_file_tasks is None:
         earlier = replace(earlier, env_file_tasks=current.env_file_tasks)
+    if isinstance(submission.request, RevertWithValues):
+        return earlier
     # this includes `job start`, which changes nothing, even after a failed release
     if value_keys([earlier]) == value_keys([current]):
         return earlier

@@ -17,6 +17,7 @@ from daemon.server.endpoints.jobs.listing import JobListEndpoints
 from daemon.server.endpoints.jobs.pins import PinEndpoints
 from daemon.server.endpoints.jobs.project_files import ProjectFileEndpoints
 from daemon.server.endpoints.jobs.rehearsals import RehearsalEndpoints
+from daemon.server.endpoints.jobs.releases import ReleaseEndpoints
 from daemon.server.endpoints.jobs.restarts import RestartEndpoints
 from daemon.server.endpoints.jobs.runs import RunEndpoints
 from daemon.server.endpoints.jobs.scaling import ScalingEndpoints, ScalingPolicyEndpoints
@@ -114,6 +115,7 @@ _SUBJECTS: tuple[type[Endpoints], ...] = (
     RegionEndpoints,
     RegistryLoginEndpoints,
     RehearsalEndpoints,
+    ReleaseEndpoints,
     RemovalPreflightEndpoints,
     RestartEndpoints,
     RoleEndpoints,

@@ -22,6 +22,7 @@ from daemon.model.releases.deployment import (
     reverted_to,
     words_of,
 )
+from daemon.model.releases.history import ReleaseNote
 from daemon.model.scheduling.evaluation import Evaluation
 from daemon.model.storage.seeds import hidden_data
 from daemon.state import since
@@ -304,7 +305,9 @@ def _revert(draft: Draft, row: Deployment, words: str, *, up_to: float = inf) ->
         source = None
     spec = repeated(Routes(draft.tables).without_conflicts(stable), draft.time_ns)
     excused = tuple(name for name in job.excused_groups if leaves_alone(job, spec, name))
-    add_version(draft, job, replace(spec, excused_groups=excused), source)
+    add_version(
+        draft, job, replace(spec, excused_groups=excused), source, note=ReleaseNote(returns_to=stable.version)
+    )
     return words + reverted_to(stable.version), stable.version
 
 

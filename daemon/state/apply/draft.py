@@ -103,6 +103,11 @@ class Draft(PlainDraft):
         if job.parent_id:
             # any other job may be submitted again, and must find its data
             self.remove(self.tables.bindings, job.key)
+        history = self.tables.release_histories.get(job.key)
+        if history is not None and history.origins:
+            self.put(self.tables.release_histories, replace(history, records=(), lock=None))
+        else:
+            self.remove(self.tables.release_histories, job.key)
         for group_name in job.schedules:
             self.remove(self.tables.schedules, (*job.key, group_name))
         self.forget_values(job, (job, *(self.tables.old_versions.pop(job.key) or ())))

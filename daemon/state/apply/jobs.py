@@ -8,6 +8,7 @@ from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, i
 from daemon.model.job import Job, JobSource
 from daemon.model.releases.deployment import is_to_retry
 from daemon.model.releases.encrypted_env import EncryptedValue, value_keys
+from daemon.model.releases.history import ReleaseNote
 from daemon.model.releases.rollout import Phase
 from daemon.model.scheduling.evaluation import Evaluation
 from daemon.state import since
@@ -17,13 +18,17 @@ from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.job_logs import purge_logs, remember_nodes
 from daemon.state.apply.kept_work import keep_completed
 from daemon.state.apply.launches import plan_launches
+from daemon.state.apply.releases import record_submission, record_version
 from daemon.state.apply.run_stops import stop_run
 from daemon.state.apply.uploads import removed_upload
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobDeregister, JobRegister, JobsPurge
 from daemon.state.job_versions import as_launched, same_spec, with_current_counts, without_unplaced
+from daemon.state.releases import Releases
 from daemon.state.routes import Routes
 from daemon.state.scopes import Scopes
+
+_NO_NOTE = ReleaseNote()
 
 
 @applies(JobRegister)
@@ -41,11 +46,15 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
     if refused is not None:
         draft.changes.result = refused
         return
-    if command.job.multiregion is None:
-        _cancel_rollout(draft, command.job.key, "the job was submitted for this region alone")
     # the autoscaler may have changed a count since the handler read it
     spec = with_current_counts(as_launched(stored, command.job), stored)
     changed = stored is None or not same_spec(stored, spec)
+    note = command.note or _NO_NOTE
+    if changed and (refused := Releases(draft.tables, spec.key).refusal(spec, note)) is not None:
+        draft.changes.result = refused
+        return
+    if command.job.multiregion is None:
+        _cancel_rollout(draft, command.job.key, "the job was submitted for this region alone")
     if stored is not None and not changed:
         job = stored
         if spec.env_file_tasks not in (None, stored.env_file_tasks):
@@ -59,10 +68,11 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
     else:
         spec, source = without_unplaced(spec, draft.tables.summaries.get(spec.key)), command.source
         source = source.recounted(command.job, spec) if source and spec.has_targets else source
-        job = add_version(draft, stored, spec, source, command.next_launch_ns)
+        job = add_version(draft, stored, spec, source, command.next_launch_ns, note)
         for value in command.values or ():
             draft.put(draft.tables.encrypted_values, value)
         draft.remove(draft.tables.waiting_env, job.key)
+    record_submission(draft, job, note)
     if any(group.may_complete for group in job.task_groups):
         for alloc in list(draft.tables.allocs.by_job(job.key)):
             if (after := resubmitted(job, alloc)) is not alloc:
@@ -91,7 +101,12 @@ def resubmitted(job: Job, alloc: Allocation) -> Allocation:
 
 
 def add_version(
-    draft: Draft, stored: Job | None, spec: Job, source: JobSource | None, next_launch_ns: int = 0
+    draft: Draft,
+    stored: Job | None,
+    spec: Job,
+    source: JobSource | None,
+    next_launch_ns: int = 0,
+    note: ReleaseNote = _NO_NOTE,
 ) -> Job:
     """Make `spec` the latest version of its job."""
     job = replace(
@@ -105,7 +120,7 @@ def add_version(
         modify_index=draft.index,
         job_modify_index=draft.index,
     )
-    _new_version(draft, stored, job)
+    _new_version(draft, stored, job, note)
     if stored is not None:
         keep_completed(draft, stored, job)
     plan_launches(draft, stored, job, next_launch_ns)
@@ -297,7 +312,8 @@ def changed_kind(stored: Job, job: Job) -> InvalidInput | None:
     return None
 
 
-def _new_version(draft: Draft, stored: Job | None, job: Job) -> None:
+def _new_version(draft: Draft, stored: Job | None, job: Job, note: ReleaseNote = _NO_NOTE) -> None:
+    record_version(draft, stored, job, note)
     if stored is not None:
         old = draft.tables.old_versions.get(job.key) or ()
         draft.tables.old_versions.put(job.key, (stored, *old))

@@ -25,6 +25,7 @@ from daemon.state.apply import (  # noqa: F401
     rebalance,
     registry_logins,
     rehearsals,
+    releases,
     resources,
     restore,
     rollouts,

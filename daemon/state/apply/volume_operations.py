@@ -168,11 +168,24 @@ def _advance(draft: Draft, records: list[DynamicVolume], revert: JobRegister | N
             for each in records
         ]
         if is_switch:
+            _abandon_later_snapshots(draft, records)
             _switch(draft, records)
             return True
     for each in records:
         draft.upsert(draft.tables.volumes, each)
     return was_offline != records[0].is_offline
+
+
+def _abandon_later_snapshots(draft: Draft, records: list[DynamicVolume]) -> None:
+    if draft.tables.feature_level < since.ABANDONED_SNAPSHOTS:
+        return
+    for record in records:
+        operation = record.operation
+        assert operation is not None
+        row = draft.tables.backup_repositories.get(operation.repository)
+        # a rehearsal, or a copy from another volume's backup, replaces none of the repository's data
+        if operation.kind == RESTORE and row is not None and row.volume_id == record.id:
+            draft.upsert(draft.tables.backup_repositories, row.after_restore(operation.snapshot[:8]))
 
 
 def _revert(draft: Draft, revert: JobRegister) -> str:

@@ -1,9 +1,10 @@
 """Commands about jobs, their versions and their launches. Pure."""
 
-from typing import Any
+from typing import Any, ClassVar
 
 from daemon.model.job import Job, JobSource
 from daemon.model.releases.encrypted_env import EncryptedValue
+from daemon.model.releases.history import ReleaseLock, ReleaseNote
 from daemon.model.scheduling.evaluation import Evaluation
 from daemon.state.commands.base import Command
 
@@ -25,6 +26,19 @@ class JobRegister(Command, frozen=True, kw_only=True):
     enforce_index: int | None = None
     #: for a periodic job: when it is first due, by the leader's clock and time zones.
     next_launch_ns: int = 0
+    note: ReleaseNote | None = None
+
+    newer: ClassVar[dict[str, int]] = {"note": 7}
+
+
+class JobLock(Command, frozen=True, kw_only=True):
+    """Set the lock of a job, or with None remove it."""
+
+    since: ClassVar[int] = 7
+
+    namespace: str
+    job_id: str
+    lock: ReleaseLock | None = None
 
 
 class JobDeregister(Command, frozen=True, kw_only=True):

@@ -222,6 +222,8 @@ Job.Parse                           parse-job                    operator reader
 Job.Plan                            plan-job                     operator reader
 Job.Recommend                       read-job                     operator reader
 Job.Register                        register-job                 operator
+Job.Releases                        read-job                     operator reader
+Job.Lock                            register-job                 operator
 Job.Restart                         alloc-lifecycle              operator
 Job.Revert                          revert-job                   operator
 Job.RevertWithData                  revert-job                   operator

@@ -1,23 +1,31 @@
 """Versions and deployments of one job: `encamp job promote`, `deployments`, `revert`, `start` and `tag`."""
 
 import shlex
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import click
 
-from daemon.api.deployments import JOB_DEPLOYMENTS, JOB_LATEST_DEPLOYMENT, JOB_REVERT, JOB_TAG
+from daemon.api.deployments import (
+    JOB_DEPLOYMENTS,
+    JOB_LATEST_DEPLOYMENT,
+    JOB_REVERT,
+    JOB_REVERT_PLAN,
+    JOB_TAG,
+    RollbackPlan,
+)
 from daemon.api.job_list import JobStub
 from daemon.api.jobs import JOB_VERSIONS
 from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
-from daemon.cli.following.follow import Follower
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.lookup import complete, resolve
-from daemon.cli.release.submission import follow_restored
+from daemon.cli.release.revert import Revert, data_options
 from daemon.cli.terminal.text import boolean, iso, render, table
 from daemon.cli.views import deployments as view
-from daemon.model.errors import EncampError, InvalidInput, NotFound, PermissionDenied
+from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, PermissionDenied
 lazy from daemon.cli.commands.deployments import promoted
 lazy from daemon.cli.images.shipment import fetch_for_revert
 lazy from daemon.state.job_versions import version_to_start
@@ -71,23 +79,17 @@ def deployments(session: Session, job: str, latest: bool, all_: bool, verbose: b
 @click.argument("version", type=click.IntRange(min=0), required=False)
 @option("-tag", default="", help="Restore the version with this tag.")
 @option("-prior-version", "prior", type=int, default=None, help="Revert only if this is the current version.")
+@data_options
 @option("-detach", is_flag=True, help="Do not follow the deployment.")
 @verbose_option
 @json_option
 @with_session
 def revert(
-    session: Session,
-    job: str,
-    version: int | None,
-    tag: str,
-    prior: int | None,
-    detach: bool,
-    verbose: bool,
-    as_json: bool,
+    session: Session, job: str, version: int | None, tag: str, prior: int | None, **options: Any
 ) -> int:
     """Restore an earlier version of a job, as a new version, and follow it until it is healthy.
 
-    `encamp job history JOB` lists the versions that are kept.
+    `encamp releases JOB` lists the versions. The job keeps its values, unless that version differs in nothing else.
     """
     stub = resolve.job(session, job)
     at: dict[str, Any] = {"namespace": stub.namespace}
@@ -98,13 +100,28 @@ def revert(
         )
     if version is None:
         version = _tagged(session, stub.id, tag, at)
+    revert = Revert(session=session, stub=stub, **options)
+    if revert.with_data or revert.dry_run:
+        ask = partial(session.call, JOB_REVERT_PLAN, job_id=stub.id, with_data=revert.with_data, **at)
+        return revert.planned(
+            partial(_checked_plan, partial(ask, job_version=version), prior), preserve_counts=False
+        )
     if version == stub.version:
         raise InvalidInput(
             f'job "{stub.id}" is at version {version} already; '
-            f"`encamp job history {shlex.quote(stub.id)}` lists the others"
+            f"`encamp releases {shlex.quote(stub.id)}` lists the others"
         )
     _fetch_images(session, stub, version)
-    return _bring_back(session, stub, version, prior, detach=detach, verbose=verbose, as_json=as_json)
+    return _bring_back(revert, version, prior)
+
+
+def _checked_plan(ask: Callable[[], RollbackPlan], prior: int | None) -> RollbackPlan:
+    plan = ask()
+    if prior not in (None, plan.current_version):
+        raise Conflict(
+            f'nothing was changed: job "{plan.job.id}" is at version {plan.current_version}, not {prior}'
+        )
+    return plan
 
 
 def _kept_versions(session: Session, stub: JobStub) -> str:
@@ -123,7 +140,7 @@ def _kept_versions(session: Session, stub: JobStub) -> str:
 @verbose_option
 @json_option
 @with_session
-def start(session: Session, job: str, detach: bool, verbose: bool, as_json: bool) -> int:
+def start(session: Session, /, job: str, **options: Any) -> int:
     """Start a stopped job again, unchanged, and follow it until it is healthy."""
     stub = resolve.job(session, job)
     if not stub.stop:
@@ -132,7 +149,7 @@ def start(session: Session, job: str, detach: bool, verbose: bool, as_json: bool
         )
     versions = session.call(JOB_VERSIONS, id=stub.id, namespace=stub.namespace).versions
     last = version_to_start(versions)
-    return _bring_back(session, stub, last, stub.version, detach=detach, verbose=verbose, as_json=as_json)
+    return _bring_back(Revert(session=session, stub=stub, **options), last, stub.version)
 
 
 def _fetch_images(session: Session, stub: JobStub, version: int) -> None:
@@ -143,29 +160,18 @@ def _fetch_images(session: Session, stub: JobStub, version: int) -> None:
                 fetch_for_revert(session, earlier)
 
 
-def _bring_back(
-    session: Session,
-    stub: JobStub,
-    version: int,
-    prior: int | None,
-    *,
-    detach: bool,
-    verbose: bool,
-    as_json: bool,
-) -> int:
+def _bring_back(revert: Revert, version: int, prior: int | None) -> int:
     """Register an earlier version as a new one, and follow it."""
+    session, stub = revert.session, revert.stub
     at: dict[str, Any] = {"namespace": stub.namespace}
     answer = session.call(JOB_REVERT, job_id=stub.id, job_version=version, enforce_prior_version=prior, **at)
     for warning in answer.warnings:
         session.console.warn(warning)
-    if as_json:
-        session.console.json(answer)
+    session.console.progress_to_stderr = revert.as_json
     session.console.progress([f'Job "{stub.id}": version {version} is restored as version {answer.version}'])
-    if detach or not answer.eval_id:
-        if not as_json:
-            session.console.line(f"Evaluation ID: {answer.eval_id or '<none>'}")
-        return 0
-    return follow_restored(Follower(session, stub.namespace, verbose=verbose), stub.id, answer).exit_code
+    if (revert.detach or not answer.eval_id) and not revert.as_json:
+        session.console.line(f"Evaluation ID: {answer.eval_id or '<none>'}")
+    return revert.follow(answer)
 
 
 def _tagged(session: Session, job_id: str, tag: str, at: dict[str, Any]) -> int:

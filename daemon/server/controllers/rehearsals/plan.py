@@ -242,7 +242,7 @@ def _common_snapshot(
         return ""  # a snapshot that is named is not checked for its size
     lineage = state.volumes.writer.lineage
     listings = {
-        name: [snapshot for snapshot in row.listed if snapshot.cluster in lineage]
+        name: [snapshot for snapshot in row.restorable if snapshot.cluster in lineage]
         for name, row in repositories.items()
     }
     chosen = taken_together(listings)

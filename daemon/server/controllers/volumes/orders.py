@@ -78,7 +78,7 @@ class Members:
         )
 
     def _for_rollbacks(self, row: BackupRepository, today: int) -> tuple[str, ...]:
-        """The tags of the last backup under each earlier version that its job still has, unless that is old."""
+        """The tags of the last backup under each earlier version, and of those of deployments, unless old."""
         backup_ids = {}
         for snapshot in row.listed:
             if snapshot.backup_id and snapshot.time_ns // DAY_NS + _ROLLBACK_DAYS >= today:
@@ -86,6 +86,9 @@ class Members:
                     earlier = self._state.job_versions(row.namespace, release.job_id)[1:]
                     if any(release.is_of(job) and release.version == job.version for job in earlier):
                         backup_ids[release.job_id, release.version] = snapshot.backup_id
+                    records = self._state.releases(row.namespace, release.job_id).records
+                    if any(record.backup.get(row.volume_name) == snapshot.id for record in records):
+                        backup_ids[snapshot.id, -1] = snapshot.backup_id
         return tuple(sorted({f"backup={backup_id}" for backup_id in backup_ids.values()}))
 
     def _release_tags(self, record: DynamicVolume) -> list[str]:
@@ -164,7 +167,11 @@ class Members:
             named = _find(listings, wanted)
             chosen, warning = _same_backup(used, named), ""
         else:
-            chosen, warning = self._newest_to_restore(self._of_one_cluster(used))
+            restorable = {each.copy_of: self.repository(each).restorable for each in self.records}
+            listings = {name: restorable[name] for name in listings}
+            chosen, warning = self._newest_to_restore(
+                self._of_one_cluster({name: listings[name] for name in used})
+            )
         snapshots = {name: snapshot.id for name, snapshot in chosen.items()}
         for name in listings.keys() - chosen.keys():
             snapshots[name] = _closest_to(listings[name], chosen)

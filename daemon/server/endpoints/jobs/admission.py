@@ -23,6 +23,7 @@ from daemon.server.admission import (
     network_steps,
     oom_default,
     place_steps,
+    release_steps,
 )
 from daemon.server.context import ServerContext
 from daemon.server.controllers import dependencies
@@ -87,6 +88,7 @@ COMPLETING_STEPS: tuple[Change, ...] = (
     Change(env_steps.drop_foreign_files),
 )
 ADMISSION_STEPS: tuple[Step, ...] = (
+    Guard(release_steps.refuse_other_origin),
     Change(job_steps.preserve_resources, only=Feature.UPDATE),
     Change(job_steps.preserve_counts),
     Change(network_steps.make_ports_private, only=Feature.NETWORK),
@@ -115,6 +117,7 @@ ADMISSION_STEPS: tuple[Step, ...] = (
     Check(job_steps.check_kind, only=Feature.UPDATE),
     Guard(job_steps.refuse_change_of_run, tuple(Purpose), only=Feature.UPDATE),
     Guard(job_steps.refuse_problems),
+    Guard(release_steps.refuse_early, (Purpose.DIFF, Purpose.VALIDATE), only=Feature.UPDATE),
     Guard(place_steps.require_evaluation_priority, (Purpose.REGISTER,)),
     Guard(volumes.require_data_after_revert, (Purpose.REVERT,)),
     Guard(uploads.require_uploads, (Purpose.REVERT, Purpose.SCALE)),

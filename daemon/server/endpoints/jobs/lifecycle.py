@@ -18,6 +18,7 @@ from daemon.model.releases.env_overrides import WaitingEnv
 from daemon.model.runs.job_kinds import is_parent
 from daemon.model.scheduling.rebalance import REPAIR_ADVICE
 from daemon.rpc.dispatch import Call, handles, require
+from daemon.server.admission.release_steps import note_of
 from daemon.server.auth.plain_values import is_hidden, visible_diff
 from daemon.server.controllers.ingress.admission import replaced_jobs
 from daemon.server.controllers.ingress.status import Status
@@ -91,6 +92,7 @@ class JobEndpoints(Endpoints):
                 enforce_index=request.job_modify_index if request.enforce_index else None,
                 next_launch_ns=next_ns(job, None, self._context.clock.wall_ns()),
                 replaces=replaced_jobs(request),
+                note=note_of(self._context.state, job, enclosure.release),
             )
         )
         return register_response(changes, warnings)

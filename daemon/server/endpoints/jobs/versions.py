@@ -1,19 +1,16 @@
 """Job.Revert, Job.Stable and Job.TagVersion: actions on the versions of a job."""
 
-import shlex
-
-from msgspec.structs import replace
+from typing import NamedTuple
 
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
-from daemon.api.consequences import kept_values_warning
-from daemon.health.job_health import reverted_deployment
+from daemon.api.consequences import kept_values_warning, restored_values_warning
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job
 from daemon.model.releases.encrypted_env import changed_names, encrypted_names, has_encrypted_env
+from daemon.model.releases.history import ReleaseNote
 from daemon.model.runs.job_kinds import is_parent
-from daemon.model.wording import some_names
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.context import ServerContext
 from daemon.server.controllers.deployments.rollback import data_under_other_image
@@ -21,10 +18,12 @@ from daemon.server.controllers.launches.periodic import next_ns
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.endpoints.jobs.admission import JobAdmission
 from daemon.server.endpoints.jobs.lifecycle import register_response
-from daemon.server.submission import Purpose
+from daemon.server.endpoints.jobs.rollbacks import rollback_target
+from daemon.server.submission import Purpose, RevertWithValues
+from daemon.state import since
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobRegister, JobStable, JobTag
-from daemon.state.job_versions import same_release, same_spec, with_current_counts
+from daemon.state.job_versions import same_spec, with_current_counts
 from daemon.state.state import State
 lazy from daemon.jobspec.diff import diff_jobs
 
@@ -43,22 +42,32 @@ def _kept_version(state: State, job: Job, number: int) -> Job:
     return version
 
 
-def _kept_values(current: Job, version: Job, restored: Job) -> list[str]:
-    """The names whose values a revert does not restore. Raises: Conflict, if it would restore nothing else."""
-    names = changed_names(version, restored)
-    if names and same_spec(restored, current):
-        raise Conflict(
-            f"nothing was changed: version {version.version} differs from the current one only in the encrypted "
-            f"values {some_names(names)}, which a revert keeps. "
-            f"Set them with `encamp env set {shlex.quote(current.id)}`"
-        )
-    return names
+class Revert(NamedTuple):
+    """`version`: as it was. `job`: as it would return. The others are as in `RollbackPlan`."""
+
+    version: Job
+    job: Job
+    warnings: tuple[str, ...]
+    kept_values: tuple[str, ...] = ()
+    restored_values: tuple[str, ...] = ()
+
+
+def _admitted(state: State, admission: JobAdmission, version: Job, call: Call, *, with_data: bool) -> Revert:
+    """A revert keeps the current values, unless they are all that it is about."""
+    current: Job = call.target
+    job, _, warnings = admission.admit(Purpose.REVERT, api.JobRequest(job=version), call)
+    names = tuple(changed_names(version, job))
+    is_repeated = state.releases(*current.key).last_change.returns_to == version.version
+    if not names or with_data or is_repeated or not same_spec(job, current):
+        return Revert(version, job, warnings, kept_values=names)
+    job, _, warnings = admission.admit(Purpose.REVERT, RevertWithValues(job=version), call)
+    return Revert(version, job, warnings, restored_values=names)
 
 
 def revert_entry(
     context: ServerContext, admission: JobAdmission, request: api.JobRevertRequest, call: Call
-) -> tuple[JobRegister, tuple[str, ...]]:
-    """The log entry that registers an earlier version again, and warnings. Raises: EncampError."""
+) -> tuple[JobRegister, Revert]:
+    """The log entry that registers an earlier version again. Raises: EncampError."""
     context.admit_new_work("the job")
     job: Job = call.target
     prior = request.enforce_prior_version
@@ -70,13 +79,15 @@ def revert_entry(
             version=job.version,
             enforced=prior,
         )
-    if request.job_version == job.version and not job.stop:
+    with_data = isinstance(request, api.DataRevertRequest)
+    if request.job_version == job.version and not (job.stop or with_data):
         raise InvalidInput(f"job {job.id!r} is at version {job.version} already", reason="current_version")
     state = context.state
     version = written = _kept_version(state, job, request.job_version)
     if request.preserve_counts:
         version = _with_counts_of(job, version)
-    again, _, warnings = admission.admit(Purpose.REVERT, api.JobRequest(job=version), call)
+    revert = _admitted(state, admission, version, call, with_data=with_data)
+    again = revert.job
     source = state.job_source(job.namespace, job.id, version.version)
     if source is not None and request.preserve_counts:
         source = source.recounted(written, again)
@@ -92,19 +103,11 @@ def revert_entry(
         evaluation=evaluation,
         enforce_index=job.job_modify_index,
         next_launch_ns=next_ns(again, None, context.clock.wall_ns()),
+        note=ReleaseNote(returns_to=version.version)
+        if state.feature_level >= since.RELEASE_RECORDS
+        else None,
     )
-    return entry, warnings
-
-
-async def _plan(current: Job, version: Job, restored: Job, kept_values: list[str]) -> api.RollbackPlan:
-    return api.RollbackPlan(
-        job=restored,
-        submit_time_ns=version.submit_time_ns,
-        current_version=current.version,
-        diff=await in_thread(diff_jobs, current, restored),
-        kept_values=tuple(kept_values),
-        data_at_risk=tuple(data_under_other_image(current, restored)),
-    )
+    return entry, revert
 
 
 class VersionEndpoints(Endpoints):
@@ -113,51 +116,39 @@ class VersionEndpoints(Endpoints):
     @handles(api.JOB_REVERT)
     async def revert(self, request: api.JobRevertRequest, call: Call) -> api.JobRegisterResponse:
         """Register an earlier version's spec as a new version. One that was stable needs no canaries."""
-        entry, warnings = revert_entry(self._context, self._admission, request, call)
-        version = _kept_version(self._context.state, call.target, request.job_version)
-        if names := _kept_values(call.target, version, entry.job):
-            warnings += (kept_values_warning(names),)
+        entry, revert = revert_entry(self._context, self._admission, request, call)
+        warnings = revert.warnings
+        if revert.kept_values:
+            warnings += (kept_values_warning(revert.kept_values),)
+        if revert.restored_values:
+            warnings += (restored_values_warning(revert.restored_values),)
         changes = await self._context.propose(entry)
         return register_response(changes, warnings)
 
     @handles(api.JOB_REVERT_PLAN)
     async def plan_revert(self, request: api.RevertPlanRequest, call: Call) -> api.RollbackPlan:
-        current: Job = call.target
-        version = _kept_version(self._context.state, current, request.job_version)
-        restored = self._admission.admit(Purpose.REVERT, api.JobRequest(job=version), call).job
-        return await _plan(current, version, restored, _kept_values(current, version, restored))
+        version = _kept_version(self._context.state, call.target, request.job_version)
+        return await self._plan(version, call, with_data=request.with_data)
 
     @handles(api.JOB_ROLLBACK_PLAN)
-    async def plan_rollback(self, request: api.IdQuery, call: Call) -> api.RollbackPlan:
-        """Versions are compared as a revert would restore them, since it keeps some things as they are now."""
-        call.require("revert-job", call.target.namespace)
-        current, *older = self._context.state.job_versions(*call.target.key)
-        running = replace(current, stop=False)
-        quoted = shlex.quote(current.id)
-        changed_values: list[str] = []
-        for version in older:
-            if not version.stable or version.stop or same_release(version, running):
-                continue
-            wish = api.JobRequest(job=_with_counts_of(current, version))
-            restored = self._admission.admit(Purpose.REVERT, wish, call).job
-            kept_values = changed_names(version, restored)
-            if same_release(restored, running):
-                changed_values = changed_values or kept_values
-            elif changed_values:
-                # whether the values or the code before them are at fault, only the user knows
-                raise Conflict(
-                    f"{_only_values(current, changed_values)}. To return to the code before that, with the current "
-                    f"values, run `encamp job revert {quoted} {version.version}`"
-                )
-            else:
-                failed = reverted_deployment(self._context.state, current)
-                plan = await _plan(current, version, restored, kept_values)
-                return replace(plan, failed_version=failed.job_version if failed is not None else -1)
-        if changed_values:
-            raise Conflict(_only_values(current, changed_values))
-        raise Conflict(
-            f'job "{current.id}" has no earlier stable version that differs from this one in more than its counts; '
-            f"`encamp job history {quoted}` lists the versions"
+    async def plan_rollback(self, request: api.RollbackPlanRequest, call: Call) -> api.RollbackPlan:
+        """Raises Conflict with the reason `rolled_back`, if the last change was a rollback."""
+        current: Job = call.target
+        call.require("revert-job", current.namespace)
+        version = rollback_target(self._context.state, current, with_data=request.with_data)
+        return await self._plan(_with_counts_of(current, version), call, with_data=request.with_data)
+
+    async def _plan(self, version: Job, call: Call, *, with_data: bool) -> api.RollbackPlan:
+        current: Job = call.target
+        revert = _admitted(self._context.state, self._admission, version, call, with_data=with_data)
+        return api.RollbackPlan(
+            job=revert.job,
+            submit_time_ns=version.submit_time_ns,
+            current_version=current.version,
+            diff=await in_thread(diff_jobs, current, revert.job),
+            kept_values=revert.kept_values,
+            restored_values=revert.restored_values,
+            data_at_risk=tuple(data_under_other_image(current, revert.job)),
         )
 
     @handles(api.JOB_STABLE)
@@ -199,10 +190,3 @@ class VersionEndpoints(Endpoints):
         return api.JobTagResponse(
             index=changes.index, version=tagged, tag=found.version_tag if found else None
         )
-
-
-def _only_values(job: Job, names: list[str]) -> str:
-    return (
-        f'the last release of "{job.id}" has changed only {some_names(names)}, and a rollback keeps encrypted values; '
-        "correct them in their file and deploy again, or use `encamp env set`"
-    )

@@ -47,6 +47,7 @@ class BackupFileEndpoints(Endpoints):
             if request.snapshot:
                 snapshots = [snapshot for snapshot in snapshots if snapshot.id == request.snapshot[:8]]
             else:
+                snapshots = [snapshot for snapshot in snapshots if snapshot.id not in row.abandoned]
                 snapshots = of_one_cluster(snapshots, request.cluster, state.volumes.writer, row.target)
             file = await restic.find_newest(snapshots[-_SEARCHED_MAX:], subpath)
             if file is None:

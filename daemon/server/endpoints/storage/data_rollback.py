@@ -1,12 +1,14 @@
 """Job.RevertWithData: returns a job to an earlier version, and its volumes to a backup of that, in one switch."""
 
-import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
+from math import inf
 from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.base import Empty
-from daemon.model.errors import Conflict
+from daemon.model.errors import Conflict, NotFound
 from daemon.model.job import Job
 from daemon.model.storage.local_data import leaves_anonymous_volume_unused
 from daemon.model.storage.path_mounts import written_by_path
@@ -16,9 +18,10 @@ from daemon.rpc.dispatch import Call, handles
 from daemon.server.controllers.volumes.moves import backed_up_together
 from daemon.server.controllers.volumes.repositories import stored_repository
 from daemon.server.endpoints.base import Endpoints
+from daemon.server.endpoints.jobs.rollbacks import rolled_back
 from daemon.server.endpoints.jobs.versions import revert_entry
 from daemon.state.commands import JobRegister
-from daemon.state.job_versions import same_release
+from daemon.state.job_versions import same_code
 from daemon.state.state import State
 
 
@@ -46,13 +49,20 @@ class DataRollbackEndpoints(Endpoints):
         state = self._context.state
         job: Job = call.target
         call.require("host-volume-restore", job.namespace)
-        entry, warnings = revert_entry(self._context, self._admission, request, call)
-        earlier = state.job_version(*job.key, request.job_version)
-        assert earlier is not None
+        _require_no_rollback(state, job)
+        entry, revert = revert_entry(self._context, self._admission, request, call)
+        earlier = revert.version
         written = _written_volumes(state, earlier)
-        volumes = _one_set(state, earlier, [volume for volume in written if volume.backup is not None])
+        volumes = _one_set(state, _wanted(earlier, written, request.volumes))
         rows = {volume.name: stored_repository(state, volume) for volume in volumes}
-        snapshot = _backup_of(state, earlier, volumes, request.snapshot)
+        snapshots = _backup_of(state, earlier, volumes, request.snapshot)
+        snapshot = snapshots[volumes[0].name]
+        restored = {name: each.id for name, each in snapshots.items()}
+        releases = state.releases(*job.key)
+        if restored.items() <= releases.restored.items() and same_code(earlier, job):
+            raise rolled_back(job, releases)
+        if entry.note is not None:
+            entry = replace(entry, note=replace(entry.note, restored=restored))
         repositories = {name: row.key for name, row in rows.items() if row is not None}
         restore = api.VolumeRestoreRequest(id=volumes[0].id, snapshot=snapshot.id, in_place=True)
         records = self._leader().volumes.planner().restore(volumes, None, repositories, restore)
@@ -62,11 +72,26 @@ class DataRollbackEndpoints(Endpoints):
             volume_id=volumes[0].id,
             snapshot=snapshot,
             restored=tuple(volume.name for volume in volumes),
-            kept=tuple(volume.name for volume in written if volume.backup is None),
+            kept=tuple(volume.name for volume in written if volume not in volumes),
             other_jobs=tuple(sorted(writers - {job.id})),
-            warnings=warnings,
+            warnings=revert.warnings,
         )
         return _Prepared(plan, records, entry)
+
+
+def _require_no_rollback(state: State, job: Job) -> None:
+    """A repeated command follows the restore that the first has begun. Raises: Conflict."""
+    for volume in state.volumes.all():
+        is_restoring = (
+            volume.step and volume.operation is not None and volume.operation.reverted_job == job.id
+        )
+        if is_restoring and volume.namespace == job.namespace and not volume.copy_of:
+            raise Conflict(
+                f'job "{job.id}" is being rolled back with its data; `encamp volume status {volume.id[:8]}` shows '
+                "how far that is",
+                reason="rolling_back",
+                volume_id=volume.id,
+            )
 
 
 def _written_volumes(state: State, job: Job) -> list[DynamicVolume]:
@@ -91,34 +116,34 @@ def _written_volumes(state: State, job: Job) -> list[DynamicVolume]:
     ]
 
 
-def _one_set(state: State, job: Job, volumes: list[DynamicVolume]) -> list[DynamicVolume]:
-    """Raises Conflict, unless one backup reads all of them."""
+def _wanted(job: Job, written: list[DynamicVolume], names: Sequence[str]) -> list[DynamicVolume]:
+    """The volumes to restore. A name may lack the project's prefix. Raises: Conflict, NotFound."""
+    volumes = [volume for volume in written if volume.backup is not None]
     if not volumes:
         raise Conflict(
             f'that version of job "{job.id}" writes to no volume with a backup block; `encamp help backups` shows how '
             "to add one"
         )
+    by_name = {volume.name: volume for volume in volumes}
+    full_names = [name if name in by_name else f"{job.id}-{name}" for name in names]
+    for name, full_name in zip(names, full_names, strict=True):
+        if full_name not in by_name:
+            raise NotFound(
+                f'job "{job.id}" writes to no volume "{name}" with a backup; -volume takes {", ".join(by_name)}'
+            )
+    return [volume for volume in volumes if volume.name in full_names or not names]
+
+
+def _one_set(state: State, volumes: list[DynamicVolume]) -> list[DynamicVolume]:
+    """Raises Conflict, unless one backup reads all of them."""
     together = {volume.key for volume in backed_up_together(state, volumes[0])}
     if apart := [volume.name for volume in volumes if volume.key not in together]:
-        commands = [f"encamp job stop {shlex.quote(job.id)}", *_restore_commands(state, job, volumes)]
         raise Conflict(
             f'the volumes "{volumes[0].name}" and "{apart[0]}" are backed up apart, so they cannot return in one '
-            f"pause. Run `{'`, `'.join(commands)}`, and then roll back without -with-data"
+            f"pause. Add `-volume NAME` for the one that the release has damaged, and repeat the command for any "
+            f"other: {', '.join(volume.name for volume in volumes)}"
         )
     return volumes
-
-
-def _restore_commands(state: State, earlier: Job, volumes: Sequence[DynamicVolume]) -> Iterator[str]:
-    """Each names its snapshot, because the newest one may have the data of the bad release. Raises: Conflict."""
-    remaining = list(volumes)
-    while remaining:
-        keys = {volume.key for volume in backed_up_together(state, remaining[0])} | {remaining[0].key}
-        together = [volume for volume in remaining if volume.key in keys]
-        remaining = [volume for volume in remaining if volume.key not in keys]
-        snapshot = _backup_of(state, earlier, together, "")
-        for volume in together:
-            (own,) = taken_together(_listings(state, [volume]), snapshot.backup_id).values()
-            yield f"encamp volume restore -in-place -snapshot {own.id} {volume.id[:8]}"
 
 
 def _listings(state: State, volumes: Sequence[DynamicVolume]) -> dict[str, list[Snapshot]]:
@@ -126,25 +151,43 @@ def _listings(state: State, volumes: Sequence[DynamicVolume]) -> dict[str, list[
     return {name: row.listed if row is not None else [] for name, row in rows.items()}
 
 
-def _backup_of(state: State, earlier: Job, volumes: Sequence[DynamicVolume], wanted: str) -> Snapshot:
-    """A snapshot of the newest backup that has all volumes, and was taken under that release. Raises: Conflict."""
-    numbers = {
-        version.version for version in state.job_versions(*earlier.key) if same_release(version, earlier)
-    }
+def _backup_of(
+    state: State, earlier: Job, volumes: Sequence[DynamicVolume], wanted: str
+) -> dict[str, Snapshot]:
+    """By volume, the snapshots of the wanted backup, or else of the last one of that release. Raises: Conflict."""
     listings = _listings(state, volumes)
-    lineage = state.volumes.writer.lineage
-
-    def is_of_release(snapshot: Snapshot) -> bool:
-        releases = (release for release in snapshot.releases if release.is_of(earlier))
-        return snapshot.cluster in lineage and any(release.version in numbers for release in releases)
-
     name, own = next(iter(listings.items()))
-    for snapshot in reversed(own):
-        is_wanted = snapshot.id == wanted[:8] if wanted else is_of_release(snapshot)
-        if is_wanted and snapshot.backup_id and taken_together(listings, snapshot.backup_id):
-            return snapshot
+    if wanted:
+        candidates = [each for listing in listings.values() for each in listing if each.id == wanted[:8]]
+    else:
+        candidates = _of_release(state, earlier, volumes[0], own)
+    for snapshot in candidates:
+        if snapshot.backup_id and (snapshots := taken_together(listings, snapshot.backup_id)):
+            return snapshots
     which = f"the snapshot {wanted}" if wanted else f"version {earlier.version}"
     raise Conflict(
         f"no backup of {', '.join(listings)} is known for {which}; choose one from `encamp volume backups {name}` "
         "with -snapshot. `encamp deploy -backup` takes one before a release"
     )
+
+
+def _of_release(
+    state: State, earlier: Job, volume: DynamicVolume, listed: Sequence[Snapshot]
+) -> list[Snapshot]:
+    """The snapshots with the data of a release before a deployment replaced it, the best first."""
+    releases = state.releases(*earlier.key)
+    number = releases.record(earlier.version).release
+    deployment = releases.deployment_after(number)
+    if deployment is not None and volume.name in deployment.backup:
+        # an older one would give up more writes than the user expects
+        return [snapshot for snapshot in listed if snapshot.id == deployment.backup[volume.name]]
+    # after a revert, the same code runs on whatever that deployment has left
+    until = deployment.version if deployment is not None else inf
+    versions = {each.version for each in releases.records if each.release == number and each.version < until}
+    row = stored_repository(state, volume)
+    return [
+        snapshot
+        for snapshot in reversed(row.restorable if row is not None else [])
+        if snapshot.cluster in state.volumes.writer.lineage
+        and any(release.is_of(earlier) and release.version in versions for release in snapshot.releases)
+    ]

@@ -64,7 +64,7 @@ LEAST = {
         Deployment.GetDeployment Deployment.List Eval.GetEval Eval.List Event.Stream Job.Deployments Job.GetJob
         Image.Check Job.CompareSource Job.Failures Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
         Upload.Get Upload.List Env.List Batch.Status
-        Job.LatestDeployment Job.Launches Job.Validate Job.Why Service.Get Service.List
+        Job.LatestDeployment Job.Launches Job.Releases Job.Validate Job.Why Service.Get Service.List
         Rollout.Get Allocations.Traffic Connect.Status Vault.GetAuthority Vault.ListGrants""",
     "read-job-scaling": "Job.ScaleStatus",
     "list-scaling-policies": "Scaling.ListPolicies",
@@ -73,7 +73,7 @@ LEAST = {
     "read-fs": "Batch.ReadResult FileSystem.List FileSystem.Stat FileSystem.Stream",
     "plan-job": "Job.Plan",
     "read-job revert-job": "Job.PlanRollback",
-    "register-job": """HostVolume.Release Job.Register Rollout.Stage Route.Retry
+    "register-job": """HostVolume.Release Job.Lock Job.Register Rollout.Stage Route.Retry
         Registry.List Registry.Login Registry.Logout Env.Change Env.Reveal Batch.JobFile
         Image.Hosts Image.Prepare Upload.Delete Upload.Put Upload.Survey Upload.Write""",
     "unblock-deployment": "Deployment.Unblock Rollout.Unblock",

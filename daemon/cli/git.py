@@ -1,12 +1,18 @@
-"""Runs git: the commit of a folder, and a checkout that follows a branch."""
+"""Runs git: what a folder is a checkout of, and a checkout that follows a branch."""
 
 import os
 import re
+import socket
 import subprocess
 from pathlib import Path
 
-from daemon.model.errors import Unavailable
+from msgspec.structs import replace
 
+from daemon.model.errors import Unavailable
+from daemon.model.releases.history import Origin
+
+#: follows the commit of a folder that differs from it.
+DIRTY = "-dirty"
 _LIMIT_S = 300.0
 #: a URL of the scheme `ext` names a command.
 _PROTOCOLS = "file:git:http:https:ssh"
@@ -49,10 +55,49 @@ def commit_of(folder: Path) -> str:
     """The commit of a folder, with `-dirty` if it differs from that; "" outside of a repository."""
     try:
         return _git(folder, "rev-parse", "HEAD") + (
-            "-dirty" if _git(folder, "status", "--porcelain", ".") else ""
+            DIRTY if _git(folder, "status", "--porcelain", ".") else ""
         )
     except Unavailable:
         return ""
+
+
+def _fact(folder: Path, *arguments: str) -> str:
+    """What git says; "" if it does not know."""
+    try:
+        return _git(folder, *arguments)
+    except Unavailable:
+        return ""
+
+
+def subject_of(folder: Path) -> str:
+    """The first line of the message of a folder's commit, or ""."""
+    return _fact(folder, "log", "-1", "--no-show-signature", "--format=%s")
+
+
+def origin_of(folder: Path) -> Origin:
+    origin = Origin(machine=socket.gethostname(), folder=str(folder.resolve()))
+    is_shallow, _, prefix = _fact(folder, "rev-parse", "--is-shallow-repository", "--show-prefix").partition(
+        "\n"
+    )
+    if not is_shallow:
+        return origin
+    root = (
+        "" if is_shallow == "true" else _fact(folder, "rev-list", "--first-parent", "--max-parents=0", "HEAD")
+    )
+    url = _fact(folder, "remote", "get-url", "origin")
+    # `git@host:team/app.git` and `https://host/team/app` are one repository
+    remote = re.sub(r"^\w+://|[^/]*@|(\.git)?/*$", "", url).replace(":", "/").lower()
+    return replace(origin, root_commit=root, remote=remote, path=prefix.rstrip("/"))
+
+
+def lacks_commit(folder: Path, commit: str) -> bool:
+    """Whether a commit is known to be missing from a folder's history. A shallow clone does not know."""
+    if (
+        not re.fullmatch("[0-9a-f]{40,64}", commit)
+        or _fact(folder, "rev-parse", "--is-shallow-repository") != "false"
+    ):
+        return False
+    return _fact(folder, "merge-base", commit, "HEAD") != commit
 
 
 def check_out(folder: Path, url: str, branch: str) -> str:

@@ -1,0 +1,117 @@
+"""ReleaseHistory: what each version of a job is, and who may release the next one. Pure.
+
+Theory: a *release* is a version with new code, and has a number. The versions after it that change only values or
+counts keep that number, and a revert has the number of the release to which it returns. Records are small, so they
+outlast their versions. They are no part of a job, because nodes do not need them.
+"""
+
+from enum import StrEnum
+
+from daemon.model.base import Wire
+
+
+class Cause(StrEnum):
+    """Why a version was made."""
+
+    DEPLOY = "deploy"
+    VALUES = "values"
+    #: by a person, or by the servers after a failure.
+    REVERT = "revert"
+    SCALE = "scale"
+    STOP = "stop"
+    START = "start"
+    #: the same release runs again, as after `job retry`.
+    REPEAT = "repeat"
+
+
+class Origin(Wire, frozen=True, kw_only=True):
+    """Where the files of a release were."""
+
+    machine: str = ""
+    #: absolute.
+    folder: str = ""
+    #: the first commit of the git repository; "": there is no repository, or the clone is shallow.
+    root_commit: str = ""
+    #: the repository's address, without a scheme or a user.
+    remote: str = ""
+    #: of the folder within the repository; None: it is in none.
+    path: str | None = None
+
+    def differs_from(self, other: Origin) -> bool:
+        """Whether the two are known to be different projects."""
+        if (self.machine, self.folder) == (other.machine, other.folder):
+            return False
+        if self.path is None or self.path != other.path:
+            return True
+        pairs = ((self.root_commit, other.root_commit), (self.remote, other.remote))
+        matches = [ours == theirs for ours, theirs in pairs if ours and theirs]
+        return bool(matches) and not any(matches)
+
+    def __str__(self) -> str:
+        if self.remote:
+            return f"{self.remote}/{self.path}" if self.path else self.remote
+        return f"{self.machine}:{self.folder}"
+
+
+class VersionRecord(Wire, frozen=True, kw_only=True):
+    version: int
+    cause: Cause
+    release: int
+    time_ns: int
+    #: "": the servers, or unknown.
+    user: str = ""
+    commit: str = ""
+    #: the first line of that commit's message.
+    subject: str = ""
+    origin: Origin | None = None
+    #: the names whose values it has changed.
+    values: tuple[str, ...] = ()
+    #: by volume: the snapshot that `deploy -backup` took just before it.
+    backup: dict[str, str] = {}
+    #: the version that a revert repeats, else -1.
+    returns_to: int = -1
+    #: by volume: the snapshot to which a rollback has returned the data under this version.
+    restored: dict[str, str] = {}
+
+
+class ReleaseLock(Wire, frozen=True, kw_only=True):
+    user: str
+    message: str
+    time_ns: int
+
+
+class ReleaseHistory(Wire, frozen=True, kw_only=True):
+    namespace: str
+    job_id: str
+    #: the newest first.
+    records: tuple[VersionRecord, ...] = ()
+    #: from where the job was submitted, the latest first. They outlast a purge, as the job's data does.
+    origins: tuple[Origin, ...] = ()
+    lock: ReleaseLock | None = None
+
+
+class ReleaseWish(Wire, frozen=True, kw_only=True):
+    """What a command says about the job that it submits."""
+
+    origin: Origin | None = None
+    #: the job has its name only from its folder, so it may be somebody else's.
+    is_named_by_folder: bool = False
+    subject: str = ""
+    #: the command has just backed the job's volumes up.
+    is_backed_up: bool = False
+    #: refuse it while a release is under way, or if one was made after this version; -1: there was no job. None: it
+    #: supersedes any release.
+    seen_version: int | None = None
+    #: `apply`, which compares every job, and submits only those that have changed.
+    is_declared: bool = False
+
+
+class ReleaseNote(Wire, frozen=True, kw_only=True):
+    """What a log entry says about its version, besides what a comparison shows. The fields are explained above."""
+
+    origin: Origin | None = None
+    subject: str = ""
+    seen_version: int | None = None
+    backup: dict[str, str] = {}
+    returns_to: int = -1
+    restored: dict[str, str] = {}

@@ -1,0 +1,74 @@
+"""The steps of admission that keep colleagues from overwriting each other's releases."""
+
+import shlex
+
+import msgspec
+
+from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.job import Job
+from daemon.model.releases.history import ReleaseNote, ReleaseWish
+from daemon.server.controllers.volumes.repositories import stored_repository
+from daemon.server.submission import Submission
+from daemon.state.job_versions import same_spec
+from daemon.state.releases import locked
+from daemon.state.state import State
+
+_SUBJECT_CHARS_MAX = 100
+_ORIGIN_BYTES_MAX = 16 * 1024
+
+
+def note_of(state: State, job: Job, wish: ReleaseWish | None) -> ReleaseNote | None:
+    """What the log entry records of a command's wish. Raises: InvalidInput."""
+    if wish is None:
+        return None
+    if len(msgspec.msgpack.encode(wish.origin)) > _ORIGIN_BYTES_MAX:
+        raise InvalidInput("the path or the git remote of the job's folder is too long; move the folder")
+    return ReleaseNote(
+        origin=wish.origin,
+        subject=wish.subject[:_SUBJECT_CHARS_MAX],
+        seen_version=wish.seen_version,
+        backup=_newest_snapshots(state, job) if wish.is_backed_up else {},
+    )
+
+
+def _newest_snapshots(state: State, job: Job) -> dict[str, str]:
+    snapshots = {}
+    for volume in state.volumes.all():
+        is_own = volume.namespace == job.namespace and job.id in state.volumes.bound_jobs(volume)
+        row = stored_repository(state, volume) if is_own else None
+        if row is not None and row.listed:
+            snapshots[volume.name] = row.listed[-1].id
+    return snapshots
+
+
+def refuse_other_origin(submission: Submission) -> None:
+    """All laptops share one set of names, and many folders are called `app`. Raises: Conflict."""
+    wish, job, state = submission.enclosure.release, submission.job, submission.state
+    if wish is None or wish.origin is None or not wish.is_named_by_folder:
+        return
+    origins = state.releases(*job.key).history.origins
+    if not origins or not all(map(wish.origin.differs_from, origins)):
+        return
+    if submission.current is None and not (state.volumes.bindings(*job.key) or state.env_overrides(*job.key)):
+        return
+    raise Conflict(
+        f'nothing was released: the name "{job.id}", which this project has from its folder, belongs to the project '
+        f"from {origins[0]}, with its data and values. Give this one another name, with `name:` in its file. If both "
+        f"are the same project, add `-name {shlex.quote(job.id)}` once",
+        reason="other_origin",
+    )
+
+
+def refuse_early(submission: Submission) -> None:
+    """Tell a command what the log would refuse, before it builds, backs up or writes anything. Raises: Conflict."""
+    job, current = submission.job, submission.current
+    assert current is not None
+    releases = submission.state.releases(*job.key)
+    wish = submission.enclosure.release or ReleaseWish()
+    lock = releases.history.lock
+    # until its images are built, a project that has changed may look unchanged
+    if lock is not None and job.is_project and submission.request.job.enclosure and not wish.is_declared:
+        raise locked(job.id, lock)
+    refusal = releases.refusal(job, ReleaseNote(seen_version=wish.seen_version))
+    if refusal is not None and not same_spec(current, job):
+        raise refusal

@@ -1,0 +1,65 @@
+"""Job.Releases and Job.Lock."""
+
+from daemon.api import catalog as api
+from daemon.model.enums import DeploymentStatus
+from daemon.model.errors import InvalidInput, NotFound
+from daemon.model.job import Job
+from daemon.model.releases.history import ReleaseLock, VersionRecord
+from daemon.rpc.dispatch import Call, handles
+from daemon.server.endpoints.base import Endpoints, blocks_on
+from daemon.state.commands import JobLock
+
+_MESSAGE_CHARS_MAX = 300
+#: all that the status of a version depends on.
+_TOPICS = ("jobs", "deployments", "evals")
+
+
+class ReleaseEndpoints(Endpoints):
+    """The handlers."""
+
+    @handles(api.JOB_RELEASES)
+    @blocks_on(*_TOPICS)
+    def releases(self, request: api.IdQuery, call: Call) -> api.JobReleasesResponse:
+        """The record of each version, and the job's lock."""
+        state, key = self._context.state, call.target.key
+        kept = {job.version: job for job in state.job_versions(*key)}
+        if not kept:
+            raise NotFound(f'job "{call.target.id}" was purged', job_id=call.target.id)
+        releases = state.releases(*key)
+        under_way = releases.under_way
+        deployments = sorted(state.deployments_by_job(*key), key=lambda row: row.create_index)
+        ends = {row.job_version: row.status for row in deployments}
+
+        def status_of(record: VersionRecord) -> api.VersionStatus:
+            if record.version not in kept:
+                return api.VersionStatus.EXPIRED
+            if record is under_way:
+                return api.VersionStatus.DEPLOYING
+            if ends.get(record.version) is DeploymentStatus.FAILED:
+                return api.VersionStatus.FAILED
+            return api.VersionStatus.STABLE if kept[record.version].stable else api.VersionStatus.UNPROVEN
+
+        return api.JobReleasesResponse(
+            index=max(map(state.table_index, _TOPICS)),
+            versions=tuple(
+                api.ListedVersion(record=each, status=status_of(each)) for each in releases.records
+            ),
+            lock=releases.history.lock,
+        )
+
+    @handles(api.JOB_LOCK)
+    async def lock(self, request: api.JobLockRequest, call: Call) -> api.Empty:
+        """Lock a job, or unlock it. A second lock replaces the first."""
+        job: Job = call.target
+        if job.parent_id:
+            raise InvalidInput(f'job "{job.id}" is a launch, and has no releases; name "{job.parent_id}"')
+        now_ns = self._context.clock.now_ns()
+        lock = None
+        if not request.unlock:
+            message = request.message.strip()
+            if not 0 < len(message) <= _MESSAGE_CHARS_MAX or not message.isprintable():
+                raise InvalidInput(
+                    f"a lock needs a message: one line of up to {_MESSAGE_CHARS_MAX} characters"
+                )
+            lock = ReleaseLock(user=self._context.who(call), message=message, time_ns=now_ns)
+        return await self._commit(JobLock(time_ns=now_ns, namespace=job.namespace, job_id=job.id, lock=lock))

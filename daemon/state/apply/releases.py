@@ -1,0 +1,58 @@
+"""Apply: the records of a job's versions, and its lock. Pure."""
+
+from msgspec.structs import replace
+
+from daemon.model.errors import NotFound
+from daemon.model.job import Job
+from daemon.model.releases.history import ReleaseNote
+from daemon.state import since
+from daemon.state.apply.draft import Draft, applies
+from daemon.state.commands import JobLock
+from daemon.state.releases import Releases, new_record
+
+#: the records of versions that are kept come on top of these.
+_RECORDS_KEPT = 50
+_ORIGINS_KEPT = 8
+
+
+def record_version(draft: Draft, before: Job | None, job: Job, note: ReleaseNote) -> None:
+    """Call it before `job` is stored. A launch or a copy has one version, and needs no record."""
+    if draft.tables.feature_level < since.RELEASE_RECORDS or job.parent_id or job.rehearsal is not None:
+        return
+    history = Releases(draft.tables, job.key).history
+    # a stop keeps the time of the submission
+    new = replace(new_record(history.records, before, job, note), time_ns=draft.time_ns)
+    kept = {version.version for version in draft.tables.versions(job.key)}
+    oldest = job.version - _RECORDS_KEPT
+    # numbers are never used twice
+    highest = max(history.records, key=lambda record: record.release, default=None)
+    records = (
+        each for each in history.records if each.version > oldest or each.version in kept or each is highest
+    )
+    draft.put(draft.tables.release_histories, replace(history, records=(new, *records)))
+
+
+def record_submission(draft: Draft, job: Job, note: ReleaseNote) -> None:
+    """Add what counts even if the submission has made no version."""
+    if note.origin is None and not note.restored:
+        return
+    stored = history = Releases(draft.tables, job.key).history
+    if note.origin is not None:
+        origins = tuple(dict.fromkeys((note.origin, *history.origins)))
+        history = replace(history, origins=origins[:_ORIGINS_KEPT])
+    if note.restored:
+        newest, *older = history.records
+        history = replace(
+            history, records=(replace(newest, restored=newest.restored | note.restored), *older)
+        )
+    if history != stored:
+        draft.put(draft.tables.release_histories, history)
+
+
+@applies(JobLock)
+def apply_lock(draft: Draft, command: JobLock) -> None:
+    key = (command.namespace, command.job_id)
+    if key not in draft.tables.jobs:
+        draft.changes.result = NotFound(f'there is no job "{command.job_id}"', job_id=command.job_id)
+        return
+    draft.put(draft.tables.release_histories, replace(Releases(draft.tables, key).history, lock=command.lock))
