@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 
 from daemon.api.deployments import JOB_PLAN_DATA_REVERT, JOB_ROLLBACK_PLAN
-from daemon.cli.terminal.text import Report, iso, render
-from daemon.model.errors import Conflict
+from daemon.api.volumes import VOLUME_PLAN_PURGE
+from daemon.cli.terminal.text import Report, iso
 from tui import run_page
 from tui.commands import Caution
 from tui.dialogs import Confirm
@@ -75,14 +75,9 @@ async def rehearse(app: Host, target: Target) -> None:
 
 
 async def delete_everything(app: Host, target: Target) -> None:
-    command = ("job", "stop", "-purge", "-volumes")
-    dry_run = (*command, "-dry-run", "--", target["job"])
-    shown = await app.runner.report(dry_run, target["namespace"])
+    """The plan is named, so the servers refuse to delete anything but what was shown."""
+    plan = await app.runner.ask(VOLUME_PLAN_PURGE, target["namespace"], id=target["job"])
+    command = ("job", "stop", "-purge", "-volumes", f"-plan={plan.id}")
+    shown = await app.runner.report((*command, "-dry-run", "--", target["job"]), target["namespace"])
     question = f"Stop job {named(target)}, and delete it with its volumes? This cannot be undone."
-    if not await app.push_screen_wait(Confirm(question, shown)):
-        return
-    if render(await app.runner.report(dry_run, target["namespace"])) != render(shown):
-        raise Conflict(
-            "nothing was deleted, because its volumes have changed since they were listed; try again"
-        )
-    run_page.show(app, (*command, "-yes", "--", target["job"]), target["namespace"])
+    await _run_if_confirmed(app, target, question, (*command, "-yes"), shown)

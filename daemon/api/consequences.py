@@ -50,7 +50,9 @@ def purge_obstacle(plan: JobVolumesResponse) -> str:
 
 def purge_steps(job_name: str, plan: JobVolumesResponse) -> Iterator[str]:
     if plan.job_exists:
-        yield f'stop the job "{job_name}", and delete it with its versions, logs and encrypted values'
+        yield f'stop the job "{job_name}", and delete it with its versions and logs'
+    if plan.values:
+        yield f"delete the encrypted values {some_names(plan.values)}"
     if plan.has_results:
         yield "delete its results on the servers; `encamp batch results` fetches them before that"
     for row in sorted(plan.volumes, key=lambda row: bool(row.why_kept)):

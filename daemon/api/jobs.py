@@ -1,6 +1,6 @@
 """Messages about jobs. Pure."""
 
-from typing import Any
+from typing import Any, ClassVar
 
 from daemon.api.access import InNamespace, OnVariable, Target
 from daemon.api.base import Answer, Empty, EvalIdResponse, IdQuery, Query, Write
@@ -202,6 +202,10 @@ class JobDeregisterRequest(Write, frozen=True, kw_only=True):
     no_shutdown_delay: bool = False
     #: in all regions of its multiregion block.
     global_: bool = False
+    #: refuse it unless the job has this one.
+    job_modify_index: int | None = None
+
+    newer: ClassVar[dict[str, int]] = {"job_modify_index": 7}
 
 
 class JobEvaluateRequest(Write, frozen=True, kw_only=True):

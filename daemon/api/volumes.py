@@ -107,6 +107,29 @@ class JobVolumesResponse(Answer, frozen=True, kw_only=True):
     job_exists: bool = True
     #: the servers keep results of its batch work.
     has_results: bool = False
+    #: the names of its encrypted values.
+    values: tuple[str, ...] = ()
+    #: such a purge is under way, or has ended lately.
+    is_begun: bool = False
+    #: changes with what would be deleted.
+    id: str = ""
+
+
+class PurgeRequest(Write, frozen=True, kw_only=True):
+    """Delete the job `id` with its launches, values and volumes, if its plan is still the one with `plan_id`."""
+
+    id: str
+    plan_id: str = ""
+    no_shutdown_delay: bool = False
+
+
+class PurgeProgressResponse(Answer, frozen=True, kw_only=True):
+    """It has succeeded when it has neither `waits_for` nor `failures`."""
+
+    waits_for: str = ""
+    #: how long `waits_for` may stay the same.
+    patience_ns: int = 0
+    failures: tuple[str, ...] = ()
 
 
 class VolumeSummariesResponse(Answer, frozen=True, kw_only=True):
@@ -160,6 +183,12 @@ VOLUME_DELETE = Operation(
 VOLUME_PLAN_PURGE = Operation(
     "HostVolume.PlanPurge", IdQuery, JobVolumesResponse, Kind.LEADER_READ,
     needs=InNamespace("host-volume-delete"), http="GET /v1/encamp/job/{id}/purge-plan")
+VOLUME_PURGE = Operation(
+    "HostVolume.Purge", PurgeRequest, Empty, Kind.WRITE,
+    needs=InNamespace("host-volume-delete"), http="PUT /v1/encamp/job/{id}/purge")
+VOLUME_PURGE_PROGRESS = Operation(
+    "HostVolume.PurgeProgress", IdQuery, PurgeProgressResponse, Kind.LEADER_READ,
+    needs=InNamespace("host-volume-delete"), http="GET /v1/encamp/job/{id}/purge")
 VOLUME_LIST = Operation(
     "HostVolume.List", Query, VolumeListResponse, Kind.READ, needs=Filtered("host-volume-read"), http="GET /v1/volumes")
 VOLUME_SUMMARIES = Operation(

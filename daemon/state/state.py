@@ -355,6 +355,9 @@ class State:
     def env_overrides(self, namespace: str, job_id: str) -> tuple[EnvOverride, ...]:
         return self._tables.env_overrides((namespace, job_id))
 
+    def versions_with_values(self, namespace: str, job_id: str) -> tuple[Job, ...]:
+        return self._tables.versions_with_values((namespace, job_id))
+
     def releases(self, namespace: str, job_id: str) -> Releases:
         return Releases(self._tables, (namespace, job_id))
 

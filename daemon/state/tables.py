@@ -32,6 +32,7 @@ from daemon.model.releases.deployment import Deployment
 from daemon.model.releases.encrypted_env import EncryptedValue
 from daemon.model.releases.env_overrides import WaitingEnv
 from daemon.model.releases.history import ReleaseHistory
+from daemon.model.releases.purges import FullPurge
 from daemon.model.releases.rehearsal import JobRehearsals
 from daemon.model.releases.rollout import Rollout
 from daemon.model.runs.launch import Launches
@@ -227,6 +228,7 @@ class Tables:
         self.old_versions = table("old_versions", tuple[Job, ...], lambda row: row[0].key, "jobs")
         #: keys of the stopped jobs that are purged when their tasks have ended.
         self.purges = table("purges", tuple[str, str], lambda row: row, "jobs", _FEW)
+        self.full_purges = table("full_purges", FullPurge, _job_key, "jobs", _FEW)
         self.summaries = table("summaries", JobSummary, _job_key, "summaries")
         self.rollouts = table("rollouts", Rollout, lambda row: row.key, "rollouts")
         self.launches = table("launches", Launches, _job_key, "launches")
@@ -329,6 +331,11 @@ class Tables:
             return job.env_overrides
         waiting = self.waiting_env.get(key)
         return waiting.overrides if waiting is not None else ()
+
+    def versions_with_values(self, key: JobKey) -> tuple[Job, ...]:
+        """Those whose encrypted values the next version can have: the kept ones, or what a purge has left."""
+        waiting = self.waiting_env.get(key)
+        return (waiting.purged,) if waiting is not None and waiting.purged is not None else self.versions(key)
 
     def pop_job(self, key: JobKey) -> None:
         self.job_index.changed(self.jobs.pop(key), None)

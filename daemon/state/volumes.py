@@ -360,6 +360,14 @@ class Volumes:
         jobs = sorted({alloc.job_id for alloc, _ in self.uses(volume)})
         return f"is in use; stop job {', '.join(jobs)} first" if jobs else ""
 
+    def other_users(self, namespace: str, job_id: str) -> dict[str, str]:
+        """By the name of a volume, another job of which a kept version refers to it. Launches are no other jobs."""
+        users: dict[str, str] = {}
+        for job in self._tables.jobs.values():
+            if job.namespace == namespace and job_id not in (job.id, job.parent_id):
+                users |= {volume.name: job.id for volume in self.of_job(*self._tables.versions(job.key))}
+        return users
+
     def claims(self, namespace: str, job_id: str) -> tuple[VolumeClaim, ...]:
         """The claims of a job's sticky groups."""
         return self._tables.claims.get((namespace, job_id)) or ()

@@ -11,7 +11,7 @@ from daemon.api.jobs import JOB_GET, JOB_REGISTER, JOB_VERSIONS, JobRegisterResp
 from daemon.api.pins import IMAGE_CHECK
 from daemon.api.rehearsals import REHEARSAL_LIST
 from daemon.api.runs import RUN_ONCE, RUN_WITHDRAW, RunOnceResponse
-from daemon.api.volumes import VOLUME_PLAN_PURGE
+from daemon.api.volumes import VOLUME_PLAN_PURGE, VOLUME_PURGE, VOLUME_PURGE_PROGRESS
 from daemon.http.errors import HttpError
 from daemon.http.exchange import Exchange
 from daemon.http.route import route, serve
@@ -21,6 +21,14 @@ from daemon.nomad_json.write import to_nomad
 lazy from daemon.state.job_versions import version_to_start
 
 serve(REHEARSAL_LIST, summary="The rehearsals of the namespace's jobs, or of the job `job_id`.")
+serve(
+    VOLUME_PURGE,
+    summary="Begin to delete a job with its values and volumes, as the plan `PlanID` lists them.",
+    answer=None,
+)
+serve(
+    VOLUME_PURGE_PROGRESS, summary="That purge has succeeded when it has neither `WaitsFor` nor `Failures`."
+)
 serve(RUN_WITHDRAW, summary="Stop a one-off run, and remove it.", answer=None)
 serve(
     deployments.JOB_REVERT_WITH_DATA,
@@ -96,13 +104,15 @@ async def data_revert_plan(exchange: Exchange) -> dict[str, Any]:
 
 @route(VOLUME_PLAN_PURGE)
 async def purge_plan(exchange: Exchange) -> dict[str, Any]:
-    """The `Steps` of `encamp job stop -purge -volumes`, and the `VolumeIDs` that it would delete."""
+    """The `Steps` of `encamp job stop -purge -volumes`, the `Values` and `VolumeIDs` to delete, and the `PlanID`."""
     plan = await exchange.ask(VOLUME_PLAN_PURGE, **exchange.path)
     if obstacle := consequences.purge_obstacle(plan):
         raise Conflict(obstacle)
     return {
         "Steps": list(consequences.purge_steps(exchange.path["id"], plan)),
+        "PlanID": plan.id,
         "HasResults": plan.has_results,
+        "Values": list(plan.values),
         "VolumeIDs": [row.volume.id for row in plan.volumes if not row.why_kept],
     }
 

@@ -47,16 +47,16 @@ export function jobActions(page, job, why) {
 
 const purge = (page, job) => action(page, "Purge", ["Job.Deregister", "purge-job"], {
   title: `Purge ${jobName(job)}?`, danger: true,
-  body: h("p", `The job and its ${hasWorkspace(job) ? "results" : "versions"} are deleted. Its volumes stay. This cannot be undone.`),
+  body: h("p", `The job and its ${hasWorkspace(job) ? "results" : "versions"} are deleted. Its values and volumes stay. This cannot be undone.`),
   async work() {
-    await remove(path`job/${job.ID}`, { namespace: job.Namespace, purge: true });
+    await remove(path`job/${job.ID}`, { namespace: job.Namespace, purge: true, job_modify_index: job.JobModifyIndex });
     go(to.page("jobs"));
     return `${jobName(job)} was purged.`;
   },
 });
 
 function deleteEverything(page, job) {
-  const needs = ["HostVolume.PlanPurge", "HostVolume.Get", "Job.Deregister", "purge-job"];
+  const needs = ["HostVolume.Purge", "HostVolume.Get", "Job.Deregister", "purge-job"];
   const prepare = async () => (await import("./deletion.js")).deletion(page, job);
   return !job.ParentID && preparedAction(page, "Delete", needs, prepare, "danger");
 }

@@ -59,19 +59,19 @@ export async function variable(page, scoped) {
     { title: "", class: "number", cell: ([key]) => button(shown.has(key) ? "Hide" : "Show", toggle(key)) },
   ];
   const edit = () => ((editor = form(page, found, () => ((editor = null), page.draw()))), page.draw());
-  const actions = () => [
+  const actions = ({ ModifyIndex }) => [
     page.may("Variables.Apply") && button("Edit", edit),
     action(page, "Delete", "Variables.Delete", {
       title: `Delete ${qualified(name, namespace)}?`, body: h("p", "This cannot be undone."), danger: true,
       async work() {
-        await unchanged(remove(path`var/${name}`, { namespace, cas: found.ModifyIndex }));
+        await unchanged(remove(path`var/${name}`, { namespace, cas: ModifyIndex }));
         go(to.page("variables"));
         return `${name} was deleted.`;
       },
     }),
   ];
   return () => [
-    heading(name, { crumbs: crumbs(), status: found.Lock && badge("held", "locked"), actions: !editor && actions() }),
+    heading(name, { crumbs: crumbs(), status: found.Lock && badge("held", "locked"), actions: !editor && actions(found) }),
     facts([["Namespace", namespace], ["Created", ago(found.CreateTime)], ["Modified", ago(found.ModifyTime)], ["Jobs that may read it", readers.join(", ")]]),
     editor ? editor() : card("Items", table(columns, Object.entries(found.Items ?? {}))),
   ];

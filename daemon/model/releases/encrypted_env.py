@@ -57,6 +57,11 @@ def _value_ids(job: Job) -> Iterator[str]:
         yield from filter(None, task.overridden_ids.values())
 
 
+def value_names(job: Job) -> set[str]:
+    """The names under which its tasks have values."""
+    return {name for task in job.tasks for name in task.encrypted_ids}
+
+
 def has_encrypted_env(job: Job) -> bool:
     return any(task.encrypted_env or task.encrypted_ids for task in job.tasks)
 

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from daemon.model.base import Wire
 from daemon.model.errors import InvalidInput
 from daemon.model.job import EnvOverride, Job, Task, TaskGroup
+from daemon.model.releases.encrypted_env import value_key, value_keys
 
 #: of one job; and the jobs of a namespace that have overrides before their first deployment.
 OVERRIDES_MAX = 1000
@@ -23,19 +24,26 @@ _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,255}")
 
 
 class WaitingEnv(Wire, frozen=True, kw_only=True):
-    """The overrides of a job that does not exist yet."""
+    """The values of a job that does not exist yet, or was purged."""
 
     namespace: str
     job_id: str
     overrides: tuple[EnvOverride, ...] = ()
     #: the ids of the tokens that have set them, unless those may do everything.
     authors: tuple[str, ...] = ()
+    #: the last version of a purged job, without its overrides and its contents. It holds the values of its file.
+    purged: Job | None = None
 
-    newer: ClassVar[dict[str, int]] = {"authors": AUTHORS_SINCE}
+    newer: ClassVar[dict[str, int]] = {"authors": AUTHORS_SINCE, "purged": 7}
 
     @property
     def key(self) -> tuple[str, str]:
         return self.namespace, self.job_id
+
+    @property
+    def value_keys(self) -> set[str]:
+        of_file = value_keys([self.purged] if self.purged is not None else [])
+        return of_file | {value_key(*self.key, override.value_id) for override in self.overrides}
 
 
 def check_name(name: str) -> None:

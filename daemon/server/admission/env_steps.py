@@ -31,7 +31,7 @@ def assign_ids(submission: Submission) -> Job:
     job = without_overrides(submission.job)
     if not has_encrypted_env(job):
         return job
-    versions = [without_overrides(version) for version in submission.state.job_versions(*job.key)]
+    versions = [without_overrides(version) for version in submission.state.versions_with_values(*job.key)]
     enclosed = submission.enclosure.by_task()
     may_compare = _may_compare(submission)
 
@@ -141,7 +141,7 @@ def check_waiting_values(submission: Submission) -> Iterator[str]:
         if lacking := [each for each in volume_capabilities(job) if not rights.has(*each)]:
             yield (
                 f"the token {author[:8]} has set values for this job in advance, but lacks {needed(*lacking[0])}; "
-                f"`encamp env list {shlex.quote(job.id)}` shows them, and `encamp job stop -purge` deletes them"
+                f"`encamp env list {shlex.quote(job.id)}` shows them, and `encamp env unset` deletes them"
             )
             return
 

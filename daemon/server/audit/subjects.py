@@ -104,6 +104,7 @@ NAMED = {
     "Variables.ReleaseLock": "path",
     "HostVolume.Put": "volume.id | volume.name volume.node_id volume.plugin_id volume.host_path",
     "HostVolume.Delete": "id | force",
+    "HostVolume.Purge": "id | no_shutdown_delay",
     "HostVolume.DeleteClaim": "id",
     "HostVolume.Move": "id | node_id",
     "HostVolume.Backup": "id | with_companions",

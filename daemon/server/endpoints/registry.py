@@ -60,6 +60,7 @@ from daemon.server.endpoints.storage.backup_targets import BackupTargetEndpoints
 from daemon.server.endpoints.storage.blobs import BlobEndpoints
 from daemon.server.endpoints.storage.csi import CSIEndpoints
 from daemon.server.endpoints.storage.data_rollback import DataRollbackEndpoints
+from daemon.server.endpoints.storage.purges import PurgeEndpoints
 from daemon.server.endpoints.storage.uploads import UploadEndpoints
 from daemon.server.endpoints.storage.volume_data import VolumeDataEndpoints
 from daemon.server.endpoints.storage.volume_steps import VolumeStepEndpoints
@@ -133,6 +134,7 @@ _SUBJECTS: tuple[type[Endpoints], ...] = (
     VariableEndpoints,
     VaultEndpoints,
     VersionEndpoints,
+    PurgeEndpoints,
     VolumeDataEndpoints,
     VolumeEndpoints,
     VolumeStepEndpoints,

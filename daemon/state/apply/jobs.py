@@ -15,6 +15,7 @@ from daemon.state import since
 from daemon.state.allocs.table import JobKey
 from daemon.state.apply.acl import key_fault
 from daemon.state.apply.draft import Draft, applies
+from daemon.state.apply.env import forget_values_of, keep_values
 from daemon.state.apply.job_logs import purge_logs, remember_nodes
 from daemon.state.apply.kept_work import keep_completed
 from daemon.state.apply.launches import plan_launches
@@ -71,7 +72,7 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
         job = add_version(draft, stored, spec, source, command.next_launch_ns, note)
         for value in command.values or ():
             draft.put(draft.tables.encrypted_values, value)
-        draft.remove(draft.tables.waiting_env, job.key)
+        forget_values_of(draft, job.key)
     record_submission(draft, job, note)
     if any(group.may_complete for group in job.task_groups):
         for alloc in list(draft.tables.allocs.by_job(job.key)):
@@ -121,6 +122,7 @@ def add_version(
         job_modify_index=draft.index,
     )
     _new_version(draft, stored, job, note)
+    draft.remove(draft.tables.full_purges, job.key)
     if stored is not None:
         keep_completed(draft, stored, job)
     plan_launches(draft, stored, job, next_launch_ns)
@@ -159,6 +161,9 @@ def apply_deregister(draft: Draft, command: JobDeregister) -> None:
         draft.changes.result = NotFound(
             f"there is no job {command.job_id} in namespace {command.namespace}", job_id=command.job_id
         )
+        return
+    if conflict := index_conflict(stored.id, command.enforce_index, stored.job_modify_index):
+        draft.changes.result = conflict
         return
     _cancel_rollout(draft, key, "the job was stopped")
     for run in draft.tables.runs_of(key):
@@ -236,6 +241,7 @@ def purge_job(draft: Draft, job: Job, *, keeps_history: bool = False) -> None:
     else:
         draft.remove(draft.tables.failures, job.key)
         purge_logs(draft, *job.key)
+        keep_values(draft, job)
     draft.tables.allocs.expect([alloc.id for alloc in allocs])
     for alloc in allocs:
         draft.remove_alloc(alloc)

@@ -21,6 +21,7 @@ from daemon.state.apply import (  # noqa: F401
     nodes,
     plan,
     private_network,
+    purges,
     quotas,
     rebalance,
     registry_logins,

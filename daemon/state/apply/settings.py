@@ -124,6 +124,7 @@ def _forget_contents(draft: Draft, name: str) -> None:
     draft.remove_where(tables.job_logs, is_in_namespace)
     draft.remove_where(tables.bindings, is_in_namespace)
     draft.remove_where(tables.release_histories, is_in_namespace)
+    draft.remove_where(tables.full_purges, is_in_namespace)
     draft.remove_where(tables.rollouts, is_in_namespace)
 
 

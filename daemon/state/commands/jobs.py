@@ -5,6 +5,7 @@ from typing import Any, ClassVar
 from daemon.model.job import Job, JobSource
 from daemon.model.releases.encrypted_env import EncryptedValue
 from daemon.model.releases.history import ReleaseLock, ReleaseNote
+from daemon.model.releases.purges import FullPurge
 from daemon.model.scheduling.evaluation import Evaluation
 from daemon.state.commands.base import Command
 
@@ -53,6 +54,28 @@ class JobDeregister(Command, frozen=True, kw_only=True):
     purge: bool = False
     evaluation: Evaluation | None = None
     no_shutdown_delay: bool = False
+    enforce_index: int | None = None
+
+    newer: ClassVar[dict[str, int]] = {"enforce_index": 7}
+
+
+class FullPurgeBegin(Command, frozen=True, kw_only=True):
+    """Stop a job, and record its purge. `enforce_index`: its job_modify_index; 0: it does not exist."""
+
+    since: ClassVar[int] = 7
+
+    purge: FullPurge
+    enforce_index: int
+    submitted_by: str = ""
+    evaluation: Evaluation | None = None
+
+
+class FullPurgeEnd(Command, frozen=True, kw_only=True):
+    """Remove the job with its values, and begin to delete its volumes, unless it was submitted again."""
+
+    since: ClassVar[int] = 7
+
+    job: tuple[str, str]
 
 
 class JobsPurge(Command, frozen=True, kw_only=True):

@@ -262,6 +262,8 @@ Env.Change                          register-job                 operator
 Env.List                            read-job                     operator reader
 Env.Reveal                          register-job                 operator
 HostVolume.PlanPurge                host-volume-delete           operator
+HostVolume.Purge                    host-volume-delete           operator
+HostVolume.PurgeProgress            host-volume-delete           operator
 Node.Evaluate                       node:write                   operator
 LogArchive.List                     read-logs                    operator reader
 LogArchive.Read                     read-logs                    operator reader

@@ -164,7 +164,7 @@ async def test_a_revert_brings_back_no_old_value(cluster, kit):
     assert await cluster.values() == {"A": "file"}
 
 
-async def test_values_precede_the_job_and_last_until_its_purge(cluster, kit):
+async def test_values_precede_the_job_and_outlast_its_purge(cluster, kit):
     await change(kit, A="first")
     assert not (await change(kit, A="second")).job_exists
     assert cluster.stored_count() == 1
@@ -180,9 +180,8 @@ async def test_values_precede_the_job_and_last_until_its_purge(cluster, kit):
     assert await cluster.values() == {"A": "second", "B": "stopped"}
 
     await kit.purge("web")
-    assert cluster.stored_count() == 0
     await kit.run(make_job("web"))
-    assert await revealed(kit) == {}
+    assert await cluster.values() == {"A": "second", "B": "stopped"}
 
 
 async def test_a_change_during_a_deployment_says_that_it_takes_its_place(cluster, kit):

@@ -20,7 +20,7 @@ from daemon.model.enums import ClientStatus, JobStatus, TaskStateName
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import Job
 lazy from daemon.api.csi import CSI_LIST
-lazy from daemon.cli.volumes import job_volumes
+lazy from daemon.cli.volumes import full_purge
 
 
 @command(
@@ -28,12 +28,17 @@ lazy from daemon.cli.volumes import job_volumes
     example="encamp job stop web\nencamp job stop -purge -yes web\nencamp job stop -purge -volumes shop",
 )
 @click.argument("job", shell_complete=complete.jobs)
-@option("-purge", is_flag=True, help="Delete the job, with its versions and its history.")
+@option(
+    "-purge",
+    is_flag=True,
+    help="Delete the job, with its versions and its history. Its values and volumes stay.",
+)
 @option(
     "-volumes",
     is_flag=True,
-    help="With -purge: also delete the volumes that the job has created, after asking.",
+    help="With -purge: also delete the job's encrypted values, and the volumes that it has created, after asking.",
 )
+@option("-plan", hidden=True, help="With -volumes: refuse unless the plan has this id.")
 @option("-dry-run", is_flag=True, help="With -volumes: only show what would be deleted.")
 @option(
     "-launches",
@@ -51,7 +56,7 @@ lazy from daemon.cli.volumes import job_volumes
 @eval_priority_option
 @verbose_option
 @with_session
-def stop(session: Session, /, job: str, volumes: bool, dry_run: bool, **wishes: Any) -> int:
+def stop(session: Session, /, job: str, volumes: bool, dry_run: bool, plan: str | None, **wishes: Any) -> int:
     """Stop a job, and wait until none of its allocations runs. With -purge, the servers then delete the job.
 
     Exits 1 when something still runs after the job's own delays and kill timeouts.
@@ -61,14 +66,11 @@ def stop(session: Session, /, job: str, volumes: bool, dry_run: bool, **wishes: 
         raise InvalidInput("-dry-run needs -purge and -volumes")
     if not volumes:
         return _stop(session, job, **wishes)
-    if not wishes["purge"] or wishes["detach"] or wishes["everywhere"]:
-        raise InvalidInput("-volumes needs -purge, and cannot be combined with -detach or -global")
-    doomed, job_exists = job_volumes.confirm_deletion(session, job, yes=wishes["yes"] or dry_run)
-    if dry_run:
-        return 0
-    if job_exists and (code := _stop(session, job, **wishes | {"launches": True})):
-        return code
-    job_volumes.delete(session, job, doomed)
+    if not wishes["purge"] or wishes["everywhere"]:
+        raise InvalidInput("-volumes needs -purge, and cannot be combined with -global")
+    plan_id = full_purge.confirmed_plan(session, job, yes=wishes["yes"] or dry_run)
+    if not dry_run:
+        full_purge.purge(session, job, plan or plan_id, no_delay=wishes["no_delay"], detach=wishes["detach"])
     return 0
 
 

@@ -16,7 +16,7 @@ def volumes_of_job(state: State, namespace: str, job_id: str) -> list[JobVolume]
     named = {volume.name for volume in _named_by(state, state.job(namespace, job_id))}
     named |= {binding.volume for binding in state.volumes.bindings(namespace, job_id)}
     in_namespace = [volume for volume in state.volumes.all() if volume.namespace == namespace]
-    other_users = _other_users(state, namespace, job_id)
+    other_users = state.volumes.other_users(namespace, job_id)
     rows = []
     for volume in in_namespace:
         name = _name(volume)
@@ -52,15 +52,6 @@ def _named_by(state: State, job: Job | None) -> tuple[DynamicVolume, ...]:
 def _is_created_by(volume: DynamicVolume, job_id: str, named: set[str]) -> bool:
     """Anybody can give a volume a name like those that encamp makes, so a name counts only if the job uses it."""
     return volume.owner == job_id and (bool(volume.mounted_at) or _name(volume) in named)
-
-
-def _other_users(state: State, namespace: str, job_id: str) -> dict[str, str]:
-    """By the name of a volume, one of the other jobs that refer to it. The job's own launches do not count."""
-    users: dict[str, str] = {}
-    for job in state.jobs():
-        if job.namespace == namespace and job_id not in (job.id, job.parent_id):
-            users |= {volume.name: job.id for volume in _named_by(state, job)}
-    return users
 
 
 def _obstacle(state: State, volume: DynamicVolume) -> str:

@@ -209,6 +209,7 @@ class JobEndpoints(Endpoints):
                 purge=request.purge,
                 evaluation=evaluation,
                 no_shutdown_delay=request.no_shutdown_delay,
+                enforce_index=request.job_modify_index,
             )
         )
         if request.purge:
@@ -221,9 +222,11 @@ class JobEndpoints(Endpoints):
         )
 
     async def _purge_collected(self, namespace: str, job_id: str) -> int:
-        """Purge the logs, failures and overrides of a job that is not stored. Returns the index; 0: it had none."""
+        """Purge the logs and failures of a job that is not stored, and the values of one that never was. Returns the
+        index; 0: it had none."""
         index = 0
-        if self._context.state.env_overrides(namespace, job_id):
+        waiting = self._context.state.table("waiting_env").get((namespace, job_id))
+        if waiting is not None and waiting.purged is None:
             emptied = WaitingEnv(namespace=namespace, job_id=job_id)
             changes = await self._context.propose(
                 WaitingEnvPut(time_ns=self._context.clock.now_ns(), row=emptied)

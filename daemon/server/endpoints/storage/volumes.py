@@ -29,7 +29,6 @@ from daemon.model.storage.volume import (
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.controllers.volumes.moves import NO_RESTIC, backed_up_together
-from daemon.server.controllers.volumes.ownership import volumes_of_job
 from daemon.server.controllers.volumes.placement import (
     changed,
     find_volume,
@@ -165,21 +164,6 @@ class VolumeEndpoints(Endpoints):
             )
         return await self._write(
             replace(volume, state=DELETING, state_description="", revision=volume.revision + 1)
-        )
-
-    @handles(api.VOLUME_PLAN_PURGE)
-    async def plan_purge(self, request: IdQuery, call: Call) -> api.JobVolumesResponse:
-        """Which volumes would go with the job `id`, which may be gone already. Raises: PermissionDenied."""
-        state = self._context.state
-        namespace = namespace_of(request.namespace)
-        # asked for now, so that the job is not stopped for a purge that would be refused
-        for capability in ("read-job", "host-volume-read", "deregister-job", "purge-job"):
-            call.require(capability, namespace)
-        return api.JobVolumesResponse(
-            index=state.index,
-            volumes=tuple(volumes_of_job(state, namespace, request.id)),
-            job_exists=state.job(namespace, request.id) is not None,
-            has_results=any(state.result(alloc.id) for alloc in state.alloc_outlines(namespace, request.id)),
         )
 
     @handles(api.NODE_REPORT_VOLUME)

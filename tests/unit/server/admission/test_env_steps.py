@@ -233,16 +233,18 @@ async def test_the_ids_of_another_job_give_no_access_to_its_values(cluster, kit)
         await kit.run(replace(await cluster.job(), id="other"))
 
 
-async def test_values_go_with_their_last_version_and_at_a_purge(cluster, kit):
+async def test_values_go_with_their_last_version_but_the_latest_outlast_a_purge(cluster, kit):
     for number in range(VERSIONS_KEPT + 3):
         await kit.run(project({"SAME": "1", "CHANGING": str(number)}, count=0))
     assert cluster.stored_count() == 1 + VERSIONS_KEPT
-    last = await cluster.job()
+    earlier = cluster.state.job_versions("default", "web")[1]
     await kit.purge("web")
-    assert cluster.stored_count() == 0
+    assert cluster.stored_count() == 2
     # an entry that was prepared before the purge
     with pytest.raises(Conflict, match="lost an encrypted value"):
-        await kit.server.context.propose(JobRegister(time_ns=1, job=last, values=()))
+        await kit.server.context.propose(JobRegister(time_ns=1, job=earlier, values=()))
+    await kit.run(replace(project({"SAME": ""}), enclosure=None))
+    assert await cluster.values() == {"SAME": "1"} and cluster.stored_count() == 1
 
 
 async def test_values_stay_readable_when_their_root_key_is_replaced(cluster, kit):

@@ -102,7 +102,8 @@ LEAST = {
     "host-volume-import": "HostVolume.Import",
     "host-volume-move": "HostVolume.Move",
     "host-volume-restore": "HostVolume.Restore HostVolume.Accept Job.Rehearse Job.CancelRehearsal",
-    "host-volume-delete": "HostVolume.Delete HostVolume.DeleteClaim HostVolume.Confirm HostVolume.PlanPurge",
+    "host-volume-delete": "HostVolume.Delete HostVolume.DeleteClaim HostVolume.Confirm HostVolume.PlanPurge "
+    "HostVolume.Purge HostVolume.PurgeProgress",
     "csi-list-volume": "CSIVolume.List",
     "csi-read-volume": "CSIVolume.Get",
     "csi-write-volume": "CSIVolume.Delete CSIVolume.Deregister CSIVolume.Detach CSIVolume.Put",
