@@ -9,9 +9,10 @@ from itertools import pairwise, takewhile
 
 from msgspec.structs import replace
 
-from daemon.model.enums import Trigger
+from daemon.model.enums import DeploymentStatus, EvalStatus, Trigger
 from daemon.model.errors import Conflict
 from daemon.model.job import Job
+from daemon.model.releases.deployment import Deployment
 from daemon.model.releases.encrypted_env import changed_names
 from daemon.model.releases.history import Cause, ReleaseHistory, ReleaseLock, ReleaseNote, VersionRecord
 from daemon.state.job_index import JobKey
@@ -127,16 +128,19 @@ class Releases:
 
     @property
     def under_way(self) -> VersionRecord | None:
-        """The change that is being rolled out."""
+        """The change that is being rolled out. One that waits for room or for a person may never end by itself."""
         if not self._versions or self.records[0].cause not in _CHANGES:
             return None
         job = self._versions[0]
         deployment = self._tables.deployments.active_of(self._key)
-        is_rolling = deployment is not None and deployment.job_version == job.version
+        evaluations = self._tables.open_evals(self._key)
+        if any(evaluation.status == EvalStatus.BLOCKED for evaluation in evaluations):
+            return None
+        is_rolling = deployment is not None and deployment.job_version == job.version and _goes_on(deployment)
         is_unplanned = any(
             evaluation.triggered_by == Trigger.JOB_REGISTER
             and evaluation.create_index == job.job_modify_index
-            for evaluation in self._tables.open_evals(self._key)
+            for evaluation in evaluations
         )
         return self.records[0] if is_rolling or is_unplanned else None
 
@@ -158,6 +162,10 @@ class Releases:
             f'nothing was released: version {other.version} of job "{spec.id}" has come first; deploy again',
             reason="overtaken",
         )
+
+
+def _goes_on(deployment: Deployment) -> bool:
+    return deployment.status is DeploymentStatus.RUNNING and not deployment.needs_promotion
 
 
 def _is_deployment(record: VersionRecord) -> bool:

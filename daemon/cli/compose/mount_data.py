@@ -169,7 +169,7 @@ def check_edits(session: Session, job: Job, plan: ProjectPlan, winner: str = "")
         reason = _conflict_in_words(files, added)
         raise Conflict(
             clean(f'the job "{job.id}" was not updated: {reason}. ')
-            + "Choose with `encamp job run -prefer service` to leave that out, or `-prefer folder` to go ahead"
+            + "Add `-prefer service` to leave that out, or `-prefer folder` to go ahead"
         )
 
 

@@ -264,7 +264,8 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
     backup: BackupPolicy | None = None
     #: the time of day from which the next scheduled backup is counted.
     backup_tried_ns: int = 0
-    #: no backup was tried since it got its `backup` block. False for a block from before feature level 7.
+    #: no backup was tried since it got its `backup` block, or since a restore gave up its newest snapshot. False for
+    #: a block from before feature level 7.
     awaits_first_backup: bool = False
     #: the one in progress, or else the last one.
     operation: VolumeOperation | None = None

@@ -168,24 +168,27 @@ def _advance(draft: Draft, records: list[DynamicVolume], revert: JobRegister | N
             for each in records
         ]
         if is_switch:
-            _abandon_later_snapshots(draft, records)
-            _switch(draft, records)
+            _switch(draft, [_abandon_later_snapshots(draft, record) for record in records])
             return True
     for each in records:
         draft.upsert(draft.tables.volumes, each)
     return was_offline != records[0].is_offline
 
 
-def _abandon_later_snapshots(draft: Draft, records: list[DynamicVolume]) -> None:
-    if draft.tables.feature_level < since.ABANDONED_SNAPSHOTS:
-        return
-    for record in records:
-        operation = record.operation
-        assert operation is not None
-        row = draft.tables.backup_repositories.get(operation.repository)
-        # a rehearsal, or a copy from another volume's backup, replaces none of the repository's data
-        if operation.kind == RESTORE and row is not None and row.volume_id == record.id:
-            draft.upsert(draft.tables.backup_repositories, row.after_restore(operation.snapshot[:8]))
+def _abandon_later_snapshots(draft: Draft, record: DynamicVolume) -> DynamicVolume:
+    """Mark those that a restore gives up. Returns the record, which then awaits a backup."""
+    operation = record.operation
+    assert operation is not None
+    row = draft.tables.backup_repositories.get(operation.repository)
+    # a rehearsal, or a copy from another volume's backup, replaces none of the repository's data
+    is_own_restore = operation.kind == RESTORE and row is not None and row.volume_id == record.id
+    if row is None or not is_own_restore or draft.tables.feature_level < since.ABANDONED_SNAPSHOTS:
+        return record
+    marked = row.after_restore(operation.snapshot[:8])
+    if marked == row:
+        return record
+    draft.upsert(draft.tables.backup_repositories, marked)
+    return replace(record, awaits_first_backup=True)
 
 
 def _revert(draft: Draft, revert: JobRegister) -> str:

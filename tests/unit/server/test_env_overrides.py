@@ -79,7 +79,7 @@ async def test_an_override_of_a_plain_value_stands_in_the_way_of_no_later_change
     assert ("g", "DB_HOST") not in await revealed(kit)
 
 
-async def test_a_revert_neither_promises_nor_pretends_to_restore_values(cluster, kit):
+async def test_a_revert_says_whether_it_restores_values(cluster, kit):
     def request(kind, version):
         return kind(job_id="web", job_version=version)
 
@@ -87,9 +87,8 @@ async def test_a_revert_neither_promises_nor_pretends_to_restore_values(cluster,
     await cluster.release(job)
     await cluster.release(replace(job, priority=60))
     await roll_out(cluster, A="wrong")
-    for operation in (api.JOB_REVERT_PLAN, api.JOB_REVERT):
-        with pytest.raises(Conflict, match="differs .* only in the encrypted values A"):
-            await kit.call(operation, request(operation.request, 1))
+    plan = await kit.call(api.JOB_REVERT_PLAN, request(api.RevertPlanRequest, 1))
+    assert (plan.kept_values, plan.restored_values) == ((), ("A",))
     plan = await kit.call(api.JOB_REVERT_PLAN, request(api.RevertPlanRequest, 0))
     assert b"Priority" in encode(plan.diff) and b"EncryptedEnv" not in encode(plan.diff)
     assert plan.kept_values == ("A",)

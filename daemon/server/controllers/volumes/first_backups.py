@@ -50,8 +50,9 @@ def _can_have_first(state: State, volume: DynamicVolume, now_ns: int) -> bool:
 
 
 def _has_snapshots(state: State, volume: DynamicVolume) -> bool:
+    """A restore that gives the newest ones up begins anew: a cluster without that record would choose them."""
     row = stored_repository(state, volume)
-    return row is not None and bool(row.snapshots)
+    return row is not None and bool(row.snapshots) and row.listed[-1].id not in row.abandoned
 
 
 def _jobs(state: State, volumes: Sequence[DynamicVolume]) -> Iterator[Job]:

@@ -217,7 +217,7 @@ def test_rollouts_of_an_earlier_job_only_with_all(rollouts: ScriptedAgent, encam
 def test_reverting_to_the_current_version_is_refused(rollouts: ScriptedAgent, encamp: Encamp) -> None:
     rollouts.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(version=3),)))
     result = encamp("job", "revert", "web", "3")
-    assert result.code == 1 and "at version 3 already" in result.err and "job history web" in result.err
+    assert result.code == 1 and "at version 3 already" in result.err and "releases web" in result.err
     assert not rollouts.called(api.JOB_REVERT)
 
 

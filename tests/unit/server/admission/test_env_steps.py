@@ -180,13 +180,15 @@ async def rollback_target(kit):
     return (await kit.call(api.JOB_ROLLBACK_PLAN, api.IdQuery(id="web"))).job.version
 
 
-async def test_after_changed_values_a_rollback_refuses_and_names_the_earlier_code(cluster, kit):
+async def test_a_rollback_undoes_a_release_that_has_changed_only_values(cluster, kit):
     await cluster.release(project({"A": "first"}, env={"CODE": "1"}))
     for number in range(VERSIONS_KEPT + 2):
         await kit.beat(cluster.node)
         await cluster.release(project({"A": str(number)}, env={"CODE": "2"}))
     await kit.call(api.SYSTEM_GC, api.SYSTEM_GC.request())
-    with pytest.raises(Conflict, match="has changed only A, .* `encamp job revert web 0`"):
+    await cluster.revert(await rollback_target(kit))
+    assert await cluster.values() == {"A": str(VERSIONS_KEPT)}
+    with pytest.raises(Conflict, match="rolled back already.* `encamp job revert web 0`"):
         await rollback_target(kit)
 
 

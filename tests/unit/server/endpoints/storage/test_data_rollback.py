@@ -6,8 +6,10 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.model.errors import Conflict, PermissionDenied
+from daemon.model.errors import Conflict, NotFound, PermissionDenied
 from daemon.model.levels import ATTRIBUTE, LEVEL
+from daemon.model.releases.enclosure import Enclosure
+from daemon.model.releases.history import ReleaseWish
 from daemon.model.storage.backup import BackupTarget
 from daemon.model.storage.snapshots import Snapshot
 from daemon.model.storage.volume import Step
@@ -21,12 +23,23 @@ class Shop(Site):
         super().__init__(kit)
         self.snapshots = []
 
-    async def release(self, name):
-        job = using("pg")
+    async def release(self, name, *, is_backed_up=False, is_stable=False):
+        job = replace(using("pg"), enclosure=Enclosure(release=ReleaseWish(is_backed_up=is_backed_up)))
         [group] = job.task_groups
         tasks = (replace(group.tasks[0], env={"RELEASE": name}),)
         await self.kit.run_and_settle(replace(job, task_groups=(replace(group, tasks=tasks),)))
         await self.settle()
+        if is_stable:
+            await self.call(api.JOB_STABLE, job_id="db", job_version=self.state.job("default", "db").version)
+
+    async def roll_back(self):
+        """As `rollback -with-data` does. Returns the snapshot."""
+        plan = await self.call(api.JOB_ROLLBACK_PLAN, id="db", with_data=True)
+        data = await self.call(api.JOB_PLAN_DATA_REVERT, job_id="db", job_version=plan.job.version)
+        await self.call(
+            api.JOB_REVERT_WITH_DATA, job_id="db", job_version=plan.job.version, snapshot=data.snapshot.id
+        )
+        return data.snapshot.id
 
     async def perform(self, until=None):
         """As restic would, this keeps the tags of a backup."""
@@ -59,7 +72,7 @@ async def shop(kit):
     await shop.call(api.TARGET_PUT, target=BackupTarget(name="offsite", repository="/backups"))
     beats = asyncio.create_task(shop.beat())
     await shop.volume(backup=NIGHTLY)
-    await shop.release("good")
+    await shop.release("good", is_stable=True)
     yield shop
     await cancelled(beats)
 
@@ -79,6 +92,52 @@ async def test_the_newest_backup_of_the_earlier_version_returns_with_it(shop):
     assert shop.state.job("default", "db").version == 1
     await shop.perform()
     assert shop.releases() == ["good"] and ("pg", "a", "superseded") in shop.volumes()
+
+
+@pytest.mark.parametrize("is_backed_up", [True, False])
+@pytest.mark.parametrize("since", ["nothing", "a revert", "values", "a revert and values"])
+async def test_the_data_returns_to_the_backup_before_the_last_deployment(shop, since, is_backed_up):
+    await shop.back_up()
+    await shop.release("better", is_backed_up=is_backed_up, is_stable=True)
+    await shop.back_up()
+    await shop.release("bad", is_backed_up=is_backed_up, is_stable=True)
+    if "revert" in since:
+        await shop.call(api.JOB_REVERT, job_id="db", job_version=1)
+    if "values" in since:
+        await shop.call(api.ENV_CHANGE, job_id="db", values={"DEBUG": "1"})
+    await shop.back_up()
+    assert await shop.roll_back() == "00000002"
+    with pytest.raises(Conflict, match="is being rolled back"):
+        await shop.roll_back()
+    await shop.perform()
+    assert shop.releases() == ["better"]
+    names = [entry.name for entry in (await shop.call(api.ENV_LIST, job_id="db")).entries]
+    assert names == (["DEBUG"] if "values" in since else [])
+    with pytest.raises(Conflict, match=r"rolled back already.*00000002"):
+        await shop.roll_back()
+
+
+async def test_only_its_id_chooses_a_snapshot_that_a_rollback_has_given_up(shop):
+    async def restored(**wish):
+        await shop.call(api.VOLUME_RESTORE, id="pg", **wish)
+        await shop.perform()
+        return (await shop.call(api.VOLUME_GET, id="pg")).volume.operation.snapshot
+
+    await shop.back_up()
+    await shop.release("bad", is_backed_up=True)
+    await shop.back_up()
+    await shop.roll_back()
+    await shop.perform()
+    assert await restored() == "00000001"
+    assert await restored(snapshot="00000002") == "00000002"
+    assert await restored() == "00000002"
+
+
+async def test_a_volume_that_the_job_lacks_is_refused(shop):
+    await shop.back_up()
+    await shop.release("bad")
+    with pytest.raises(NotFound, match="-volume takes pg"):
+        await shop.call(api.JOB_PLAN_DATA_REVERT, job_id="db", job_version=0, volumes=("media",))
 
 
 async def test_a_backup_of_another_version_is_taken_only_by_its_id(shop):
