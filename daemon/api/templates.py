@@ -113,6 +113,8 @@ class EncryptedEnvResponse(Answer, frozen=True, kw_only=True):
     """Name -> value, for the task's `encrypted_env`."""
 
     values: dict[str, str] = {}
+    #: id of a value -> content, for its encrypted templates.
+    files: dict[str, bytes] = {}
 
     def __repr__(self) -> str:
         """Without the values."""

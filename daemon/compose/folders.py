@@ -19,12 +19,10 @@ from daemon.compose.project import Project
 from daemon.compose.service import Service
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import DiagnosticError
+from daemon.model.releases.encrypted_files import SENT_BYTES_MAX, SENT_FILES_MAX
 from daemon.model.storage.seeds import DATA, writable_copies
 from daemon.model.storage.volume import FOLDER_SUFFIX, SEEDED_SUFFIX
 
-#: of all files that are sent with one job.
-SENT_BYTES_MAX = 512 * 1024
-SENT_FILES_MAX = 200
 #: so many files of a folder are searched for edits.
 _EXAMINED_MAX = 10_000
 _IN_PLACE = (

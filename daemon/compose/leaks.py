@@ -1,4 +1,4 @@
-"""Refuses a mount with which a file of private values would reach the cluster unencrypted."""
+"""Refuses a mount with which a file of private values would become a part of the code, and return with a rollback."""
 
 import os
 
@@ -11,6 +11,6 @@ def check_mounted(service: Service, mount: Value, path: str) -> None:
     if os.path.realpath(path) in service.project.files.env_files:
         service.error(
             mount,
-            f"this would store {os.path.basename(path)} in the job, unencrypted",
+            f"this would send {os.path.basename(path)} as a part of the code, although it has private values",
             "remove a mount that is meant for development; a service that reads the file can get it with `secrets`",
         )

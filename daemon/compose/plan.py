@@ -7,7 +7,7 @@ from daemon.compose.build import Build
 from daemon.compose.facts import ClusterFacts, OwnNode
 from daemon.compose.folders import Home
 from daemon.compose.in_place import InPlace
-from daemon.model.releases.enclosure import TaskValues
+from daemon.model.releases.enclosure import SentFile, TaskValues
 from daemon.model.storage.mounts import Mount
 from daemon.model.storage.volume import BackupPolicy
 
@@ -40,8 +40,11 @@ class ProjectPlan:
     volumes: dict[str, bool] = field(default_factory=dict)
     #: the volumes that are named `PROJECT-NAME`, because the file gives them no `name`.
     generated_names: set[str] = field(default_factory=set)
-    #: path of a variable -> its items.
-    variables: dict[str, dict[str, str]] = field(default_factory=dict)
+    #: without a cluster: path of a variable -> the secrets that the job reads from it.
+    variables: dict[str, list[str]] = field(default_factory=dict)
+    #: the contents of sent files, and of the secrets that this machine has. They travel in the job's enclosure.
+    sent: list[SentFile] = field(default_factory=list)
+    secrets: dict[str, bytes] = field(default_factory=dict)
     #: the values of the environment that the Compose file does not spell out. They travel in the job's enclosure.
     encrypted: list[TaskValues] = field(default_factory=list)
     #: the size of each file that is sent with the job.

@@ -221,7 +221,12 @@ def _converted(project: Project, cluster: ClusterFacts, name: str, found: list[D
         return replace(each, range=out.places[line - 1])
 
     diagnostics = ordered([*found, *map(moved, result.diagnostics)])
-    enclosure = Enclosure(tasks=tuple(plan.encrypted), env_file_tasks=project.with_env_file)
+    enclosure = Enclosure(
+        tasks=tuple(plan.encrypted),
+        env_file_tasks=project.with_env_file,
+        sent=tuple(plan.sent),
+        secrets=plan.secrets,
+    )
     job = result.job and replace(result.job, enclosure=enclosure, mounts=tuple(plan.mounts))
     included = frozenset(project.files.included)
     return ComposeResult(job, diagnostics, result.source, result.fields, plan, included)

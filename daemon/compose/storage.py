@@ -1,6 +1,8 @@
-"""Converts what a service mounts: volumes, paths, files that are sent with the job, configs and secrets."""
+"""Converts what a service mounts: volumes, paths, files that are sent with the job, configs and secrets.
 
-import base64
+Without a cluster, the result is a job file that stands alone: it has the sent files, and reads secrets from variables.
+"""
+
 import hashlib
 import json
 import os
@@ -14,7 +16,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from daemon.compose import forms
-from daemon.compose.folders import SENT_BYTES_MAX, SENT_FILES_MAX, Filling, Home
+from daemon.compose.folders import Filling, Home
 from daemon.compose.leaks import check_mounted
 from daemon.compose.plan import ProjectPlan
 from daemon.compose.service import Service
@@ -22,9 +24,11 @@ from daemon.compose.unsaved import backup_advice
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import DiagnosticError, nearest
 from daemon.jobspec.writer import Writer, literal
+from daemon.model.releases.enclosure import SentFile
+from daemon.model.releases.encrypted_files import SENT_BYTES_MAX, SENT_FILES_MAX, Item, verbatim
 from daemon.model.storage.local_data import OF_THE_SYSTEM
 from daemon.model.storage.mounts import Mount, MountKind
-from daemon.model.storage.seeds import mount_blocks, sent_digests, verbatim
+from daemon.model.storage.seeds import mount_blocks, sent_digests
 from daemon.model.template import project_secret_path
 
 
@@ -368,7 +372,7 @@ class Storage:
         if task is None:
             return False
         sources = (str(block.get("source")) for block in mount_blocks(task) if block.get("target") == target)
-        return any(sent_digests(task, source) for source in sources)
+        return any(sent_digests(task, source, {}) for source in sources)
 
     def _file(
         self, entry: Value, destination: str, data: bytes | None, more: dict[str, Any], advice: str = ""
@@ -379,17 +383,18 @@ class Storage:
         if sum(sizes) > SENT_BYTES_MAX or len(sizes) > SENT_FILES_MAX:
             limit = f"{SENT_FILES_MAX} files with {SENT_BYTES_MAX // 1024} KB"
             forms.refuse(entry, f"this is too much to send with a job, which takes {limit} in total", advice)
-        self.blocks.append(
-            (
-                "template",
-                entry,
-                {
-                    "destination": destination,
-                    **more,
-                    **({"directory": True} if data is None else verbatim(data)),
-                },
+        content: dict[str, Any]
+        if data is None:
+            content = {"directory": True}
+        elif self.plan.cluster.is_offline:
+            content = verbatim(data)
+        else:
+            content = {"encrypted": True}
+            service = self.service
+            self.plan.sent.append(
+                SentFile(group=service.group, task=service.name, destination=destination, content=data)
             )
-        )
+        self.blocks.append(("template", entry, {"destination": destination, **more, **content}))
 
     def _bind(self, entry: Value, source: str, target: str, read_only: bool | None) -> None:
         if not source.startswith("/"):
@@ -424,26 +429,41 @@ class Storage:
         self._bind(entry, destination, "/" + grant.get("target", name).lstrip("/"), True)
 
     def _secret(self, entry: Value, grant: dict[str, Any]) -> None:
-        """The value goes into a variable that only this group can read. An external one is an item of the job's."""
-        name, path = grant.get("source", ""), f"nomad/jobs/{self.service.project.name}"
-        data, decoding = self._content("secrets", entry, name), ""
-        if data is not None:
+        name, service = grant.get("source", ""), self.service
+        declared = self._declared("secrets", entry, name)
+        of_job = f"nomad/jobs/{service.project.name}"
+        data = self._content("secrets", entry, name) if self._is_here(entry, declared) else None
+        content: dict[str, Any]
+        if declared.keys().isdisjoint(("file", "environment", "content")):
+            content = self._from_variable(Item(of_job, self._own_name(declared) or name))
+        elif self.plan.cluster.is_offline:
             # a path of a variable has no dots
-            path += "" if "." in self.service.group else f"/{self.service.group}"
-            try:
-                text = data.decode()
-            except UnicodeDecodeError:
-                text, decoding = base64.b64encode(data).decode(), " | base64Decode"
-            self.plan.variables.setdefault(path, {})[name] = text
-        key = (data is None and self._own_name(self._declared("secrets", entry, name))) or name
-        item = f"index . {json.dumps(key)} | print{decoding}"
-        template = f"{{{{ with nomadVar {json.dumps(path)} }}}}{{{{ {item} }}}}{{{{ end }}}}"
+            path = of_job if "." in service.group else f"{of_job}/{service.group}"
+            self.plan.variables.setdefault(path, []).append(name)
+            content = self._from_variable(Item(path, name, is_base64=not _is_text(data or b"")))
+        else:
+            content = {"encrypted": True, "secret": name}
+            if data is not None:
+                self.plan.secrets[name] = data
         destination = project_secret_path(len(self.blocks))
-        access = _access(grant, self.service.get("user", ""))
-        attributes = {"destination": destination, **access, "data": template}
-        # a changed secret restarts the replicas within the disruption budget
-        self.blocks.append(("template", entry, attributes | {"rolling": self.service.replicas > 1 or None}))
+        access = _access(grant, service.get("user", ""))
+        self.blocks.append(("template", entry, {"destination": destination, **access, **content}))
         self._bind(entry, destination, str(Path("/run/secrets", grant.get("target", name))), True)
+
+    def _from_variable(self, item: Item) -> dict[str, Any]:
+        """A changed item restarts the replicas within the disruption budget."""
+        return {"data": item.template_text, "rolling": self.service.replicas > 1 or None}
+
+    def _is_here(self, entry: Value, secret: dict[str, Any]) -> bool:
+        """Whether this machine has the secret's value. Otherwise the job keeps the one in the cluster."""
+        project = self.service.project
+        if "file" in secret:
+            return project.files.exists(secret["file"], entry.range)
+        return "environment" not in secret or secret["environment"] in project.environment
+
+
+def _is_text(data: bytes) -> bool:
+    return data.decode(errors="replace").encode() == data
 
 
 def _usual_access(facts: os.stat_result) -> dict[str, Any]:

@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 
 from daemon.jobspec.difftypes import FieldDiff, JobDiff, ObjectDiff, TaskDiff, TaskGroupDiff
+from daemon.jobspec.file_diff import file_fields, without_contents, without_files
 from daemon.jobspec.schema.tables import JOB
 from daemon.jobspec.updates import changes_pin, replaces_task
 from daemon.model.base import encode, wire_name
@@ -52,6 +53,7 @@ def diff_jobs(old: Job | None, new: Job | None, *, contextual: bool = False) -> 
     """
     if old is not None and new is not None and is_encrypted_in(old, new):
         old = _as_if_encrypted(old, new)
+    old, new = old and without_contents(old, new), new and without_contents(new, old)
     walker = _Walker(contextual)
     fields, objects = walker.struct(old, new, _JOB_SKIPPED)
     groups = walker.groups(old.task_groups if old else (), new.task_groups if new else ())
@@ -156,8 +158,13 @@ class _Walker:
         """Compare tasks by name, sorted by name."""
         result = []
         for name, before, after in _by_name(old, new):
-            fields, objects = self.alike(before, after, _COMPARED_APART)
-            fields = [*_encrypted_fields(before, after), *fields, *_pin_fields(before, after)]
+            fields, objects = self.alike(without_files(before), without_files(after), _COMPARED_APART)
+            fields = [
+                *_encrypted_fields(before, after),
+                *file_fields(before, after),
+                *fields,
+                *_pin_fields(before, after),
+            ]
             config = self.mapping(
                 "Config", before.config if before else None, after.config if after else None
             )

@@ -15,6 +15,7 @@ from daemon.jobspec.schema import tables
 from daemon.jobspec.schema.blocks import BlockDef, Child, Key, Update
 from daemon.model.enums import JobType
 from daemon.model.job import COMPOSE_META, Job, Task, TaskGroup
+from daemon.model.releases.encrypted_files import as_if_files_encrypted
 from daemon.model.releases.projects import as_if_encrypted, is_encrypted_in
 from daemon.model.releases.start_order import starts_first
 
@@ -119,6 +120,7 @@ def _task_facts(job: Job, other: Job, group_name: str, task_name: str) -> tuple[
     if is_encrypted_in(job, other):
         task = as_if_encrypted(job, group_name, task, other)
         meta[COMPOSE_META] = other.meta.get(COMPOSE_META, "")
+    task = as_if_files_encrypted(job, group_name, task, other)
     return _facts(tables.TASK, task), _service_facts(task), meta
 
 

@@ -539,6 +539,8 @@ class Job(Wire, frozen=True, kw_only=True):
     #: set by the servers: by the id of an encrypted value, the versions that have it in `env`; None: no version has
     #: plain values. See daemon/model/releases/projects.py. It is no part of the spec, and nodes need not understand it.
     plain_versions: dict[str, tuple[int, ...]] | None = None
+    #: likewise for encrypted files; see daemon/model/releases/encrypted_files.py.
+    plain_files: dict[str, tuple[int, ...]] = {}
     #: not in Nomad, and only in a request.
     enclosure: Enclosure | None = None
     create_index: int = 0

@@ -1,9 +1,11 @@
 """Templates: files that a node renders for a task. Pure."""
 
 import re
+from typing import ClassVar
 
 from daemon.model.base import NS_PER_S, Wire
 
+ENCRYPTED_SINCE = 7
 _PROJECT_SECRET = re.compile(r"secrets/[0-9]+-secret")
 
 
@@ -61,6 +63,14 @@ class Template(Wire, frozen=True, kw_only=True):
     error_on_missing_key: bool = False
     #: not in Nomad: it has no text, and creates a directory.
     directory: bool = False
+    #: not in Nomad: it has no text, and writes a value of its job; see daemon/model/releases/encrypted_files.py.
+    encrypted: bool = False
+    #: of an encrypted one: the name of the secret that it writes; "": it is part of the code.
+    secret: str = ""
+    #: set by the servers.
+    value_id: str = ""
+
+    newer: ClassVar[dict[str, int]] = dict.fromkeys(("encrypted", "secret", "value_id"), ENCRYPTED_SINCE)
 
     @property
     def is_project_secret(self) -> bool:

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from daemon.jobspec.updates import changes_pin
 from daemon.model.enums import JobStatus
 from daemon.model.job import Job, TaskGroup
+from daemon.model.releases.encrypted_files import without_secret_ids
 from daemon.model.releases.env_overrides import without_overrides
 from daemon.model.summary import JobSummary
 
@@ -141,7 +142,7 @@ def same_code(one: Job, other: Job) -> bool:
     return same_release(
         *(
             without_overrides(job).with_tasks(
-                lambda _, task: replace(task, encrypted_env=(), encrypted_ids={})
+                lambda _, task: replace(without_secret_ids(task), encrypted_env=(), encrypted_ids={})
             )
             for job in (one, other)
         )
@@ -170,6 +171,7 @@ def _bare(job: Job) -> Job:
         mounts=None,
         files_id=None,
         plain_versions=None,
+        plain_files={},
         is_undone_on_failure=False,
         excused_groups=(),
         restricted=None,

@@ -38,6 +38,7 @@ class LeftOver:
     kept: dict[Key, str] = field(default_factory=dict)
     #: the modify index of each object when it was first found, which is when the plan was made.
     planned: dict[Key, int] = field(default_factory=dict)
+    _declared: set[Key] = field(default_factory=set)
     #: the objects as `find` has last read them.
     _stored: dict[Key, Any] = field(default_factory=dict)
 
@@ -45,8 +46,8 @@ class LeftOver:
         """Fill `removable` and `kept`. The record forgets objects that are gone, or are not the set's to remove."""
         self.removable, self.kept, self._stored, entries = [], {}, {}, self.record.entries
         self._complete_record()
-        keys = {key for each in declared for key in each.keys}
-        missing = [key for key in entries if key not in keys and key.kind not in folder.skipped]
+        self._declared = {key for each in declared for key in each.keys}
+        missing = [key for key in entries if key not in self._declared and key.kind not in folder.skipped]
         unread, own = folder.unread() if missing else [], {}
         for key in sorted(missing, key=lambda key: (-KINDS.index(key.kind), key)):
             self.record.keep_lock()
@@ -99,9 +100,9 @@ class LeftOver:
         for key in sorted(self._stored, key=lambda key: (-KINDS.index(key.kind), key)):
             user = users.get(key)
             if key.kind == "variable" and key.name.startswith(f"{JOBS}/"):
-                # the secrets of a Compose project
+                # the secrets of a Compose project of 0.6, which its earlier versions still read
                 job = key._replace(kind="job", name=key.name.split("/")[2])
-                user = job if job in self.kept else None
+                user = job if job in self.kept or job in self._declared else None
             if user is not None and key in self.removable:
                 self.removable.remove(key)
                 self.kept[key] = f"the {user} uses it"

@@ -159,30 +159,3 @@ class Named(Resource):
         """Replace all its settings."""
         resources.put(session, NAMED[self.key.kind], self.spec)
         return int(getattr(stored(session, self.key), "create_index", 0))
-
-
-@dataclass(repr=False)
-class Secrets(Resource):
-    """A variable with the secrets of a Compose service."""
-
-    items: dict[str, str]
-
-    def compare(self, session: Session) -> Difference:
-        """Other items of the variable do not count, and no value is shown."""
-        found = stored(session, self.key)
-        if found is None:
-            return Difference(CREATE)
-        differing = tuple(
-            f"{name} changes" for name, value in self.items.items() if found.items.get(name) != value
-        )
-        return Difference(UPDATE if differing else "", differing)
-
-    def write(self, session: Session) -> int:
-        """Other items are kept."""
-        found = stored(session, self.key)
-        wish: dict[str, Any] = {
-            "items": (found.items if found else {}) | self.items,
-            "check_index": found.modify_index if found else 0,
-        }
-        wish["jobs"] = found.jobs if found else ()
-        return session.call(variables.VARIABLE_PUT, path=self.key.name, **wish, **self.key.at(session)).index

@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from daemon.api.jobs import JOB_PLAN
 from daemon.api.namespaces import NAMESPACE_GET
 from daemon.api.nodes import NODE_GET
 from daemon.api.volume_data import VOLUME_CHECK_SEED
@@ -18,10 +19,11 @@ from daemon.cli.connection.session import Session
 from daemon.cli.terminal.text import clean
 from daemon.compose.abandoned import left_by_images
 from daemon.compose.plan import ProjectPlan
+from daemon.jobspec.file_diff import changed_files
 from daemon.model.enums import NodeStatus
-from daemon.model.errors import Conflict, EncampError, NotFound, PermissionDenied, Unavailable
+from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.model.job import Job
-from daemon.model.storage.seeds import DATA, sent_digests
+from daemon.model.storage.seeds import DATA, UNKNOWN, digest, sent_digests
 from daemon.model.storage.volume import DynamicVolume
 from plugins.docker_driver.host_paths import IDENTITIES_ATTRIBUTE, identity_of
 
@@ -76,9 +78,9 @@ def archive_of(path: str) -> Iterator[bytes]:
             yield piece
 
 
-def _seeds(job: Job) -> dict[str, dict[str, str]]:
+def _seeds(job: Job, of_encrypted: Mapping[str, str]) -> dict[str, dict[str, str]]:
     return {
-        group.volumes[mount.volume].source: sent_digests(task, mount.seed)
+        group.volumes[mount.volume].source: sent_digests(task, mount.seed, of_encrypted)
         for group in job.task_groups
         for task in group.tasks
         for mount in task.volume_mounts
@@ -123,32 +125,36 @@ def _check_folder(session: Session, job: Job, plan: ProjectPlan) -> None:
             raise Conflict(f'the job "{job.id}" was not updated: {error.message}') from None
 
 
-def _deployed_seeds(plan: ProjectPlan) -> dict[str, dict[str, str]]:
-    return _seeds(plan.cluster.job) if plan.cluster.job is not None else {}
-
-
-def _edited_seeds(job: Job, plan: ProjectPlan) -> dict[str, dict[str, str]]:
+def _edited_seeds(session: Session, job: Job, plan: ProjectPlan) -> dict[str, dict[str, str]]:
     """Those of `_seeds` that exist, and whose files differ from those of the deployed job."""
-    deployed = _deployed_seeds(plan)
-    return {
-        name: digests
-        for name, digests in _seeds(job).items()
-        if name in plan.cluster.volumes and digests and digests != deployed.get(name)
+    digests = {file.destination: digest(file.content) for file in plan.sent}
+    seeds = {
+        name: files for name, files in _seeds(job, digests).items() if files and name in plan.cluster.volumes
     }
+    if not seeds or plan.cluster.job is None:
+        return seeds
+    # only the servers can compare encrypted contents
+    with suppress(PermissionDenied, InvalidInput):
+        diff = session.call(JOB_PLAN, job=job, only_diff=True, namespace=job.namespace).diff
+        deployed = _seeds(
+            plan.cluster.job, digests | dict.fromkeys(changed_files(diff) if diff else (), UNKNOWN)
+        )
+        return {name: files for name, files in seeds.items() if files != deployed.get(name)}
+    return seeds
 
 
-def asks_about_data(job: Job, plan: ProjectPlan) -> bool:
+def asks_about_data(session: Session, job: Job, plan: ProjectPlan) -> bool:
     """Whether `check_edits` cannot do without asking a node what a volume has."""
-    return bool(plan.covered or _edited_seeds(job, plan))
+    return bool(plan.covered or _edited_seeds(session, job, plan))
 
 
 def check_edits(session: Session, job: Job, plan: ProjectPlan, winner: str = "") -> None:
     """Raises Conflict if an edit here could harm what a service has written. `winner`: `folder` or `service`."""
     _check_folder(session, job, plan)
     _require_empty(session, job, plan.covered, "a new mount would hide")
-    deployed = _deployed_seeds(plan)
+    deployed = _seeds(plan.cluster.job, {}) if plan.cluster.job is not None else {}
     files, added = [], []
-    for name, digests in _edited_seeds(job, plan).items():
+    for name, digests in _edited_seeds(session, job, plan).items():
         found = session.call(
             VOLUME_CHECK_SEED,
             id=name,

@@ -1,4 +1,4 @@
-"""The volumes and variables that a Compose project needs besides its job."""
+"""The volumes that a Compose project needs besides its job."""
 
 import os
 import uuid
@@ -8,7 +8,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from daemon.cli.apply.resources import Key, Resource, Secrets
+from daemon.cli.apply.resources import Key
 from daemon.cli.apply.volumes import HostVolume
 from daemon.cli.compose.local_engine import Nodes
 from daemon.cli.compose.own_node import own_node_id
@@ -122,7 +122,7 @@ def _backs_up_anonymous(job: Job, group: TaskGroup, plan: ProjectPlan, *, is_pin
 
 def needed(
     job: Job, plan: ProjectPlan, region: str = "", *, node_id: str = "", is_pinned_later: bool = False
-) -> Iterator[Resource]:
+) -> Iterator[HostVolume]:
     """`node_id`: for new volumes. `is_pinned_later`: without the volumes that only a pin can call for."""
     job = _with_deployed_pins(job, plan.cluster.job)
     names = plan.volumes | dict.fromkeys(ended_schedules(job, plan), True)
@@ -158,5 +158,3 @@ def needed(
             find_own_node=partial(own_node_id, job, plan) if plan.own_node is not None else None,
             find_only_node=partial(_only_node, job) if name == plan.place.volume else None,
         )
-    for path, items in plan.variables.items():
-        yield Secrets(Key("variable", region, job.namespace, path), items)

@@ -5,7 +5,6 @@ from functools import cache, partial
 from typing import NamedTuple
 
 from daemon.api.acl import ACL_CHECK
-from daemon.cli.apply.resources import Secrets
 from daemon.cli.apply.volumes import HostVolume
 from daemon.cli.compose.mount_data import asks_about_data
 from daemon.cli.compose.provisions import needed
@@ -15,7 +14,7 @@ from daemon.compose.plan import ProjectPlan
 from daemon.jobspec.writer import literal
 from daemon.model.errors import PermissionDenied, Unavailable
 from daemon.model.job import Job
-from daemon.model.security.capabilities import KIND_OF, words_for
+from daemon.model.security.capabilities import KIND_OF
 
 
 class Right(NamedTuple):
@@ -67,16 +66,10 @@ def _needed_rights(
     for group in job.task_groups:
         for request in group.volumes.values():
             yield Right(request.mount_capability, request.source), "mount it"
-    if asks_about_data(job, plan):
+    if asks_about_data(session, job, plan):
         yield Right("host-volume-create"), "check that the update hides no data"
     for resource in needed(job, plan, is_pinned_later=True):
-        if isinstance(resource, Secrets):
-            read = Right("read-variables", resource.key.name)
-            write = Right("write-variables", resource.key.name)
-            yield read, "compare its secrets"
-            if has(write) or not has(read) or resource.compare(session).action:
-                yield write, "store its secrets"
-        elif isinstance(resource, HostVolume) and resource.spec is not None:
+        if resource.spec is not None:
             yield from _volume_rights(session, resource, plan, has)
 
 
@@ -101,14 +94,9 @@ def _volume_rights(
         yield from writes.items()
 
 
-def _word(right: Right) -> str:
-    """The word of a policy that grants the least besides."""
-    return right.capability if KIND_OF[right.capability] != "variables" else words_for(right.capability)[0]
-
-
 def _in_words(right: Right) -> str:
-    kind = {"host_volume": "volume", "variables": "variable"}.get(KIND_OF[right.capability])
-    return f'{_word(right)} for the {kind} "{right.name}"' if kind else right.capability
+    is_for_volume = KIND_OF[right.capability] == "host_volume"
+    return f'{right.capability} for the volume "{right.name}"' if is_for_volume else right.capability
 
 
 def _policy(namespace: str, rights: Collection[Right]) -> Iterator[str]:
@@ -118,15 +106,11 @@ def _policy(namespace: str, rights: Collection[Right]) -> Iterator[str]:
         words: dict[str, list[str]] = {}
         for right in rights:
             if KIND_OF[right.capability] == kind:
-                words.setdefault(right.name, []).append(_word(right))
+                words.setdefault(right.name, []).append(right.capability)
         return {name: f"capabilities = {literal(listed)}" for name, listed in words.items()}
 
     yield f"namespace {literal(namespace)} {{"
     yield f"  {words_by_name('namespace')['']}"
-    if paths := words_by_name("variables"):
-        yield "  variables {"
-        yield from (f"    path {literal(path)} {{ {words} }}" for path, words in paths.items())
-        yield "  }"
     yield "}"
     for volume, words in words_by_name("host_volume").items():
         yield f"host_volume {literal(volume)} {{ {words} }}"

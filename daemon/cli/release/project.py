@@ -8,7 +8,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from daemon.cli import git
-from daemon.cli.apply.resources import CREATE, Secrets
+from daemon.cli.apply.resources import CREATE
 from daemon.cli.compose import guards, local_engine
 from daemon.cli.compose.admission import require_admission
 from daemon.cli.compose.migrations import with_migration_basis
@@ -21,6 +21,7 @@ from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.release.pipeline import Release, Send, with_wish
 from daemon.cli.terminal.text import clean
 from daemon.jobspec.difftypes import JobDiff
+from daemon.jobspec.file_diff import changed_secrets
 from daemon.jobspec.hidden import changed_values
 from daemon.model.errors import DeadlineExceeded, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.model.job import Job
@@ -62,7 +63,6 @@ class ProjectRelease(Release):
     def _check(self) -> None:
         session, job, plan, options = self._session, self._job, self._plan, self._options
         if options.is_rehearsal:
-            self._require_stored_secrets()
             return
         self._require_rights()
         # `apply` changes the volumes also of a job that stays as it is
@@ -108,16 +108,6 @@ class ProjectRelease(Release):
         if diff is not None and not options.is_dry:
             self._session.console.progress(_notable_changes(diff))
         return True
-
-    def _require_stored_secrets(self) -> None:
-        """The copy reads the job's variables, and writing them would restart the real services."""
-        for resource in needed(self._job, self._plan):
-            if isinstance(resource, Secrets) and (action := resource.compare(self._session).action):
-                what = "is new" if action == CREATE else "would change"
-                raise InvalidInput(
-                    f"the file cannot be rehearsed: the {resource.key} {what}, and the copy shares it with the "
-                    "running job; deploy the change of its `secrets` alone first"
-                )
 
     def _build(self) -> None:
         options, builds = self._options, self._plan.builds
@@ -174,8 +164,6 @@ class ProjectRelease(Release):
             # `apply` has made the other changes, in which a volume file wins
             if action == CREATE or (action and not self._options.is_declared):
                 resource.write(session)
-                if resource.key.kind == "variable" and self._plan.cluster.running_tasks:
-                    session.console.note(f"The {resource.key} has changed, so its services restart shortly.")
 
     def _send(self, send: Send) -> int:
         if self._adoption is None:
@@ -190,5 +178,9 @@ def _changes_tasks(diff: JobDiff) -> bool:
 def _notable_changes(diff: JobDiff) -> list[str]:
     """Shown before the build, so that there is time to notice an outdated .env or checkout."""
     removed = [group.name for group in diff.task_groups if group.type == "Deleted"]
-    lists = {"These values change": changed_values(diff), "These services are removed": removed}
+    lists = {
+        "These values change": changed_values(diff),
+        "These secrets change": changed_secrets(diff),
+        "These services are removed": removed,
+    }
     return [clean(f"==> {title}: {', '.join(names)}") for title, names in lists.items() if names]

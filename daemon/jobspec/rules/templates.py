@@ -70,7 +70,12 @@ def _check_template(task: Task, template: Template, report: Report) -> None:
     has_data_and_source = template.data and template.source
     advice = 'set data = "..." to the template\'s text, or source = "..." to the path of a file'
     report.need(not has_data_and_source, "source", "a template cannot have both data and a source", advice)
-    if template.directory:
+    is_unmarked = (template.secret or template.value_id) and not template.encrypted
+    report.need(not is_unmarked, "secret", "only an encrypted template has a secret")
+    if template.encrypted:
+        is_other = template.data or template.source or template.env or template.directory
+        report.need(not is_other, "encrypted", "an encrypted template has no data, source, env or directory")
+    elif template.directory:
         is_valid_directory = posixpath.normpath(template.destination).startswith("local/") and not (
             template.data or template.source or template.env
         )

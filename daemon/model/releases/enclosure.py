@@ -19,6 +19,19 @@ class TaskValues(Wire, frozen=True, kw_only=True):
         return f"TaskValues({self.group}, {self.task})"
 
 
+class SentFile(Wire, frozen=True, kw_only=True):
+    """The content of an encrypted template, in clear."""
+
+    group: str
+    task: str
+    destination: str
+    content: bytes
+
+    def __repr__(self) -> str:
+        """Without the content."""
+        return f"SentFile({self.task}, {self.destination})"
+
+
 class Enclosure(Wire, frozen=True, kw_only=True):
     """Admission takes it out of the job."""
 
@@ -28,8 +41,23 @@ class Enclosure(Wire, frozen=True, kw_only=True):
     #: for `Job.files_id`; without files, if they are too large.
     files: ProjectFiles | None = None
     release: ReleaseWish | None = None
+    sent: tuple[SentFile, ...] = ()
+    #: by name. One that is missing keeps its value.
+    secrets: dict[str, bytes] = {}
 
-    newer: ClassVar[dict[str, int]] = {"release": 7}
+    newer: ClassVar[dict[str, int]] = {"release": 7, "sent": 7, "secrets": 7}
+
+    def __repr__(self) -> str:
+        """Without the values."""
+        return "Enclosure()"
+
+    @property
+    def has_values(self) -> bool:
+        return bool(self.tasks or self.sent or self.secrets)
+
+    def sent_by_place(self) -> dict[tuple[str, str, str], bytes]:
+        """The contents by the names of group and task, and the destination."""
+        return {(file.group, file.task, file.destination): file.content for file in self.sent}
 
     def by_task(self) -> dict[tuple[str, str], dict[str, str]]:
         """The values by the names of group and task."""

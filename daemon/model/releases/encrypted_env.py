@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from daemon.model.base import Wire
 from daemon.model.job import COMPOSE_META, Job, Task, TaskGroup
 from daemon.model.releases.enclosure import Enclosure
+from daemon.model.releases.encrypted_files import secret_ids
 from daemon.model.releases.projects import PLAIN, encrypts_values
 from daemon.model.security.acl import Sealed
 
@@ -54,12 +55,13 @@ def _value_ids(job: Job) -> Iterator[str]:
     yield from (override.value_id for override in job.env_overrides)
     for task in job.tasks:
         yield from task.encrypted_ids.values()
+        yield from filter(None, (template.value_id for template in task.templates))
         yield from filter(None, task.overridden_ids.values())
 
 
 def value_names(job: Job) -> set[str]:
     """The names under which its tasks have values."""
-    return {name for task in job.tasks for name in task.encrypted_ids}
+    return {name for task in job.tasks for name in task.encrypted_ids} | secret_ids(job).keys()
 
 
 def has_encrypted_env(job: Job) -> bool:
@@ -134,7 +136,8 @@ def changed_names(one: Job, other: Job) -> list[str]:
         }
         for job in (one, other)
     )
-    return sorted({name for _, _, name, _ in ours ^ theirs})
+    secrets = {name for name, _ in secret_ids(one).items() ^ secret_ids(other).items()}
+    return sorted({name for _, _, name, _ in ours ^ theirs} | secrets)
 
 
 def encrypted_names(job: Job) -> list[tuple[str, ...]]:

@@ -4,19 +4,19 @@ Theory: a three-way merge of whole files. The volume remembers the digest that e
 known whether the job has changed a file, or the service, or both.
 """
 
-import base64
 import re
 from collections.abc import Iterator, Mapping
 from enum import Enum
 lazy import hashlib
 
 from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.releases.encrypted_files import plain_content
 
 #: the file or folder in a seeded volume that tasks mount. The volume's other entries are the node's.
 DATA = "data"
 #: in place of a digest.
 ABSENT = ""
-_ENCODED = re.compile(r'\{\{ base64Decode "([\w+/=]*)" \}\}')
+UNKNOWN = "?"
 _COPY = re.compile(r"local/\d+-([a-z0-9-]+)")
 
 
@@ -38,29 +38,24 @@ def merge(base: str, seed: str, current: str) -> Outcome:
     return Outcome.KEEP if seed == ABSENT else Outcome.CONFLICT
 
 
-def verbatim(data: bytes) -> dict[str, str]:
-    """The attributes of a template that renders exactly these bytes."""
-    text = data.decode(errors="replace")
-    if not data or "\0" in text or text.encode() != data:
-        return {"data": f'{{{{ base64Decode "{base64.b64encode(data).decode()}" }}}}'}
-    if "{{" not in text:
-        return {"data": text}
-    unused = next(word for number in range(len(text)) if (word := f"<unused{number or ''}") not in text)
-    return {"left_delimiter": unused, "data": text}
+def sent_digests(task: Task, folder: str, of_encrypted: Mapping[str, str]) -> dict[str, str]:
+    """The digests of the sent files at or below `folder`, by their paths in a seeded volume.
 
-
-def sent_digests(task: Task, folder: str) -> dict[str, str]:
-    """The digests of the verbatim templates at or below `folder`, by their paths in a seeded volume."""
+    `of_encrypted`: by destination. A job does not have those, because a digest can confirm a guess.
+    """
     found = {}
     for template in task.templates:
         if f"{template.destination}/".startswith(f"{folder}/") and not template.directory:
-            data = template.data.encode()
-            if not template.left_delimiter.startswith("<unused") and (
-                encoded := _ENCODED.fullmatch(template.data)
-            ):
-                data = base64.b64decode(encoded[1])
-            found[DATA + template.destination.removeprefix(folder)] = hashlib.sha256(data).hexdigest()
+            path = DATA + template.destination.removeprefix(folder)
+            if template.encrypted:
+                found[path] = of_encrypted.get(template.destination, UNKNOWN)
+            else:
+                found[path] = digest(plain_content(template))
     return found
+
+
+def digest(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()
 
 
 def writable_copies(task: Task) -> Iterator[tuple[str, str]]:

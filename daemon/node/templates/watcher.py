@@ -29,6 +29,7 @@ from daemon.api.templates import (
     NODE_RESTART_SLOT,
     NODE_SOURCES,
     NODE_TOKENS,
+    EncryptedEnvResponse,
     Found,
     RestartSlotRequest,
     SourceKind,
@@ -232,8 +233,8 @@ class Watcher:
 
     async def encrypted_env(
         self, alloc_id: str, task: str, *, allow_stale: bool, timeout_s: float
-    ) -> dict[str, str]:
-        """The values of a task's `encrypted_env`, by name. Raises: EncampError."""
+    ) -> EncryptedEnvResponse:
+        """The encrypted values of a task. Raises: EncampError."""
         request = TaskQuery(
             node_id=self._identity.node_id,
             secret_id=self._identity.secret_id,
@@ -243,7 +244,7 @@ class Watcher:
             task=task,
             allow_stale=allow_stale,
         )
-        return (await self._server.call(NODE_ENCRYPTED_ENV, request, timeout_s=timeout_s)).values
+        return await self._server.call(NODE_ENCRYPTED_ENV, request, timeout_s=timeout_s)
 
     async def certificate(
         self, alloc_id: str, task: str, path: str, arguments: dict[str, str], public_key: str

@@ -15,6 +15,7 @@ import msgspec
 from daemon.model.storage.seeds import DATA, sent_digests, writable_copies
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.runner.taskconfig import Placed
+from daemon.node.templates.files import read_digests
 from daemon.node.volumes.seeded import differs
 from plugins import mounts
 from plugins.folder import Folder
@@ -55,7 +56,7 @@ def keep(root: Path, placed: Placed, layout: AllocLayout, name: str) -> None:
     alloc = placed.alloc
     for target, source in writable_copies(task):
         entry = Path(source).name
-        base = sent_digests(task, source)
+        base = sent_digests(task, source, read_digests(layout, name))
         with suppress(FileNotFoundError), _local(layout, name) as local:
             if not differs(local, entry, base):
                 continue
@@ -102,7 +103,8 @@ def take_back(root: Path, placed: Placed, layout: AllocLayout, name: str) -> Non
         entry = Path(source).name
         with _local(layout, name) as local, Folder.at(kept.directory) as folder:
             # only if the job still has the same files, and the new task has not changed its own copy
-            if record.base == sent_digests(task, source) and not differs(local, entry, record.base):
+            base = sent_digests(task, source, read_digests(layout, name))
+            if record.base == base and not differs(local, entry, record.base):
                 _move(folder, DATA, local, entry)
                 kept.remove()
 

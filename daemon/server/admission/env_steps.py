@@ -10,6 +10,7 @@ from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.releases.encrypted_env import has_encrypted_env, value_keys, value_problems, with_values_of
+from daemon.model.releases.encrypted_files import with_secrets_of
 from daemon.model.releases.env_overrides import hidden_names, with_overrides, without_overrides
 from daemon.model.releases.projects import ENCRYPTS_IN_PLACE_SINCE, HIDDEN, encrypts_values, has_plain_values
 from daemon.model.runs.job_kinds import is_parent
@@ -215,6 +216,7 @@ def keep_present_values(submission: Submission) -> Job:
         return earlier
     in_force = _version_in_force(submission, current)
     restored = with_values_of(without_overrides(earlier), without_overrides(in_force))
+    restored = with_secrets_of(restored, in_force)
     # what was set for a stopped job has not been tried yet
     return with_overrides(restored, current.env_overrides if current.stop else in_force.env_overrides)
 

@@ -99,7 +99,9 @@ class TemplateEndpoints(Endpoints):
         task = task_of(state, alloc, request.task)
         owner_id = find_job(state, alloc.namespace, alloc.job_id).owner_id
         values = self._values.of_task(alloc.namespace, owner_id, task)
-        return EncryptedEnvResponse(index=state.index, values=values)
+        file_ids = (template.value_id for template in task.templates if template.encrypted)
+        files = {value_id: self._values.content(alloc.namespace, owner_id, value_id) for value_id in file_ids}
+        return EncryptedEnvResponse(index=state.index, values=values, files=files)
 
     @handles(NODE_RESTART_SLOT)
     async def restart_slot(self, request: RestartSlotRequest, call: Call) -> RestartSlotResponse:

@@ -1,11 +1,14 @@
 """Seals, compares and opens the values of `encrypted_env`; daemon/model/releases/encrypted_env.py explains them."""
 
+import base64
+from collections.abc import Iterator
 from contextlib import suppress
 
 from daemon.model.errors import NotFound, Unavailable
 from daemon.model.job import Job, Task
 from daemon.model.releases.enclosure import Enclosure
 from daemon.model.releases.encrypted_env import EncryptedValue, value_key
+from daemon.model.releases.encrypted_files import Item, encrypted_files
 from daemon.model.releases.env_overrides import without_overrides
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.state import State
@@ -41,7 +44,33 @@ class EncryptedValues:
                     value_id = task.encrypted_ids[name]
                     if value_key(job.namespace, job.owner_id, value_id) not in stored:
                         rows.append(self.seal(job.namespace, job.owner_id, value_id, value))
+        for value_id, content in dict(_enclosed_files(job, enclosure)).items():
+            if value_key(job.namespace, job.owner_id, value_id) not in stored:
+                rows.append(self.seal(job.namespace, job.owner_id, value_id, _text(content)))
         return tuple(rows)
+
+    def content(self, namespace: str, job_id: str, value_id: str) -> bytes:
+        """That of an encrypted file. Raises: NotFound, Unavailable."""
+        return base64.b64decode(self.open(namespace, job_id, value_id))
+
+    def has_content(self, job_key: tuple[str, str], value_id: str, content: bytes) -> bool:
+        return self.is_same(job_key, value_id, _text(content))
+
+    def files_for_copy(self, job: Job, copy: Job, enclosure: Enclosure) -> tuple[EncryptedValue, ...]:
+        """The contents of the files of a job's copy, as its own values. Raises: NotFound, Unavailable."""
+        given = dict(_enclosed_files(copy, enclosure))
+        value_ids = dict.fromkeys(file.value_id for _, _, file in encrypted_files(copy))
+        texts = {id_: _text(given[id_]) if id_ in given else self.open(*job.key, id_) for id_ in value_ids}
+        return tuple(self.seal(*copy.key, *pair) for pair in texts.items())
+
+    def item(self, namespace: str, item: Item) -> bytes | None:
+        """A secret that a project of 0.6 has in a variable; None: it is gone. Raises: Unavailable."""
+        sealed = self._state.variables.get(namespace, item.path)
+        text = self._encrypter.open(sealed).items.get(item.key) if sealed is not None else None
+        with suppress(ValueError):
+            if text is not None:
+                return base64.b64decode(text) if item.is_base64 else text.encode()
+        return None
 
     def seal(self, namespace: str, job_id: str, value_id: str, value: str) -> EncryptedValue:
         """Raises: Unavailable."""
@@ -55,3 +84,17 @@ class EncryptedValues:
         if row is None:
             raise NotFound(f"the encrypted value {key} is gone; run the job's Compose file again")
         return self._encrypter.open_secret(_TABLE, key, row.secret)
+
+
+def _text(content: bytes) -> str:
+    return base64.b64encode(content).decode()
+
+
+def _enclosed_files(job: Job, enclosure: Enclosure) -> Iterator[tuple[str, bytes]]:
+    """The contents that came with an admitted job, each after the id of its value."""
+    sent = enclosure.sent_by_place()
+    for group, task, file in encrypted_files(job):
+        place = (group.name, task.name, file.destination)
+        content = enclosure.secrets.get(file.secret) if file.secret else sent.get(place)
+        if content is not None:
+            yield file.value_id, content

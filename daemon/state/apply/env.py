@@ -37,10 +37,17 @@ def keep_values(draft: Draft, job: Job) -> None:
         return
 
     def emptied(_: TaskGroup, task: Task) -> Task:
-        return replace(task, config={}, env={}, meta={}, templates=(), artifacts=(), services=(), actions=())
+        secrets = tuple(template for template in task.templates if template.secret)
+        return replace(
+            task, config={}, env={}, meta={}, templates=secrets, artifacts=(), services=(), actions=()
+        )
 
     purged = replace(
-        without_overrides(job).with_tasks(emptied), files_id=None, mounts=None, plain_versions=None
+        without_overrides(job).with_tasks(emptied),
+        files_id=None,
+        mounts=None,
+        plain_versions=None,
+        plain_files={},
     )
     row = WaitingEnv(namespace=job.namespace, job_id=job.id, overrides=job.env_overrides, purged=purged)
     draft.put(draft.tables.waiting_env, row)

@@ -57,6 +57,7 @@ class Project:
             "x-encamp": self.settings,
             "services": services,
             "volumes": {"named": {}, "newer": {}},
+            "secrets": {"key": {"file": "key"}},
         }
         (self.folder / "compose.yaml").write_text(json.dumps(whole))
         return str(self.folder / "compose.yaml")

@@ -55,7 +55,6 @@ def test_one_refusal_names_all_missing_rights_and_its_policy_is_enough(project):
         "read-job",
         "host-volume-read",
         "host-volume-create",
-        'write for the variable "nomad/jobs/shop-blog/app"',
     ):
         assert words in missing
     assert 'mount-readwrite for the volume "shop-blog-data"' in missing and "register-job" not in missing
@@ -63,7 +62,7 @@ def test_one_refusal_names_all_missing_rights_and_its_policy_is_enough(project):
     accepted = run_with(project, rules)
     assert accepted.returncode == 0, accepted.stdout + accepted.stderr
     # what exists unchanged needs no right to write it
-    fewer = rules.replace(', "host-volume-create"', "").replace(', "write"', "")
+    fewer = rules.replace(', "host-volume-create"', "")
     assert fewer != rules and run_with(project, fewer).returncode == 0
     project.agent.run("job", "stop", "-namespace", "shop", "-purge", "shop-blog")
 
@@ -88,9 +87,6 @@ def test_a_second_copy_that_is_refused_for_its_route_creates_no_volume(project, 
     rules = f"""
     namespace "shop" {{
       capabilities = {json.dumps(capabilities)}
-      variables {{
-        path "*" {{ capabilities = ["read", "write"] }}
-      }}
     }}
     host_volume "*" {{ policy = "write" }}
     """

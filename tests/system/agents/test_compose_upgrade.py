@@ -62,6 +62,9 @@ def test_the_next_submission_encrypts_the_values_and_replaces_nothing(
 ):
     project = Project(agent, private_engine, tmp_path / "shop", ["named:/named", "./settings:/settings"])
     (project.folder / ".env").write_text("PASSWORD='hunter2 ${x}'\n")
+    (project.folder / "key").write_bytes(b"sesame\xff")
+    (project.folder / "conf").write_text("{{ hunter2")
+    files = {"secrets": ["key"], "volumes": ["./conf:/conf:ro"]}
     migration = {
         "command": ["sh", "-c", "echo -n ran, >>/n/migrations"],
         "restart": "no",
@@ -69,8 +72,8 @@ def test_the_next_submission_encrypts_the_values_and_replaces_nothing(
     }
     after = {"migration": {"condition": "service_completed_successfully", "restart": True}}
     project.others = {
-        "migration": IDLE | migration | {"env_file": ".env"},
-        "web": IDLE | {"env_file": ".env", "depends_on": after},
+        "migration": IDLE | files | migration | {"env_file": ".env"},
+        "web": IDLE | files | {"env_file": ".env", "depends_on": after},
     }
     run_released(released, agent, "job", "run", project.file())
     project.check_and_write("old")
@@ -90,4 +93,5 @@ def test_the_next_submission_encrypts_the_values_and_replaces_nothing(
 
     agent.run("job", "restart", "-yes", "-group", "web", "shop", limit_s=120)
     assert project.shell('echo -n "$PASSWORD"', "web") == "hunter2 ${x}"
+    assert project.shell("head -c6 /run/secrets/key; cat /conf", "web") == "sesame{{ hunter2"
     agent.run("apply", "-check", str(project.folder))

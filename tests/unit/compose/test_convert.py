@@ -111,7 +111,7 @@ def test_volumes_are_named_after_the_project_and_only_its_own_are_created(job):
 
 def test_the_values_of_secrets_are_not_in_the_job(job):
     job("secrets")
-    assert job.result.plan.variables == {"nomad/jobs/shop/app": {"password": "hunter2\n", "token": "s3cret"}}
+    assert job.result.plan.variables == {"nomad/jobs/shop/app": ["password", "token"]}
     assert (
         "hunter2" not in job.result.source.source + repr(job.result)
         and "s3cret" not in job.result.source.source

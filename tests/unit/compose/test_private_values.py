@@ -108,4 +108,4 @@ def test_a_staging_copy_does_not_get_the_values_of_dot_env_unnoticed(tmp_path, k
 @pytest.mark.parametrize("mount", [".:/app", ".:/app:ro", "./.env:/app/.env:ro"])
 def test_no_env_file_is_stored_in_the_job(tmp_path, mount):
     result = read(tmp_path, one(f"volumes: ['{mount}']", "--- .env\nA=1\n"))
-    assert result.job is None and "would store .env in the job" in render(result.diagnostics)
+    assert result.job is None and "would send .env as a part of the code" in render(result.diagnostics)

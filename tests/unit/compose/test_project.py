@@ -4,6 +4,7 @@ import dataclasses
 
 import pytest
 
+from daemon.compose.facts import ClusterFacts
 from daemon.compose.project import load
 from daemon.jobspec.diagnostics import render
 from daemon.jobspec.source import Source
@@ -76,8 +77,8 @@ def test_a_later_file_replaces_an_action(services):
 
 def test_a_secret_sees_the_variables_of_its_included_file(tmp_path):
     included = one("secrets: [s]", "secrets: {s: {environment: WORD}}\n--- db/.env\nWORD=hunter2")
-    [items] = read(tmp_path, f"include: [db/a.yaml]\n--- db/a.yaml\n{included}").plan.variables.values()
-    assert list(items.values()) == ["hunter2"]
+    result = read(tmp_path, f"include: [db/a.yaml]\n--- db/a.yaml\n{included}", lambda *_: ClusterFacts())
+    assert result.job.enclosure.secrets == {"s": b"hunter2"}
 
 
 def test_the_env_file_of_a_disabled_service_is_still_secret(tmp_path):

@@ -17,9 +17,11 @@ from daemon.model.errors import InvalidInput
 from daemon.model.template import Template
 from daemon.node.runner.hooks.base import HookError, Running, TaskContext, TaskHook
 from daemon.node.runner.hooks.change_notify import run_scripts, send_signal
+from daemon.node.runner.hooks.fetching import fetch_values
 from daemon.node.runner.taskconfig import Start
 from daemon.node.templates import files, pacing
 from daemon.node.templates.render import BOOT_PATIENCE_S, RESTART_PATIENCE_S, Renderer
+from daemon.template.constants import text_of
 from daemon.template.envfile import parse
 from daemon.template.render import TIMED
 from plugins.driver import Capabilities
@@ -49,6 +51,8 @@ class TemplateHook(TaskHook):
         delivered = start.delivered
         owner = await self.context.owner(start.capabilities)
         templates, inputs = self._renderer.resolve(start.capabilities, delivered)
+        await self._write_encrypted([each for each in templates if each.encrypted], owner, start)
+        templates = [each for each in templates if not each.encrypted]
         previous = await asyncio.to_thread(self._previous_files, templates)
         if previous is not None:
             patience_s = RESTART_PATIENCE_S if self.context.knows_last_start else BOOT_PATIENCE_S
@@ -71,6 +75,33 @@ class TemplateHook(TaskHook):
         delivered.rendered_ns = dict.fromkeys(texts, inputs.now_ns)
         delivered.notified = await asyncio.to_thread(self._write, templates, texts, owner, is_start=True)
         start.wrote_files = True
+
+    async def _write_encrypted(
+        self, templates: Sequence[Template], owner: files.Owner | None, start: Start
+    ) -> None:
+        """Their contents never change, so only a start that lacks a file needs a server."""
+        context = self.context
+        lacking = await asyncio.to_thread(self._lacking, templates) if templates else ()
+        if any(each.secret and each not in lacking for each in templates):
+            start.delivered.inherit_values(context.delivered)
+            start.delivered.has_unknown_values |= not context.knows_last_start
+        if lacking:
+            contents = (await fetch_values(context, "its encrypted files")).files
+            texts = {each.destination: text_of(contents[each.value_id]) for each in lacking}
+            start.delivered.first += (
+                contents[each.value_id].decode(errors="replace") for each in lacking if each.secret
+            )
+            await asyncio.to_thread(self._write, lacking, texts, owner, is_start=True)
+
+    def _lacking(self, templates: Sequence[Template]) -> list[Template]:
+        """Those whose files were never written, or are gone. Blocking."""
+        layout, task = self.context.layout, self.context.name
+        written = files.read_digests(layout, task)
+        return [
+            each
+            for each in templates
+            if each.destination not in written or not files.exists(layout, task, each.destination)
+        ]
 
     def _previous_files(self, templates: Sequence[Template]) -> _Previous | None:
         """The files of the last render; None unless all of them are still there. Blocking."""
@@ -119,7 +150,7 @@ class TemplateHook(TaskHook):
         if not context.delivered.notified:
             context.delivered.notified = await self._read_digests()
         last_problem = ""
-        while not all(each.once for each in templates):
+        while any(map(_may_change, templates)):
             seen = changed.value
             retry_s = None
             try:
@@ -187,7 +218,7 @@ class TemplateHook(TaskHook):
         delivered = self.context.delivered
         renderer = self._renderer
         templates, inputs = renderer.resolve(capabilities, delivered)
-        templates = [each for each in templates if not each.once]
+        templates = [each for each in templates if _may_change(each)]
         # render with the previous time first, or a template that shows the time would restart its task for ever
         texts, why = await renderer.try_texts(templates, inputs._replace(rendered_ns=delivered.rendered_ns))
         digests = await self._read_digests()
@@ -257,6 +288,10 @@ class TemplateHook(TaskHook):
             raise HookError(f"{path} cannot be written: {error}") from None
         self._dirty.difference_update(texts)
         return digests
+
+
+def _may_change(template: Template) -> bool:
+    return not (template.once or template.encrypted)
 
 
 def _may_show_time(template: Template) -> bool:

@@ -132,7 +132,7 @@ class RehearsalController(Controller):
                             raise
                         value = given[group.name, task.name][name]
                     sealed[value_id] = self._values.seal(copy.namespace, copy.id, value_id, value)
-        return tuple(sealed.values())
+        return (*sealed.values(), *self._values.files_for_copy(job, copy, enclosure))
 
     async def _follow_schedules(self) -> None:
         """A new schedule counts from now on, and so does one whose last time lies ahead, because a clock was wrong."""

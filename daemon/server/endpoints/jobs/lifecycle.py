@@ -13,7 +13,7 @@ from daemon.model.enums import JobType, Trigger
 from daemon.model.errors import InvalidInput, NotFound, NotLeader
 from daemon.model.job import Job, JobSource
 from daemon.model.releases.enclosure import Enclosure
-from daemon.model.releases.encrypted_env import has_encrypted_env
+from daemon.model.releases.encrypted_env import has_encrypted_env, value_keys
 from daemon.model.releases.env_overrides import WaitingEnv
 from daemon.model.runs.job_kinds import is_parent
 from daemon.model.scheduling.rebalance import REPAIR_ADVICE
@@ -69,10 +69,10 @@ class JobEndpoints(Endpoints):
             return await self.rollouts.register(request, call)
         enclosure = request.job.enclosure or Enclosure()
         files = enclosure.files
-        if enclosure.tasks or files is not None:
+        if enclosure.has_values or files is not None:
             await self._tokens.need_key()
         job, source, warnings = self._prepare(request, call)
-        values = self._values.sealed(job, enclosure) if enclosure.tasks else ()
+        values = self._values.sealed(job, enclosure) if enclosure.has_values else ()
         if files is not None:
             job, of_files = with_files(self._context, self._values, job, files)
             values += of_files
@@ -87,7 +87,7 @@ class JobEndpoints(Endpoints):
                 time_ns=self._context.clock.now_ns(),
                 job=job,
                 source=source,
-                values=values if has_encrypted_env(job) or job.files_id else None,
+                values=values if has_encrypted_env(job) or value_keys([job]) else None,
                 evaluation=evaluation,
                 enforce_index=request.job_modify_index if request.enforce_index else None,
                 next_launch_ns=next_ns(job, None, self._context.clock.wall_ns()),

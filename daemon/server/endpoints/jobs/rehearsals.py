@@ -65,7 +65,7 @@ class RehearsalEndpoints(Endpoints):
             call.require(capability, stored.namespace)
         if upgrade.id != stored.id:
             raise InvalidInput(f'the file has the job "{upgrade.id}", and not "{stored.id}"')
-        if upgrade.enclosure is not None and upgrade.enclosure.tasks:
+        if upgrade.enclosure is not None and upgrade.enclosure.has_values:
             await self._tokens.need_key()
         submission = api.JobRegisterRequest(job=upgrade, namespace=stored.namespace)
         return self._admission.admit(Purpose.REGISTER, submission, call).job
