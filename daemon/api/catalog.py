@@ -42,6 +42,9 @@ from daemon.api.node_pools import *
 from daemon.api.nodes import *
 from daemon.api.operation import OPERATIONS as OPERATIONS
 from daemon.api.operator import *
+from daemon.api.outcomes import JOB_OUTCOME as JOB_OUTCOME
+from daemon.api.outcomes import JobOutcomeQuery as JobOutcomeQuery
+from daemon.api.outcomes import JobOutcomeResponse as JobOutcomeResponse
 from daemon.api.pins import *
 from daemon.api.private_network import *
 from daemon.api.quotas import *

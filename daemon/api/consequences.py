@@ -1,16 +1,14 @@
-"""What a rollback or a purge will do, and what has become of a change of the environment. Pure.
+"""What a rollback or a purge will do. Pure.
 
 The command and the UIs show these same sentences.
 """
 
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from daemon.model.storage.kept_data import risk
 from daemon.model.wording import some_names
 lazy from daemon.api.deployments import DataRevertPlan, RollbackPlan
 lazy from daemon.api.volumes import JobVolumesResponse
-lazy from daemon.model.job import Job
-lazy from daemon.model.releases.deployment import Deployment
 
 
 def kept_values_warning(names: Sequence[str]) -> str:
@@ -66,24 +64,3 @@ def purge_steps(job_name: str, plan: JobVolumesResponse) -> Iterator[str]:
             yield f"deregister {what}, and leave {volume.host_path} on {row.node_name}"
     if any(row.volume.backup for row in plan.volumes):
         yield "keep the snapshots in the backup target"
-
-
-def fate_of_values(
-    deployments: Sequence[Deployment], versions: Sequence[Job], version: int, names: Container[str]
-) -> str:
-    """Says whether the job has the change that made this version, after its rollout has not succeeded.
-
-    Read the deployments first: a revert comes in the same entry as the end of the deployment.
-    """
-    overrides = {
-        job.version: {override for override in job.env_overrides if override.name in names}
-        for job in versions
-    }
-    latest = max(versions, key=lambda job: job.version)
-    if overrides[latest.version] != overrides.get(version):
-        if latest.reverts_to >= 0:
-            return f"The change was undone: the job has returned to version {latest.reverts_to}, with its values."
-        return "The change was not kept: a later one has replaced it."
-    if any(deployment.active for deployment in deployments):
-        return "The change is kept for now: the rollout goes on, and may undo it if it fails."
-    return "The change is kept, although its rollout has not succeeded."

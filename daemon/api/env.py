@@ -28,9 +28,11 @@ class EnvChangeRequest(Write, frozen=True, kw_only=True):
 
 
 class EnvChangeResponse(JobRegisterResponse, frozen=True, kw_only=True):
-    """Without `eval_id`, nothing is rolled out."""
+    """Without `eval_id`, no rollout begins."""
 
     is_changed: bool = False
+    #: an earlier request has made the same change, and that has not succeeded so far. Follow `version`.
+    is_unproven: bool = False
     job_exists: bool = True
     #: the groups whose environment has changed.
     groups: tuple[str, ...] = ()

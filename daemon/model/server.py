@@ -1,5 +1,7 @@
 """ServerRecord: what a cluster stores about each of its servers, in addition to its membership. Pure."""
 
+from collections.abc import Sequence
+
 from msgspec.structs import replace
 
 from daemon.model.base import Wire
@@ -78,7 +80,7 @@ class AuthorityRecord(Wire, frozen=True, kw_only=True):
     cluster_id: str
 
 
-def upgrade_advice(servers: tuple[ServerHealth, ...]) -> str:
+def upgrade_advice(servers: Sequence[ServerHealth | ServerRecord]) -> str:
     """Names the servers of the oldest version."""
     oldest = min((each.version for each in servers), key=_version_key, default="")
     named = ", ".join(each.name or each.id for each in servers if each.version == oldest)

@@ -165,8 +165,8 @@ def test_a_failed_deployment_runs_again_and_a_bad_value_is_undone(agent, page, t
     shows(page, "The change was undone")
     page.expect(page.locator("tbody tr")).to_have_text([re.compile("GOOD")])
     open_tab(page, "Overview")
-    press(page, "Roll back")
-    shows(page, "-namespace shop", "dialog code")
+    shows(page, "Release: version 3")
+    page.expect(page.get_by_text("Roll back", exact=True)).to_have_count(0)
 
 
 def test_a_batch_run_shows_its_failed_input_and_retries_it(agent, page, tmp_path):

@@ -24,6 +24,7 @@ from daemon.cli.apply.prune import LeftOver
 from daemon.cli.apply.record import ADOPTED, SUBMITTED, Entry, Record
 from daemon.cli.apply.resources import CREATE, REMOVE, UPDATE, Difference, Key, Named, Resource
 from daemon.cli.connection.session import Session
+from daemon.cli.following.follow import require_verdicts
 from daemon.cli.job_file import Loaded
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.terminal.text import clean, many
@@ -90,6 +91,8 @@ class Run:
 
     def build(self, cleanup: ExitStack) -> None:
         """Build their missing images. Raises: EncampError."""
+        if self.jobs:
+            require_verdicts(self.session)
         for release in self._releases.values():
             cleanup.enter_context(release).build()
 
@@ -236,6 +239,8 @@ class Run:
         `mark`: that of a run of the same folder, whose removals remain due.
         """
         record, actions = self.record, {key: difference.action for key, difference in changes}
+        if any(each.key in actions for each in self.jobs):
+            require_verdicts(self.session)
         for key, release in self._releases.items():
             if actions.get(key) == UPDATE:
                 release.pin()

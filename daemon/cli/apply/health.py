@@ -1,22 +1,19 @@
-"""Waits until the jobs of a set are healthy."""
+"""Waits until the jobs of a set are healthy. One list has their health, and `Job.Outcome` the fate of a write."""
 
 import shlex
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 
-from daemon.api.allocs import EVAL_GET
-from daemon.api.deployments import JOB_LATEST_DEPLOYMENT
-from daemon.api.jobs import JOB_GET
+from daemon.api.outcomes import JOB_OUTCOME, JobOutcomeResponse, Verdict
 from daemon.cli.apply.jobs import DeclaredJob
 from daemon.cli.apply.record import SUBMITTED, Entry
 from daemon.cli.apply.resources import Key
 from daemon.cli.connection.session import Session
 from daemon.cli.following import rollout
-from daemon.cli.following.follow import POLL_S
-from daemon.cli.following.judge import why_bad
+from daemon.cli.following.follow import POLL_S, Follower
 from daemon.cli.release.submission import follow_failure
 from daemon.cli.terminal.text import clean, many, span
-from daemon.model.enums import DeploymentStatus, JobHealth
+from daemon.model.enums import JobHealth
 from daemon.model.errors import NotFound, PermissionDenied
 from daemon.model.monitoring.severity import SEVERITY_OF
 
@@ -53,56 +50,69 @@ def wait(
                 if failed
                 else f"{many(len(open_), 'job')} not healthy after {span(limit_s)}"
             )
-            console.error(what, *_explanation(session, (failed or open_)[0]))
+            versions = {each.key: each.written_version for each in jobs}
+            first = (failed or open_)[0]
+            console.error(what, *map(clean, _explanation(session, first, versions[first])))
             for each in jobs:
                 if each.key in failed and each.project is not None and each.written_version is not None:
-                    follow_failure(session, each.job, each.written_version, verbose=False, timeout_s=limit_s)
+                    _follow_revert(session, each.key, each.written_version, limit_s)
             return 1 if failed else 2, health
         time.sleep(POLL_S / 2)
+
+
+def _ask(session: Session, key: Key, version: int | None = None) -> JobOutcomeResponse | None:
+    """About a version, or the current one. None: it is gone, or the token may not read the job."""
+    query = {"version": -1 if version is None else version, "skips_completion": True, "skips_routes": True}
+    try:
+        return session.call(JOB_OUTCOME, id=key.name, **query, **key.at(session))
+    except NotFound, PermissionDenied:
+        return None
 
 
 def _has_failed(session: Session, key: Key, health: str) -> bool:
     """A job whose deployment has failed may keep running, but it will not become healthy."""
     if health not in (JobHealth.UNHEALTHY, JobHealth.DEGRADED):
         return health in _BAD
-    try:
-        deployment = session.call(JOB_LATEST_DEPLOYMENT, id=key.name, **key.at(session)).deployment
-        if deployment is None or deployment.status is not DeploymentStatus.FAILED or deployment.retried:
-            return False
-        return deployment.job_version == session.call(JOB_GET, id=key.name, **key.at(session)).job.version
-    except NotFound, PermissionDenied:
-        return False
+    answer = _ask(session, key)
+    return answer is not None and answer.outcome.verdict is Verdict.FAILED
 
 
-def _explanation(session: Session, key: Key) -> list[str]:
-    at, words = key.at(session), []
+def _explanation(session: Session, key: Key, version: int | None) -> list[str]:
     try:
-        version = session.call(JOB_GET, id=key.name, **at).job.version
-        words = why_bad(session.allocations(job=key.name, **at), version, "")
+        answer = session.call(
+            JOB_OUTCOME, id=key.name, version=-1 if version is None else version, **key.at(session)
+        )
     except NotFound:
-        return [clean(f"The servers no longer have the {key}; a change of its file runs it again.")]
+        return [f"The servers no longer have the {key}; a change of its file runs it again."]
     except PermissionDenied:
-        pass
+        answer = None
+    words = []
+    if answer is not None:
+        words = list(answer.outcome.details) or [
+            line for alloc in answer.outcome.ailing[:1] for line in alloc.lines
+        ]
     region = f" -region {key.region}" if key.region else ""
     return [
         *words,
-        clean(f"`encamp job why{region} -namespace {key.namespace} {shlex.quote(key.name)}` explains one."),
+        f"`encamp job why{region} -namespace {key.namespace} {shlex.quote(key.name)}` explains one.",
     ]
 
 
-def _is_pending(session: Session, key: Key, eval_id: str) -> bool:
-    try:
-        return session.call(EVAL_GET, id=eval_id, **key.at(session)).evaluation.status == "pending"
-    except NotFound:
-        return False
+def _follow_revert(session: Session, key: Key, version: int, limit_s: float) -> None:
+    if (answer := _ask(session, key, version)) is not None:
+        follower = Follower(session.within(key.namespace, key.region), key.namespace, is_brief=True)
+        follow_failure(follower, key.name, version, answer, limit_s)
 
 
 def current(session: Session, jobs: Sequence[DeclaredJob], entries: Mapping[Key, Entry]) -> dict[Key, str]:
     """The health of each job. The record has that of a batch job that was garbage-collected."""
+    #: the words that do not count yet, because they may be about the previous version.
+    premature: dict[Key, Container[str]] = {}
     for each in jobs:
-        # until its evaluation has ended, a job has the health of its previous version
-        if each.eval_id and not _is_pending(session, each.key, each.eval_id):
-            each.eval_id = ""
+        answer = _ask(session, each.key, each.written_version) if each.is_under_way else None
+        each.is_under_way = answer is not None and answer.outcome.verdict is Verdict.UNDER_WAY
+        if answer is not None and each.is_under_way:
+            premature[each.key] = _GOOD if answer.outcome.groups else {*_GOOD, *_BAD}
     places = {each.key._replace(name="") for each in jobs}
     listed = {
         # only its next launch can repair a periodic job, so a failed or stuck one does not fail the run
@@ -117,7 +127,7 @@ def current(session: Session, jobs: Sequence[DeclaredJob], entries: Mapping[Key,
         outcome = entries.get(each.key, Entry()).outcome if each.digest else _GONE
         found[each.key] = listed.get(each.key, _FORGOTTEN if outcome == SUBMITTED else outcome)
         is_written = each.written_version is not None
-        if each.eval_id:
+        if found[each.key] in premature.get(each.key, ()):
             found[each.key] = JobHealth.PENDING
         elif each.job.multiregion is not None and (each.key in listed or is_written or not each.digest):
             phases = {

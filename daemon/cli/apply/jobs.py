@@ -52,8 +52,8 @@ class DeclaredJob(Resource):
     absent: tuple[Key, ...] = ()
     #: the version that this run has written; None: it has written none.
     written_version: int | None = None
-    #: the evaluation of that write, until it is known to have ended.
-    eval_id: str = ""
+    #: that version is not known to have a verdict yet.
+    is_under_way: bool = False
     #: of a Compose project.
     project: ProjectPlan | None = None
     #: those of its artifacts, for a job file.
@@ -131,7 +131,7 @@ class DeclaredJob(Resource):
             timeout_s=_JOB_S,
             **wish,
         )
-        self.written_version, self.eval_id = answer.version, answer.eval_id
+        self.written_version, self.is_under_way = answer.version, bool(answer.eval_id)
         for warning in answer.warnings:
             session.console.warn(f"{self.key}: {warning}")
         return answer.job_modify_index

@@ -8,11 +8,12 @@ from daemon.cli import job_file
 from daemon.cli.connection import connect
 from daemon.cli.connection.session import Session
 from daemon.cli.durations import DURATION
+from daemon.cli.following.follow import FOLLOW_S, require_verdicts
 from daemon.cli.framework import command, current_console, current_settings, option, verbose_option
 from daemon.cli.release.choice import release_of
 from daemon.cli.release.colleagues import Colleagues, is_overtaken
 from daemon.cli.release.options import ReleaseOptions
-from daemon.cli.release.submission import FOLLOW_S, submit
+from daemon.cli.release.submission import submit
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.job import Job
 lazy from daemon.cli.release.dry_run import DryRun
@@ -105,6 +106,7 @@ def _release(
         fixed: dict[str, Any] = {"check_index": None, "wait": False, "until": "promotable", "priority": None}
         return submit(session, job, loaded.source, is_brief=True, follows_revert=True, **fixed, **wishes)
 
+    require_verdicts(session)
     with release_of(session, loaded, options) as release:
         release.check()
         colleagues.look(session, loaded.job, Path(loaded.file).parent)

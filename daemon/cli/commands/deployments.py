@@ -15,17 +15,20 @@ from daemon.api.deployments import (
     DeploymentUpdateResponse,
 )
 from daemon.api.operation import Operation
+from daemon.api.outcomes import Verdict
 from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
-from daemon.cli.following.follow import Follower
-from daemon.cli.following.judge import why_bad
+from daemon.cli.following.follow import Follower, exit_code, require_verdicts
 from daemon.cli.framework import command, filter_option, json_option, option, verbose_option
 from daemon.cli.lookup import complete, resolve
 from daemon.cli.registry import Entry
 from daemon.cli.terminal.result_filters import filtered
+from daemon.cli.terminal.text import clean
 from daemon.cli.views import deployments as view
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import InvalidInput
+from daemon.model.monitoring.last_words import why_bad
+from daemon.model.releases.deployment import Deployment
 lazy from daemon.api.rollouts import DEPLOYMENT_UNBLOCK
 
 
@@ -79,7 +82,7 @@ def status(session: Session, deployment: str | None, monitor: bool, verbose: boo
     if monitor:
         if as_json:
             raise InvalidInput("-monitor has no JSON output; omit either -json or -monitor")
-        return Follower(session, row.namespace, verbose=verbose).deployment(row.id).exit_code
+        return _follow(session, row, verbose)
     if as_json:
         allocs = session.call(DEPLOYMENT_ALLOCS, id=row.id).allocations
         console.json({"Deployment": row, "Allocations": allocs})
@@ -87,7 +90,7 @@ def status(session: Session, deployment: str | None, monitor: bool, verbose: boo
     console.lines(view.whole(row, verbose=verbose))
     if row.status != DeploymentStatus.SUCCESSFUL:
         allocs = session.call(DEPLOYMENT_ALLOCS, id=row.id, namespace=row.namespace).allocations
-        console.section("Trouble", why_bad(allocs, row.job_version, row.status_description))
+        console.section("Trouble", list(map(clean, why_bad(allocs, row.job_version, row.status_description))))
     if row.active and row.needs_promotion:
         console.line(
             f"\n`encamp job promote {shlex.quote(row.job_id)}` promotes its canaries once they are healthy."
@@ -117,6 +120,8 @@ def promoted(
 ) -> int:
     """Promote a deployment, and follow it."""
     row = resolve.deployment(session, deployment)
+    if not detach:
+        require_verdicts(session)
     try:
         answer = session.call(
             DEPLOYMENT_PROMOTE, deployment_id=row.id, all=not groups, groups=groups, namespace=row.namespace
@@ -131,7 +136,16 @@ def promoted(
         if not as_json:
             session.console.line(f"Evaluation ID: {answer.eval_id}")
         return 0
-    return Follower(session, row.namespace, verbose=verbose).deployment(row.id).exit_code
+    return _follow(session, row, verbose)
+
+
+def _follow(session: Session, row: Deployment, verbose: bool) -> int:
+    """To its end, also past canaries that wait for a person."""
+    follower = Follower(session, row.namespace, verbose=verbose)
+    result = follower.change(
+        row.job_id, passes=(Verdict.PROMOTABLE,), deployment_id=row.id, skips_routes=True
+    )
+    return exit_code(result.outcome)
 
 
 def _steering(

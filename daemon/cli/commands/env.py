@@ -2,14 +2,14 @@
 
 import shlex
 import sys
-from collections.abc import Container, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
 import click
 
 from daemon.api import env as api
-from daemon.api.jobs import JOB_GET, JOB_VERSIONS, JOB_WHY
+from daemon.api.jobs import JOB_GET
 from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, option, verbose_option
@@ -17,27 +17,16 @@ from daemon.cli.lookup import complete, resolve
 from daemon.cli.terminal.console import Console
 from daemon.cli.terminal.text import clean
 from daemon.cli.views import env as view
-from daemon.model.enums import JobType
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.model.releases.encrypted_env import VERSION_BYTES_MAX
 from daemon.model.releases.env_overrides import check_name
 from daemon.model.text import text_of
 from daemon.model.wording import some_names
-lazy from daemon.api.consequences import fate_of_values
-lazy from daemon.api.deployments import JOB_DEPLOYMENTS
-lazy from daemon.cli.following.follow import Follower
-lazy from daemon.cli.release.submission import (
-    FOLLOW_S,
-    REGISTER_S,
-    follow_revert,
-    follow_submission,
-    follower_for,
-    noting_interruption,
-)
+lazy from daemon.cli.following.follow import FOLLOW_S, Follower, exit_code, require_verdicts
+lazy from daemon.cli.release.submission import REGISTER_S, follow_version, noting_interruption
 lazy from daemon.compose.variables import read_env_file
 lazy from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, DiagnosticKind
 lazy from daemon.jobspec.source import Source
-lazy from daemon.model.job import Job
 
 _target_argument = click.argument("target", metavar="JOB[/GROUP]", shell_complete=complete.jobs)
 _detach_option = option("-detach", is_flag=True, help="Do not follow the rollout.")
@@ -129,6 +118,7 @@ def _change(
 ) -> int:
     session, job_id, group = _place(session, typed)
     console = session.console
+    require_verdicts(session)
     try:
         answer = session.call(api.ENV_CHANGE, job_id=job_id, group=group, timeout_s=REGISTER_S, **change)
     except NotFound as error:
@@ -143,7 +133,7 @@ def _change(
         return 0
     if not answer.is_changed:
         console.line("The job has these values already.")
-        return 0
+        return _follow(session, job_id, answer, verbose=verbose) if answer.is_unproven and not detach else 0
     console.progress(
         [clean(f"==> {_sentence(what)} for {some_names(answer.groups) or 'no running service'}")]
     )
@@ -153,34 +143,17 @@ def _change(
         )
     if detach or not answer.eval_id:
         return 0
-    follower = follower_for(session, session.namespace, verbose=verbose, is_brief=True)
-    job = follower.fetch(JOB_GET, id=job_id).job
-    is_watched = job.type in (JobType.SERVICE, JobType.SYSTEM)
+    return _follow(session, job_id, answer, verbose=verbose)
+
+
+def _follow(session: Session, job_id: str, answer: api.EnvChangeResponse, *, verbose: bool) -> int:
+    follower = Follower(session, session.namespace, verbose=verbose, is_brief=True)
     with noting_interruption(session, job_id):
-        verdict = follow_submission(
-            follower, job, answer, wait=False, until_healthy=False, timeout_s=FOLLOW_S
-        )
-    if verdict.exit_code:
-        if is_watched:
-            follow_revert(session, job, answer.version, verbose=verbose, timeout_s=FOLLOW_S)
-        names = {*change.get("values", ()), *change.get("unset", ())}
-        console.progress([f"==> {_fate(follower, job_id, answer.version, names)}"])
-    if job.excused_groups:
-        _warn_of_failing(session, follower, job)
-    return verdict.exit_code
-
-
-def _fate(follower: Follower, job_id: str, version: int, names: Container[str]) -> str:
-    deployments = follower.fetch(JOB_DEPLOYMENTS, id=job_id).deployments
-    versions = follower.fetch(JOB_VERSIONS, id=job_id).versions
-    return fate_of_values(deployments, versions, version, names)
-
-
-def _warn_of_failing(session: Session, follower: Follower, job: Job) -> None:
-    for group in follower.fetch(JOB_WHY, id=job.id).groups:
-        if group.group in job.excused_groups and (group.unavailable or group.running < group.desired):
-            advice = f"`encamp job why {shlex.quote(job.id)}` says why"
-            session.console.warn(clean(f"{group.group} is still failing, as before this change; {advice}"))
+        result = follow_version(follower, job_id, answer, skips_completion=True, skips_routes=True)
+        values = follower.revert(job_id, answer.version, result, FOLLOW_S).values
+    if values is not None and not result.outcome.is_good:
+        session.console.progress([clean(f"==> {values.text}")])
+    return exit_code(result.outcome)
 
 
 def _sentence(text: str) -> str:

@@ -48,7 +48,7 @@ def status(session: Session, evaluation: str, monitor: bool, verbose: bool, as_j
     """Show an evaluation, the allocations that it placed, and why it could not place the rest."""
     eval_id = resolve.eval_id(session, evaluation)
     if monitor:
-        return follow.evaluation(session, eval_id, session.namespace, verbose=verbose).exit_code
+        return follow.evaluation(session, eval_id, session.namespace, verbose=verbose)
     answer = session.call(EVAL_GET, id=eval_id)
     console, each = session.console, answer.evaluation
     if as_json:

@@ -5,10 +5,10 @@ import time
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from daemon.api.outcomes import Outcome, Verdict
 from daemon.api.rollouts import ROLLOUT_GET
 from daemon.cli.connection.session import Session
 from daemon.cli.following.follow import POLL_S, Follower
-from daemon.cli.following.judge import Outcome, Verdict
 from daemon.cli.following.watch import Line
 from daemon.cli.terminal.text import Report, clean, render, short, span, status, table
 from daemon.model.errors import EncampError
@@ -53,24 +53,24 @@ def lines(found: Sequence[Part], *, verbose: bool = False) -> Report:
     return table(("Region", "ID", "Status", "Description"), rows)
 
 
-def verdict(job_id: str, rollout_id: str, found: Sequence[Part]) -> Verdict | None:
+def verdict(job_id: str, rollout_id: str, found: Sequence[Part]) -> Outcome | None:
     """How the rollout has ended; None while it goes on."""
     if any(each.rollout_id not in ("", rollout_id) for each in found):
-        return Verdict(Outcome.FAILED, f'Job "{job_id}" was submitted again meanwhile')
+        return Outcome(verdict=Verdict.FAILED, headline=f'Job "{job_id}" was submitted again meanwhile')
     if all(each.phase == Phase.SUCCESSFUL for each in found):
-        return Verdict(Outcome.HEALTHY, f'Job "{job_id}" is deployed in all its regions')
+        return Outcome(verdict=Verdict.HEALTHY, headline=f'Job "{job_id}" is deployed in all its regions')
     failed = [each.region for each in found if each.phase == Phase.FAILED]
     if failed and not any(each.phase in (Phase.PENDING, Phase.RUNNING) for each in found):
         advice = f"`encamp job why -region {failed[0]} {shlex.quote(job_id)}` says more."
-        return Verdict(
-            Outcome.FAILED,
-            f'Job "{job_id}" has failed in {", ".join(failed)}',
-            (*render(lines(found)), advice),
+        return Outcome(
+            verdict=Verdict.FAILED,
+            headline=f'Job "{job_id}" has failed in {", ".join(failed)}',
+            details=(*render(lines(found)), advice),
         )
     return None
 
 
-def follow(session: Session, job: Job, rollout_id: str, limit_s: float) -> Verdict:
+def follow(session: Session, job: Job, rollout_id: str, limit_s: float) -> Outcome:
     """Follow a submission until all regions have deployed it, or none is still trying."""
     assert job.multiregion is not None
     follower, until, said = (
@@ -95,5 +95,7 @@ def follow(session: Session, job: Job, rollout_id: str, limit_s: float) -> Verdi
             return follower.end(ended)
         if time.monotonic() > until:
             text = f'Job "{job.id}" is not deployed in all its regions after {span(limit_s)}'
-            return follower.end(Verdict(Outcome.TIMED_OUT, text, tuple(render(lines(found)))))
+            return follower.end(
+                Outcome(verdict=Verdict.TIMED_OUT, headline=text, details=tuple(render(lines(found))))
+            )
         time.sleep(POLL_S / 2)

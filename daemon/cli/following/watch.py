@@ -10,10 +10,10 @@ from typing import NamedTuple
 
 from daemon.api.allocs import EvalResponse
 from daemon.cli.terminal.text import clean, many, short
-from daemon.cli.views.allocs import quoted, source_lines
 from daemon.cli.views.metrics import failures
 from daemon.model.alloc import Allocation
 from daemon.model.enums import Trigger
+from daemon.model.monitoring.last_words import quoted, source_lines
 from daemon.model.scheduling.evaluation import Evaluation
 from daemon.model.tasks import START_FAILURES, WAITS, EventType
 
@@ -95,7 +95,7 @@ class AllocWatch:
             details = [*(source_lines(cause) if cause is not None else ()), *quoted(state)]
             if details and (alloc.task_group, name) not in self._quoted:
                 self._quoted.add((alloc.task_group, name))
-                news += details
+                news += map(clean, details)
         return news
 
     def _waiting(self, alloc: Allocation) -> list[str]:

@@ -16,8 +16,9 @@ from daemon.api.deployments import (
 from daemon.api.job_list import JobStub
 from daemon.api.jobs import JOB_GET, JobRegisterResponse
 from daemon.cli.connection.session import Session
+from daemon.cli.following.follow import Follower, exit_code, require_verdicts
 from daemon.cli.framework import option, option_group
-from daemon.cli.release.submission import follow_restored, follower_for
+from daemon.cli.release.submission import follow_version
 from daemon.cli.terminal.confirm import confirm
 from daemon.cli.terminal.text import age, clean, iso
 from daemon.jobspec.hidden import hidden_in_diff
@@ -66,6 +67,8 @@ class Revert:
             raise InvalidInput("-snapshot and -volume need -with-data")
         if self.with_data and self.detach:
             raise InvalidInput("-with-data cannot be combined with -detach")
+        if not self.dry_run:
+            require_verdicts(self.session)
 
     def planned(self, ask_for_plan: Callable[[], RollbackPlan], *, preserve_counts: bool) -> int:
         """Show the servers' plan, and carry it out. If an earlier command has done that, follow its work."""
@@ -133,10 +136,9 @@ class Revert:
         return self._follow_version(answer)
 
     def _follow_version(self, answer: JobRegisterResponse) -> int:
-        follower = follower_for(
-            self.session, self.stub.namespace, verbose=self.verbose, is_brief=self.is_brief
-        )
-        return follow_restored(follower, self.stub.id, answer).exit_code
+        follower = Follower(self.session, self.stub.namespace, verbose=self.verbose, is_brief=self.is_brief)
+        result = follow_version(follower, self.stub.id, answer, skips_completion=True, skips_routes=True)
+        return exit_code(result.outcome)
 
     def _current(self) -> Job:
         return self.session.call(

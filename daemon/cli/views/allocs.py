@@ -22,8 +22,9 @@ from daemon.cli.views.devices import of_task
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job
 from daemon.model.monitoring.condition import Condition
+from daemon.model.monitoring.last_words import event_text, quoted
 from daemon.model.networking.addresses import host_port
-from daemon.model.tasks import START_FAILURES, EventType, TaskEvent, TaskState
+from daemon.model.tasks import TaskEvent, TaskState
 
 
 def alloc_pairs(alloc: Allocation, now_ns: int, *, verbose: bool = False) -> Report:
@@ -111,7 +112,7 @@ def tasks(alloc: Allocation, job: Job | None, usage: Mapping[str, TaskUsage] | N
             Section("Task Events:", _task_times(state)),
             Section("Recent Events:", events(state.events)),
         ]
-        if wrote := quoted(state):
+        if wrote := list(map(clean, quoted(state))):
             command = f"encamp job logs -stderr -all {shlex.quote(clean(alloc.job_id))}"
             head = f"Last lines of its standard error (`{command}` shows all):"
             lines.append(Section(head, wrote))
@@ -168,58 +169,3 @@ def events(listed: tuple[TaskEvent, ...]) -> Report:
         rows.append([iso(event.time_ns), event.type, first])
         rows += [[" ", " ", line] for line in rest if line]
     return table(("Time", "Type", "Description"), rows) if rows else ["(none yet)"]
-
-
-def event_text(event: TaskEvent) -> str:
-    """The text of an event for the user."""
-    if event.display_message or event.message:
-        return event.display_message or event.message
-    return ", ".join(f"{key}: {value}" for key, value in sorted(event.details.items()))
-
-
-#: events that state a cause; the other events are consequences.
-_TELLING = START_FAILURES | {EventType.DISK_EXCEEDED, EventType.MAX_RUN_DURATION}
-
-
-def quoted(state: TaskState) -> list[str]:
-    """The last lines that a task wrote to standard error before it failed."""
-    return [f"  | {clean(line)}" for line in state.last_stderr]
-
-
-def source_lines(event: TaskEvent) -> list[str]:
-    """The lines after the first one of an event: the place of an error in its source."""
-    return [f"  {clean(line)}" for line in event.lines[1:]]
-
-
-def last_words(alloc: Allocation, known: str = "") -> list[str]:
-    """For an allocation in trouble: the newest event of each task that states a cause, and the task's last output.
-
-    `known`: a text that the user has just read; causes that it contains are not repeated.
-    """
-    if ending := alloc.imposed_ending:
-        return [] if ending in known else [clean(ending)]
-    causes = [(name, state, _cause(state)) for name, state in sorted(alloc.task_states.items())]
-    lines: list[str] = []
-    for name, state, event in causes:
-        if event is not None:
-            text = event_text(event).partition("\n")[0] or f"exit code {event.exit_code}"
-            if text not in known:
-                lines.append(f'Task "{clean(name)}": {event.type}: {clean(text)}')
-            lines += [*source_lines(event), *quoted(state)]
-    if any(event is not None for _, _, event in causes):
-        return lines
-    events = (event for state in alloc.task_states.values() for event in state.events)
-    verdict = next((event_text(event) for event in events if event.type == EventType.ALLOC_UNHEALTHY), "")
-    text = verdict or alloc.client_description
-    return [] if text in known else [clean(text)]
-
-
-def _cause(state: TaskState) -> TaskEvent | None:
-    """The event that says why a task is in trouble; None for a task that simply runs."""
-    if state.state == "running" and not state.failed and not state.restarts:
-        return None
-    told = [event for event in state.events if event.type in _TELLING or event.exit_code or event.signal]
-    told = told or [event for event in state.events if event.fails_task]
-    told = told or [event for event in state.events if event_text(event)]
-    event = max(told, key=lambda event: event.time_ns, default=None)
-    return state.cause if event is not None and event is state.last_end else event

@@ -117,16 +117,6 @@ async def purge_plan(exchange: Exchange) -> dict[str, Any]:
     }
 
 
-@route(JOB_VERSIONS, "GET /v1/encamp/job/{id}/env-fate")
-async def env_fate(exchange: Exchange) -> dict[str, str]:
-    """Whether a job still has the values `names`, separated by commas, of a `version` whose rollout has failed."""
-    rollouts = await exchange.look_up(deployments.JOB_DEPLOYMENTS, **exchange.path)
-    history = await exchange.ask(JOB_VERSIONS, **exchange.path)
-    version = exchange.number("version")
-    names = exchange.query.get("names", "").split(",")
-    return {"Fate": consequences.fate_of_values(rollouts.deployments, history.versions, version, names)}
-
-
 @route(IMAGE_CHECK)
 async def outdated_images(exchange: Exchange) -> dict[str, Any]:
     """What their registries say about the `Images` of a job, as in `encamp job outdated`."""

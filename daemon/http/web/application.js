@@ -4,7 +4,7 @@ import { optional, path } from "./api.js";
 import { preparedAction } from "./dialog.js";
 import { h } from "./dom.js";
 import { bytes, megahertz, MIB, number, plural, sentence, sum } from "./format.js";
-import { hasWorkspace, launchNow, scale } from "./job_actions.js";
+import { launchNow, scale } from "./job_actions.js";
 import { to } from "./page.js";
 import { lastBackup } from "./volumes.js";
 import {
@@ -61,11 +61,11 @@ export function application(page, id, namespace) {
     placed,
     progress: (job) => progress && progressCards(page, job, progress),
     alerts: () => alerts?.length > 0 && alertsCard(alerts),
-    cards: (job, why) => [
+    cards: (job, why, actions) => [
       routes?.length > 0 && urlsCard(page, job, routes),
       servicesCard(page, job, why, allocs),
       schedules && schedulesCard(page, job, schedules.Schedules ?? []),
-      h(".cards", releaseCard(page, job), volumes?.length > 0 && dataCard(page, job, volumes, rehearsals)),
+      h(".cards", releaseCard(page, job, actions), volumes?.length > 0 && dataCard(page, job, volumes, rehearsals, actions)),
     ],
   };
 }
@@ -193,14 +193,13 @@ export function releaseFacts(job, others = []) {
 
 const release = () => import("./release.js");
 
-function releaseCard(page, job) {
-  const hasHistory = job.Version > 0 && !job.ParentID && !hasWorkspace(job);
+function releaseCard(page, job, actions) {
   const check = async () => (await release()).outdatedImages(page, job);
   const rollBack = async () => (await release()).rollback(page, job);
   const submitted = [["Submitted by", job.SubmittedBy]];
   return card([`Release: version ${job.Version} `, job.Stable && badge("stable")], releaseFacts(job, submitted), [
     imagesOf(job).length > 0 && preparedAction(page, "Check images", "Image.Check", check),
-    hasHistory && preparedAction(page, "Roll back", "Job.Revert", rollBack),
+    actions.includes("roll-back") && preparedAction(page, "Roll back", "Job.Revert", rollBack),
   ]);
 }
 
@@ -215,9 +214,9 @@ function lastRehearsal({ Rehearsals, Refusal } = {}) {
     Refusal && notice("warn", "The last scheduled rehearsal could not begin: ", marked(Refusal)));
 }
 
-function dataCard(page, job, volumes, rehearsals) {
+function dataCard(page, job, volumes, rehearsals, actions) {
   const backup = (summary) => [lastBackup(summary), summary.BackupProblem && [" ", badge("failed", "backup problem")]];
-  const canUndo = job.Version > 0 && volumes.some((summary) => summary.LastBackup);
+  const canUndo = actions.includes("roll-back-with-data");
   const undo = async () => (await release()).rollback(page, job, { withData: true });
   return card("Data", [
     table([

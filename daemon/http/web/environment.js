@@ -1,6 +1,6 @@
 // The encrypted environment of a job, as with `encamp env`.
 
-import { path, put } from "./api.js";
+import { optional, path, put } from "./api.js";
 import { action, toast } from "./dialog.js";
 import { h } from "./dom.js";
 import { sentence } from "./format.js";
@@ -29,26 +29,30 @@ export async function environment(page, current) {
   const { ID: id, Namespace: namespace } = current();
   const route = path`job/${id}/env`;
   const nameOf = (group) => (group ? groupName(current(), { Name: group }) : jobName(current()));
-  let entries, revealed, rollout;
+  let entries, revealed;
+  /** By version. A late response about an earlier change must not be shown for the last one. */
+  const outcomes = new Map();
 
   /** The URL names the last change, so that its result survives a reload. */
-  async function readRollout() {
-    const [version, names] = [page.query("version"), page.query("changed")];
-    if (!version) return null;
-    const deployments = await page.get(path`job/${id}/deployments`, { namespace });
-    const deployment = deployments.find((candidate) => candidate.JobVersion === Number(version));
-    if (deployment?.Status === "successful") return notice("good", `The change of ${names} is rolled out.`);
-    if (!deployment) return notice("busy", `The change of ${names} is stored as version ${version}.`);
-    const description = marked(`${sentence(deployment.StatusDescription)}.`);
-    const isOver = ["failed", "cancelled"].includes(deployment.Status);
-    if (!isOver) return notice("busy", `The change of ${names} is being rolled out. `, description);
-    const { Fate } = await page.get(path`encamp/job/${id}/env-fate`, { namespace, version, names });
+  async function readOutcome() {
+    const version = page.query("version");
+    if (!version) return;
+    const query = { namespace, version, skips_completion: true, skips_routes: true };
+    outcomes.set(version, await optional(page.get(path`encamp/job/${id}/outcome`, query)));
+  }
+
+  function rollout() {
+    const { Outcome, Values, IsFinal, HasSucceeded } = outcomes.get(page.query("version")) ?? {};
+    if (!Outcome) return null;
+    const text = Values?.Text ?? `${Outcome.Headline}.`;
+    if (HasSucceeded) return notice("good", text);
+    if (!Outcome.Cause) return notice(IsFinal ? "bad" : "busy", text);
     const failures = link(to.job(id, namespace, "failures"), "Failures");
-    return notice("bad", h("p", h("b", Fate)), h("p", description, " ", failures));
+    return notice("bad", h("p", h("b", text)), h("p", marked(`${sentence(Outcome.Cause)}.`), " ", failures));
   }
 
   async function load() {
-    [entries, rollout] = await Promise.all([page.get(route, { namespace }), readRollout()]);
+    [entries] = await Promise.all([page.get(route, { namespace }), readOutcome()]);
     // each reveal is a line in the audit log, so it is never repeated unasked
     if (current().Version > revealed?.version) revealed = null;
   }
@@ -66,9 +70,9 @@ export async function environment(page, current) {
   async function change(name, Group, wish) {
     const answer = await put(route, { namespace }, { Group, ...wish });
     const target = nameOf(Group);
+    if (answer.IsChanged || answer.IsUnproven) page.setQuery({ version: answer.Version });
     if (!answer.IsChanged) return `Nothing was changed: ${target} has this already.`;
-    [revealed, rollout] = [null, null];
-    page.setQuery({ version: answer.Version, changed: name });
+    revealed = null;
     return [`${name} was ${wish.Unset ? "unset" : "set"} for ${target}.`, ...answer.Warnings ?? []].join(" ");
   }
 
@@ -119,6 +123,6 @@ export async function environment(page, current) {
   return () => {
     const rows = merged((revealed ?? entries).Entries ?? []);
     const buttons = [rows.length > 0 && page.may("Env.Reveal", "Variables.Read") && toggle(), set("Set a variable")];
-    return [rollout, card("Encrypted environment", h(".with-buttons", table(columns, rows, nothing)), buttons)];
+    return [rollout(), card("Encrypted environment", h(".with-buttons", table(columns, rows, nothing)), buttons)];
   };
 }

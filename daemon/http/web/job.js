@@ -32,7 +32,7 @@ export async function job(page, name, tab) {
   tab = TABS.includes(tab) || Object.hasOwn(LOADED_LATER, tab) ? tab : "";
   page.title = qualified(id, namespace);
   const read = (part, query) => page.get(path`job/${id}` + part, { namespace, ...query });
-  let job, why, deployment, more;
+  let job, why, deployment, more, actions;
   if (!(await optional(read("")))) {
     // the history outlasts its job; without one, this request shows why the job cannot be read
     more = await readFailures(page, namespace, id, more);
@@ -41,8 +41,15 @@ export async function job(page, name, tab) {
 
   const overview = !tab && application(page, id, namespace);
 
+  /** What the servers say is possible now. During their upgrade they do not say. */
+  async function readActions() {
+    if (tab && tab !== "deployments") return [];
+    const outcome = page.get(path`encamp/job/${id}/outcome`, { namespace, skips_routes: true });
+    return (await outcome.catch(() => null))?.Actions ?? [];
+  }
+
   async function load() {
-    [job, why, deployment] = await Promise.all([read(""), read("/why"), read("/deployment")]);
+    [job, why, deployment, actions] = await Promise.all([read(""), read("/why"), read("/deployment"), readActions()]);
     if (overview) await overview.load(job);
     if (tab === "versions") more = await read("/versions", { diffs: true });
     if (tab === "definition") more = await definition(page, job);
@@ -66,7 +73,7 @@ export async function job(page, name, tab) {
     "": () => [
       // the progress of a batch run has its failures, and what it waits for
       overview.progress(job) || whyCard(why),
-      overview.alerts(), deploymentCard(page, job, deployment), overview.cards(job, why),
+      overview.alerts(), deploymentCard(page, job, deployment, actions), overview.cards(job, why, actions),
       recentFailures(job, why.Failures),
       launches(job) && launchesCard(more),
       job.Meta && Object.keys(job.Meta).length > 0 && card("Meta", pairs(job.Meta)),
@@ -77,7 +84,7 @@ export async function job(page, name, tab) {
     versions: () => more.Versions.map((each, at) => versionCard(page, job, each, more.Diffs?.[at])),
     definition: () => [sourceWarning(more), card(`Version ${more.Version}`, source(more.Source))],
     allocations: () => rows(),
-    deployments: () => [deploymentCard(page, job, deployment), rows()],
+    deployments: () => [deploymentCard(page, job, deployment, actions), rows()],
     evaluations: () => rows(),
     services: () => card("Service instances", instances(more ?? [])),
   };
@@ -125,12 +132,11 @@ function whyCard(why) {
     groups.slice(0, GROUPS_MAX).map(reasons));
 }
 
-function deploymentCard(page, job, deployment) {
+function deploymentCard(page, job, deployment, actions) {
   if (!deployment || ["successful", "cancelled"].includes(deployment.Status)) return null;
   const canaries = ({ DesiredCanaries, PlacedCanaries, Promoted }) =>
     (DesiredCanaries ? `${PlacedCanaries?.length ?? 0} / ${DesiredCanaries}${Promoted ? ", promoted" : ""}` : muted("none"));
   const isActive = deployment.Status !== "failed";
-  const isCurrent = deployment.JobVersion === job.Version && !job.Stop;
   const columns = [
     { title: "Group", cell: (each) => each.name },
     { title: "Healthy", cell: (each) => meter(each.HealthyAllocs, each.DesiredTotal, `${each.HealthyAllocs} / ${each.DesiredTotal}`, "good") },
@@ -142,7 +148,7 @@ function deploymentCard(page, job, deployment) {
   const groups = Object.entries(deployment.TaskGroups ?? {}).map(([name, each]) => ({ name, ...each }));
   return card([`Deployment of version ${deployment.JobVersion} `, deploymentBadge(deployment.Status)],
     [h("p.note.muted", sentence(deployment.StatusDescription)), table(columns, groups.slice(0, GROUPS_MAX))],
-    isActive ? deploymentActions(page, deployment) : isCurrent && runAgain(page, job));
+    [isActive && deploymentActions(page, deployment, actions), actions.includes("retry") && runAgain(page, job)]);
 }
 
 function launchesCard(jobs) {

@@ -174,7 +174,7 @@ export function revert(page, job, { Version }) {
   });
 }
 
-export function deploymentActions(page, { ID, JobID, Namespace, TaskGroups, Status }) {
+export function deploymentActions(page, { ID, JobID, Namespace, Status }, actions) {
   const name = qualified(JobID, Namespace);
   const work = (verb, body, done) => async () => {
     await put(path`deployment/${verb}/${ID}`, { namespace: Namespace }, { DeploymentID: ID, ...body });
@@ -182,7 +182,7 @@ export function deploymentActions(page, { ID, JobID, Namespace, TaskGroups, Stat
   };
   const isPaused = Status === "paused";
   return [
-    Object.values(TaskGroups ?? {}).some((each) => each.DesiredCanaries && !each.Promoted) && action(page, "Promote", "Deployment.Promote", {
+    actions.includes("promote") && action(page, "Promote", "Deployment.Promote", {
       title: `Promote the canaries of ${name}?`, body: h("p", "The new version then replaces the remaining allocations."),
       work: work("promote", { All: true }, "promoted"),
     }, "primary"),
@@ -190,7 +190,7 @@ export function deploymentActions(page, { ID, JobID, Namespace, TaskGroups, Stat
       title: `${isPaused ? "Resume" : "Pause"} the deployment of ${name}?`,
       work: work("pause", { Pause: !isPaused }, isPaused ? "resumed" : "paused"),
     }),
-    action(page, "Fail", "Deployment.Fail", {
+    actions.includes("fail") && action(page, "Fail", "Deployment.Fail", {
       title: `Fail the deployment of ${name}?`, danger: true, work: work("fail", {}, "failed"),
       body: h("p", "The deployment ends. With auto_revert, the job returns to its last stable version."),
     }),

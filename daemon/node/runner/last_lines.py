@@ -2,6 +2,7 @@
 
 Theory: these lines are part of the event of a failure, and reach the servers and users' terminals. So there are only a
 few, and they cannot control a terminal: escape sequences are removed, and other non-printable characters become spaces.
+A short output is quoted with its first lines too, because Node.js and Java print an error before its details.
 """
 
 import re
@@ -9,6 +10,7 @@ from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
+from daemon.model.wording import many
 from daemon.node.serve.logs import LogReader, Place
 
 LINES_MAX = 10
@@ -30,22 +32,33 @@ def read(root: Path, task: str, after: Place | None, redact: Callable[[str], str
     with closing(LogReader(root, task, "stderr")) as reader:
         start_of_log = Place(-1, 0)
         data = reader.last(_BYTES, after or start_of_log)
+    is_whole = len(data) < _BYTES
     if redact is None:
-        return readable(data)
+        return readable(data, is_whole=is_whole)
     # Only a whole secret is recognised. So redact before `readable` changes the lines, and drop a first line whose
     # beginning may have been cut off.
-    if len(data) >= _BYTES:
+    if not is_whole:
         data = data.partition(b"\n")[2]
-    return readable(redact(_ESCAPES.sub("", data.decode(errors="replace"))).encode())
+    return readable(redact(_ESCAPES.sub("", data.decode(errors="replace"))).encode(), is_whole=is_whole)
 
 
-def readable(data: bytes) -> str:
-    """The last lines of some output. If they are too long, the oldest lines are left out."""
+def readable(data: bytes, *, is_whole: bool = False) -> str:
+    """The last lines of some output and, if it `is_whole`, its first ones."""
     text = _ESCAPES.sub("", data.decode(errors="replace"))
     lines = [
         "".join(c if c.isprintable() else " " for c in line).rstrip() for line in re.split("[\r\n]+", text)
     ]
-    lines = [line for line in lines if line][-LINES_MAX:]
-    while len(lines) > 1 and sum(map(len, lines)) > CHARS_MAX:
-        del lines[0]
-    return "\n".join(line[:CHARS_MAX] for line in lines)
+    lines = [line[:CHARS_MAX] for line in lines if line]
+    last = _fitting(lines[::-1])[::-1]
+    earlier = lines[: len(lines) - len(last)] if is_whole else []
+    first = _fitting(earlier)
+    gap = [f"[{many(len(earlier) - len(first), 'line')} left out]"] if first != earlier else []
+    return "\n".join([*first, *gap, *last])
+
+
+def _fitting(lines: list[str]) -> list[str]:
+    """As many of the first ones as the limits allow."""
+    kept = lines[:LINES_MAX]
+    while sum(map(len, kept)) > CHARS_MAX:
+        kept.pop()
+    return kept

@@ -14,6 +14,7 @@ from daemon.server.endpoints.jobs.launch_list import LaunchListEndpoints
 from daemon.server.endpoints.jobs.launches import LaunchEndpoints
 from daemon.server.endpoints.jobs.lifecycle import JobEndpoints
 from daemon.server.endpoints.jobs.listing import JobListEndpoints
+from daemon.server.endpoints.jobs.outcomes import OutcomeEndpoints
 from daemon.server.endpoints.jobs.pins import PinEndpoints
 from daemon.server.endpoints.jobs.project_files import ProjectFileEndpoints
 from daemon.server.endpoints.jobs.rehearsals import RehearsalEndpoints
@@ -117,6 +118,7 @@ _SUBJECTS: tuple[type[Endpoints], ...] = (
     RegistryLoginEndpoints,
     RehearsalEndpoints,
     ReleaseEndpoints,
+    OutcomeEndpoints,
     RemovalPreflightEndpoints,
     RestartEndpoints,
     RoleEndpoints,

@@ -1,12 +1,14 @@
 """A scripted agent: the real listener on loopback, answering from a table that the test fills."""
 
 import asyncio
+import itertools
 import threading
 from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple
 
 from daemon.api.catalog import OPERATIONS
 from daemon.api.operation import Operation
+from daemon.api.outcomes import JOB_OUTCOME, JobOutcomeResponse, Outcome
 from daemon.model.errors import NotFound
 from daemon.rpc.address import Address
 from daemon.rpc.dispatch import Call, Dispatcher
@@ -84,6 +86,18 @@ class ScriptedAgent:
             await answer(request, call.stream)
 
         return handle
+
+
+def serve_outcomes(agent: ScriptedAgent, *outcomes: Outcome) -> None:
+    """`Job.Outcome` of a job gives each in turn, and then stays at the last."""
+    turns = itertools.chain(outcomes, itertools.repeat(outcomes[-1]))
+
+    def answer(request: Any) -> JobOutcomeResponse:
+        if not request.id:
+            raise NotFound("there is no such job")
+        return JobOutcomeResponse(outcome=next(turns))
+
+    agent.on(JOB_OUTCOME, answer)
 
 
 class Result(NamedTuple):

@@ -218,6 +218,7 @@ Job.GetServiceRegistrations         read-job                     operator reader
 Job.LatestDeployment                read-job                     operator reader
 Job.Launches                        read-job                     operator reader
 Job.List                            list-jobs                    operator reader
+Job.Outcome                         read-job                     operator reader
 Job.Parse                           parse-job                    operator reader
 Job.Plan                            plan-job                     operator reader
 Job.Recommend                       read-job                     operator reader

@@ -9,7 +9,6 @@ from daemon.api import catalog as api
 from daemon.api.allocs import CheckResult
 from daemon.cli.connection import node_stream
 from daemon.cli.following.checks import CheckWatch
-from daemon.cli.following.judge import HealthJudge
 from daemon.cli.following.watch import AllocWatch
 from daemon.cli.terminal.text import render
 from daemon.cli.views import allocs, jobs
@@ -18,6 +17,7 @@ from daemon.jobspec.diff import diff_jobs
 from daemon.model.base import encode
 from daemon.model.errors import Unavailable
 from daemon.model.job import JobSource
+from daemon.model.monitoring.last_words import last_words
 from daemon.model.networking.service import Check, Service
 from daemon.model.tasks import START_FAILURES, TaskEvent, TaskState
 from daemon.node.runner import task_events
@@ -55,12 +55,11 @@ def test_a_failure_before_the_start_is_reported_when_it_first_occurs(kind):
     assert caret.index("^") == source.index("x")
 
 
-def test_an_unhealthy_canary_is_reported_with_its_reason_and_the_deadline():
+def test_an_unhealthy_canary_is_reported_with_its_reason():
     reason = 'Not healthy within healthy_deadline: the check of service "api" fails: HTTP status 500'
     state = replace(running().task_states["server"], events=(task_events.unhealthy(NOW_NS, reason),))
     canary = running(False, task_states={"server": state}, client_description="Tasks are running")
-    lines, _ = HealthJudge(make_job(), 0, 0.0).step(0.0, [canary], ruled={"front": NOW_NS})
-    assert lines[1].text.strip() == reason and "until 2026-01-02T03:04:05Z" in lines[2].text
+    assert last_words(canary) == [reason]
 
 
 def test_a_failing_check_is_reported_once_and_before_the_deadline():

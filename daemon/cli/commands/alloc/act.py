@@ -29,7 +29,7 @@ def stop(session: Session, alloc: str, detach: bool, no_delay: bool, verbose: bo
     if detach or not answer.eval_id:
         session.console.line(f"Evaluation ID: {answer.eval_id or '<none>'}")
         return 0
-    return follow.evaluation(session, answer.eval_id, found.namespace, verbose=verbose).exit_code
+    return follow.evaluation(session, answer.eval_id, found.namespace, verbose=verbose)
 
 
 @command("restart", example="encamp alloc restart -task web 8a1f")

@@ -5,18 +5,16 @@ import shlex
 import click
 
 from daemon.api.jobs import JOB_DISPATCH, JOB_GET, PERIODIC_FORCE
+from daemon.api.outcomes import Verdict
 from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
 from daemon.cli.durations import duration_option
 from daemon.cli.following import follow
-from daemon.cli.following.judge import Outcome, is_under_way
 from daemon.cli.framework import command, json_option, meta_of, option, verbose_option
 from daemon.cli.lookup import complete, resolve, targets
 from daemon.model.errors import InvalidInput
 from daemon.model.runs.payload import PAYLOAD_BYTES_MAX
 
-#: seconds that a launch is followed at most, unless -timeout is given.
-FOLLOW_S = 24 * 3600.0
 #: seconds that a launch is followed without -wait, if it may have to wait for its turn.
 TURN_S = 10.0
 
@@ -43,7 +41,7 @@ TURN_S = 10.0
 )
 @option("-detach", is_flag=True, help="Do not follow the new job.")
 @option("-wait", is_flag=True, help="Wait until the new job is complete. Exits 2 if it fails.")
-@duration_option("-timeout", "Maximum time to follow the new job. Default: 24h.", default_s=FOLLOW_S)
+@duration_option("-timeout", "Maximum time to follow the new job. Default: 24h.", default_s=follow.FOLLOW_S)
 @verbose_option
 @json_option
 @with_session
@@ -67,6 +65,8 @@ def dispatch(
     be queued. Without -wait, the command then stops following after 10 s and exits 0.
     """
     stub = resolve.job(session, job)
+    if wait:
+        follow.require_verdicts(session)
     answer = session.call(
         JOB_DISPATCH,
         job_id=stub.id,
@@ -85,20 +85,25 @@ def dispatch(
     if detach or not answer.eval_id or (answer.existing and not wait):
         return 0
     follower = follow.Follower(session, stub.namespace, verbose=verbose)
-    parent = follower.fetch(JOB_GET, id=stub.id).job
-    in_turns = bool(parent.max_running)
-    limit_s = follow.EVAL_LIMIT_S if not in_turns else timeout_s if wait else TURN_S
-    verdict = follower.evaluation(answer.eval_id, limit_s=min(timeout_s, limit_s))
-    if in_turns and not wait and verdict.outcome is Outcome.TIMED_OUT:
+    in_turns = bool(follower.fetch(JOB_GET, id=stub.id).job.max_running)
+    if wait:
+        ended = follower.change(
+            answer.dispatched_job_id,
+            eval_id=answer.eval_id,
+            limit_s=timeout_s,
+            eval_limit_s=timeout_s if in_turns else follow.EVAL_LIMIT_S,
+            goal="complete",
+        )
+        return 0 if ended.outcome.is_good else 2
+    placement = follower.evaluation(
+        answer.eval_id, min(timeout_s, TURN_S if in_turns else follow.EVAL_LIMIT_S)
+    )
+    if in_turns and placement.verdict is Verdict.TIMED_OUT:
         session.console.progress(
             [f"`encamp job why {shlex.quote(answer.dispatched_job_id)}` shows its position in the queue"]
         )
         return 0
-    if not wait or not is_under_way(parent, verdict):
-        return verdict.exit_code
-    child = follower.fetch(JOB_GET, id=answer.dispatched_job_id).job
-    ended = follower.completion(child, child.version, timeout_s)
-    return 2 if ended.exit_code else 0
+    return follow.exit_code(placement)
 
 
 @command("force", example="encamp job periodic force nightly\nencamp job periodic force -wait shop/cleanup")
@@ -116,25 +121,25 @@ def force(session: Session, job: str, detach: bool, wait: bool, verbose: bool, a
     if detach and wait:
         raise InvalidInput("-detach and -wait cannot be combined")
     stub, group = targets.locate(session, job)
+    if wait:
+        follow.require_verdicts(session)
     answer = session.call(PERIODIC_FORCE, job_id=stub.id, group=group, namespace=stub.namespace)
     report = [f"Launched Job ID = {answer.job_id}", f"Evaluation ID   = {answer.eval_id or '<none>'}"]
     session.show(answer, report, as_json=as_json)
-    follower = follow.Follower(session, stub.namespace, verbose=verbose)
-    if answer.eval_id and not detach:
-        if not wait:
-            return follow.evaluation(session, answer.eval_id, stub.namespace, verbose=verbose).exit_code
-        # with max_running, it may have to wait for its turn
-        verdict = follower.evaluation(answer.eval_id, limit_s=FOLLOW_S)
-        if not is_under_way(follower.fetch(JOB_GET, id=stub.id).job, verdict):
-            exit_code = follower.end(verdict).exit_code
-            if verdict.outcome is Outcome.BLOCKED:
-                stop = f"`encamp job stop {shlex.quote(answer.job_id)}`"
-                session.console.note(f"The launch stays queued, and runs when it can; {stop} withdraws it.")
-            return exit_code
     if not wait:
-        return 0
-    launch = follower.fetch(JOB_GET, id=answer.job_id).job
-    return 2 if follower.completion(launch, launch.version, FOLLOW_S).exit_code else 0
+        is_followed = answer.eval_id and not detach
+        return (
+            follow.evaluation(session, answer.eval_id, stub.namespace, verbose=verbose) if is_followed else 0
+        )
+    follower = follow.Follower(session, stub.namespace, verbose=verbose)
+    # with max_running, it may have to wait for its turn
+    outcome = follower.change(
+        answer.job_id, eval_id=answer.eval_id, eval_limit_s=follow.FOLLOW_S, goal="complete"
+    ).outcome
+    if outcome.verdict is Verdict.BLOCKED:
+        stop = f"`encamp job stop {shlex.quote(answer.job_id)}`"
+        session.console.note(f"The launch stays queued, and runs when it can; {stop} withdraws it.")
+    return 0 if outcome.is_good else 2
 
 
 def _payload(source: str | None) -> bytes:

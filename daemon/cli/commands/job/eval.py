@@ -27,4 +27,4 @@ def evaluate(session: Session, job: str, force: bool, detach: bool, verbose: boo
         if not as_json:
             session.console.line(f"Evaluation ID: {answer.eval_id or '<none>'}")
         return 0
-    return follow.evaluation(session, answer.eval_id, stub.namespace, verbose=verbose).exit_code
+    return follow.evaluation(session, answer.eval_id, stub.namespace, verbose=verbose)

@@ -4,24 +4,22 @@ import shlex
 
 import click
 
-from daemon.api.batch import JOB_RETRY, RetriedJob
-from daemon.api.deployments import JOB_LATEST_DEPLOYMENT
+from daemon.api.batch import JOB_RETRY
 from daemon.api.job_list import JobStub
 from daemon.api.jobs import JOB_GET, JOB_REGISTER
+from daemon.api.outcomes import JOB_OUTCOME, Action, Verdict
 from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
-from daemon.cli.following import follow
-from daemon.cli.following.judge import Outcome
+from daemon.cli.following.follow import Follower, require_verdicts
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.lookup import complete, resolve
 from daemon.cli.megabytes import MEGABYTES
+from daemon.cli.release.submission import follow_version
 from daemon.cli.terminal.text import clean
 from daemon.model.enums import JobType
 from daemon.model.errors import InvalidInput
-from daemon.model.releases.deployment import is_to_retry
 
 _RETRY_S = 60.0
-_FOLLOW_S = 24 * 3600.0
 
 
 @command("retry", example="encamp job retry -wait import\nencamp job retry -memory 4000 import")
@@ -45,7 +43,10 @@ def retry(session: Session, job: str, memory_mb: int | None, wait: bool, verbose
     For a service or system job, it tries its failed deployment again, unchanged.
     """
     stub = resolve.job(session, job)
-    if stub.type in (JobType.SERVICE, JobType.SYSTEM) and not memory_mb:
+    is_deployment = stub.type in (JobType.SERVICE, JobType.SYSTEM) and not memory_mb
+    if wait or is_deployment:
+        require_verdicts(session)
+    if is_deployment:
         return _deploy_again(session, stub, wait=wait, verbose=verbose, as_json=as_json)
     answer = session.call(
         JOB_RETRY, timeout_s=_RETRY_S, id=stub.id, namespace=stub.namespace, memory_mb=memory_mb or 0
@@ -58,16 +59,20 @@ def retry(session: Session, job: str, memory_mb: int | None, wait: bool, verbose
     session.show(answer, lines, as_json=as_json)
     if not wait:
         return 0
-    outcomes = [_outcome(session, stub.namespace, retried, verbose=verbose) for retried in answer.jobs]
-    return 0 if not answer.left and set(outcomes) == {Outcome.COMPLETE} else 2
+    follower = Follower(session, stub.namespace, verbose=verbose)
+    # the launches may have to take turns in the room that there is
+    results = [
+        follower.change(retried.job_id, version=retried.version, passes=(Verdict.BLOCKED,), goal="complete")
+        for retried in answer.jobs
+    ]
+    return 0 if not answer.left and all(result.outcome.is_good for result in results) else 2
 
 
 def _deploy_again(session: Session, stub: JobStub, *, wait: bool, verbose: bool, as_json: bool) -> int:
     """The servers take a submission of the stored job for another try."""
     session = session.within(stub.namespace)
     job = session.call(JOB_GET, id=stub.id).job
-    latest = session.call(JOB_LATEST_DEPLOYMENT, id=stub.id).deployment
-    if job.stop or latest is None or latest.job_version != job.version or not is_to_retry(latest):
+    if Action.RETRY not in session.call(JOB_OUTCOME, id=stub.id).actions:
         raise InvalidInput(
             f'job "{job.id}" is no batch job, and has no failed deployment to retry; '
             f"`encamp job why {shlex.quote(job.id)}` shows its state"
@@ -80,14 +85,5 @@ def _deploy_again(session: Session, stub: JobStub, *, wait: bool, verbose: bool,
     )
     if not wait:
         return 0
-    follower = follow.Follower(session, stub.namespace, verbose=verbose)
-    verdict = follower.evaluation(answer.eval_id)
-    if not verdict.exit_code:
-        verdict = follower.health(job, answer.version, _FOLLOW_S, since_index=answer.eval_create_index)
-    return 2 if verdict.exit_code else 0
-
-
-def _outcome(session: Session, namespace: str, retried: RetriedJob, *, verbose: bool) -> Outcome:
-    follower = follow.Follower(session, namespace, verbose=verbose)
-    job = follower.fetch(JOB_GET, id=retried.job_id).job
-    return follower.completion(job, retried.version, _FOLLOW_S).outcome
+    follower = Follower(session, stub.namespace, verbose=verbose)
+    return 0 if follow_version(follower, job.id, answer, skips_routes=True).outcome.is_good else 2

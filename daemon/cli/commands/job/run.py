@@ -8,6 +8,7 @@ import click
 from daemon.cli import job_file
 from daemon.cli.connection import connect
 from daemon.cli.durations import DURATION
+from daemon.cli.following.follow import FOLLOW_S, require_verdicts
 from daemon.cli.framework import (
     command,
     current_console,
@@ -18,7 +19,7 @@ from daemon.cli.framework import (
 )
 from daemon.cli.release.choice import release_of
 from daemon.cli.release.options import ReleaseOptions
-from daemon.cli.release.submission import FOLLOW_S, submit
+from daemon.cli.release.submission import submit
 from daemon.model.errors import InvalidInput
 
 
@@ -116,6 +117,7 @@ def run(
     # scripts may read the lines about evaluations and allocations
     is_brief = is_project and console.is_terminal and not wishes["wait"]
     with connect.session(settings, console) as session, release_of(session, loaded, options) as release:
+        require_verdicts(session)
         return release.submit(
             partial(
                 submit, session, source=loaded.source, is_brief=is_brief, follows_revert=is_project, **wishes

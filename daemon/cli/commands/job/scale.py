@@ -57,7 +57,7 @@ def scale(
     session.show(answer, report, as_json=as_json)
     if detach or not answer.eval_id:
         return 0
-    return follow.evaluation(session, answer.eval_id, stub.namespace, verbose=verbose).exit_code
+    return follow.evaluation(session, answer.eval_id, stub.namespace, verbose=verbose)
 
 
 @command("scaling-events", example="encamp job scaling-events web")

@@ -5,7 +5,6 @@ from typing import Any
 
 import click
 
-from daemon.api.allocs import ALLOC_LIST
 from daemon.api.job_list import JobChildren, JobStub
 from daemon.api.jobs import JOB_DEREGISTER, JOB_GET
 from daemon.cli.connection.session import Session
@@ -217,16 +216,15 @@ def _stop_launches(session: Session, parent: str, common: dict[str, Any]) -> lis
 def _wait(session: Session, job: Job, eval_id: str, verbose: bool) -> int:
     """Follow a job until it has stopped. Returns the exit code."""
     follower = follow.Follower(session, job.namespace, verbose=verbose)
-    if eval_id and (verdict := follower.evaluation(eval_id)).exit_code == 1:
-        return follower.end(verdict).exit_code
-    follower.allocs = session.call(ALLOC_LIST, job=job.id, namespace=job.namespace).allocations
-    verdict = follower.stopping(job)
+    if eval_id and follow.exit_code(outcome := follower.evaluation(eval_id)) == 1:
+        return follow.exit_code(follower.end(outcome))
+    outcome = follower.stopping(job)
     if unheard := [each for each in follower.allocs if _may_still_run(each)]:
         nodes = ", ".join(sorted({each.node_name or each.node_id[:8] for each in unheard}))
         session.console.warn(
             f"{many(len(unheard), 'lost allocation')} may still run on {nodes}, unless the node has reconnected"
         )
-    return verdict.exit_code
+    return follow.exit_code(outcome)
 
 
 def _may_still_run(alloc: Allocation) -> bool:

@@ -85,7 +85,7 @@ def deployments(session: Session, job: str, latest: bool, all_: bool, verbose: b
 @json_option
 @with_session
 def revert(
-    session: Session, job: str, version: int | None, tag: str, prior: int | None, **options: Any
+    session: Session, /, job: str, version: int | None, tag: str, prior: int | None, **options: Any
 ) -> int:
     """Restore an earlier version of a job, as a new version, and follow it until it is healthy.
 

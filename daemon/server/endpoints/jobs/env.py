@@ -65,10 +65,16 @@ class EnvEndpoints(Endpoints):
                 self._admission.admit(Purpose.REGISTER, api.JobRegisterRequest(job=job), call)
             elif not (before or request.is_new_job):
                 raise NotFound(f'no job is named "{request.job_id}"', is_unknown_job=True)
-            _require_set(job, before, request)
+            unproven = _unproven_names(context.state, job)
+            _require_set(job, before, replace(request, unset=tuple(sorted(set(request.unset) - unproven))))
             overrides, sealed = self._edit(key, before, request)
             if overrides == before:
-                return api.EnvChangeResponse(index=context.state.index, job_exists=job is not None)
+                return api.EnvChangeResponse(
+                    index=context.state.index,
+                    job_exists=job is not None,
+                    version=job.version if job is not None else 0,
+                    is_unproven=not unproven.isdisjoint((*request.values, *request.unset)),
+                )
             if job is not None:
                 return await self._register(job, overrides, sealed, request, call)
             row = WaitingEnv(
@@ -184,6 +190,15 @@ class EnvEndpoints(Endpoints):
         return api.EnvListResponse(
             index=state.index, entries=tuple(entries), job_exists=state.job(*key) is not None
         )
+
+
+def _unproven_names(state: State, job: Job | None) -> set[str]:
+    """The names whose values have changed since the job's last stable version."""
+    if job is None or job.stop:
+        return set()
+    stable = max((each.version for each in state.job_versions(*job.key) if each.stable), default=-1)
+    records = state.releases(*job.key).records
+    return {name for record in records if record.version > stable for name in record.values}
 
 
 def _authors(state: State, key: JobKey, call: Call) -> tuple[str, ...]:

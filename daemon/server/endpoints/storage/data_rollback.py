@@ -58,9 +58,7 @@ class DataRollbackEndpoints(Endpoints):
         snapshots = _backup_of(state, earlier, volumes, request.snapshot)
         snapshot = snapshots[volumes[0].name]
         restored = {name: each.id for name, each in snapshots.items()}
-        releases = state.releases(*job.key)
-        if restored.items() <= releases.restored.items() and same_code(earlier, job):
-            raise rolled_back(job, releases)
+        _require_change(state, job, earlier, snapshots)
         if entry.note is not None:
             entry = replace(entry, note=replace(entry.note, restored=restored))
         repositories = {name: row.key for name, row in rows.items() if row is not None}
@@ -77,6 +75,23 @@ class DataRollbackEndpoints(Endpoints):
             warnings=revert.warnings,
         )
         return _Prepared(plan, records, entry)
+
+
+def usual_backup(state: State, job: Job, earlier: Job) -> dict[str, Snapshot]:
+    """By volume, the snapshots to which a rollback without options would return. Raises: Conflict."""
+    _require_no_rollback(state, job)
+    volumes = _one_set(state, _wanted(earlier, _written_volumes(state, earlier), ()))
+    snapshots = _backup_of(state, earlier, volumes, "")
+    _require_change(state, job, earlier, snapshots)
+    return snapshots
+
+
+def _require_change(state: State, job: Job, earlier: Job, snapshots: dict[str, Snapshot]) -> None:
+    """Raises Conflict if the job has that code and that data already."""
+    releases = state.releases(*job.key)
+    is_restored = all(releases.restored.get(name) == snapshot.id for name, snapshot in snapshots.items())
+    if is_restored and same_code(earlier, job):
+        raise rolled_back(job, releases)
 
 
 def _require_no_rollback(state: State, job: Job) -> None:

@@ -1,6 +1,5 @@
 """Commands about rollouts and versions against a scripted agent on the real wire."""
 
-import itertools
 import json
 from typing import Any
 
@@ -8,7 +7,7 @@ import msgspec
 import pytest
 
 from daemon.api import catalog as api
-from daemon.model.enums import DeploymentStatus
+from daemon.api.outcomes import Outcome, Verdict
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.job import VersionTag
 from daemon.model.releases.deployment import Deployment, GroupDeployment
@@ -22,7 +21,7 @@ from tests.support.cli.records import (
     make_stub,
     running,
 )
-from tests.support.cli.scripted_agent import Encamp, ScriptedAgent
+from tests.support.cli.scripted_agent import Encamp, ScriptedAgent, serve_outcomes
 
 ROW = Deployment(
     id=ALLOC_2,
@@ -50,10 +49,9 @@ def rollouts(agent: ScriptedAgent) -> ScriptedAgent:
     return agent
 
 
-def follow(agent: ScriptedAgent, *statuses: DeploymentStatus) -> None:
-    rows = [msgspec.structs.replace(ROW, status=each, status_description=f"now {each}") for each in statuses]
-    steps = itertools.chain(rows, itertools.repeat(rows[-1]))
-    agent.on(api.DEPLOYMENT_GET, lambda _: api.DeploymentResponse(deployment=next(steps)))
+def follow(agent: ScriptedAgent, *verdicts: Verdict) -> None:
+    agent.on(api.ALLOC_LIST, api.AllocListResponse())
+    serve_outcomes(agent, *(Outcome(verdict=verdict, headline=f"now {verdict}") for verdict in verdicts))
 
 
 def test_lists_have_the_whole_description_and_are_json_too(rollouts: ScriptedAgent, encamp: Encamp) -> None:
@@ -78,23 +76,17 @@ def test_status_shows_groups_and_what_to_do(rollouts: ScriptedAgent, encamp: Enc
 
 
 @pytest.mark.parametrize(
-    ("statuses", "code", "words"),
-    [
-        ([DeploymentStatus.RUNNING, DeploymentStatus.SUCCESSFUL], 0, "version 3 is deployed"),
-        ([DeploymentStatus.RUNNING, DeploymentStatus.FAILED], 1, "now failed"),
-        ([DeploymentStatus.CANCELLED], 1, "was cancelled"),
-    ],
+    ("verdict", "code"), [(Verdict.HEALTHY, 0), (Verdict.FAILED, 1), (Verdict.SUPERSEDED, 1)]
 )
-def test_following_ends_with_the_deployment(
-    rollouts: ScriptedAgent, encamp: Encamp, statuses: list[DeploymentStatus], code: int, words: str
-) -> None:
-    follow(rollouts, *statuses)
+def test_following_ends_with_the_deployment(rollouts, encamp, verdict, code):
+    follow(rollouts, Verdict.UNDER_WAY, Verdict.PROMOTABLE, verdict)
     result = encamp("deployment", "status", "-monitor", ALLOC_2[:6])
-    assert result.code == code and words in result.out
+    assert result.code == code and f"now {verdict}" in result.out
+    assert rollouts.called(api.JOB_OUTCOME)[-1].deployment_id == ALLOC_2
 
 
 def test_promoting_all_or_some(rollouts: ScriptedAgent, encamp: Encamp) -> None:
-    follow(rollouts, DeploymentStatus.SUCCESSFUL)
+    follow(rollouts, Verdict.HEALTHY)
     assert encamp("job", "promote", "web").code == 0
     assert encamp("deployment", "promote", "-detach", "-group", "front", ALLOC_2[:6]).code == 0
     first, second = rollouts.called(api.DEPLOYMENT_PROMOTE)
@@ -165,10 +157,7 @@ def test_allocations_of_a_job_are_listed(rollouts: ScriptedAgent, encamp: Encamp
 def test_reverting_follows_until_healthy(rollouts: ScriptedAgent, encamp: Encamp) -> None:
     rollouts.on(api.JOB_REVERT, api.JobRegisterResponse(eval_id="e" * 36, version=4))
     rollouts.on(api.EVAL_GET, api.EvalResponse(evaluation=make_eval()))
-    rollouts.on(api.JOB_GET, api.JobResponse(job=make_job(version=4)))
-    up = running(healthy=True, job_version=4)
-    rollouts.on(api.ALLOC_LIST, api.AllocListResponse(allocations=(up,)))
-    rollouts.on(api.JOB_WHY, api.JobWhyResponse(id="web", status="running"))
+    follow(rollouts, Verdict.HEALTHY)
     result = encamp("job", "revert", "web", "1")
     assert result.code == 0 and "version 1 is restored as version 4" in result.out
 

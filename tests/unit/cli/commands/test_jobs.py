@@ -9,6 +9,7 @@ import msgspec
 import pytest
 
 from daemon.api import catalog as api
+from daemon.api.outcomes import AilingAllocation, Outcome, Stage, Standing, Verdict
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, InvalidInput, Unavailable
 from daemon.model.job import JobSource, Task
@@ -22,14 +23,14 @@ from daemon.model.tasks import TaskState
 from tests.support.cli.records import (
     ALLOC_2,
     EVAL,
-    failed,
+    NOW_NS,
     make_alloc,
     make_eval,
     make_job,
     make_stub,
     running,
 )
-from tests.support.cli.scripted_agent import Encamp, ScriptedAgent
+from tests.support.cli.scripted_agent import Encamp, ScriptedAgent, serve_outcomes
 from tests.support.newer import newer
 
 JOB_FILE = """
@@ -61,6 +62,18 @@ ROLLOUT = Deployment(
     status_description="in progress; once healthy, its canaries need a manual promotion",
 )
 METRIC = AllocMetric(nodes_evaluated=1, nodes_exhausted=1, dimension_exhausted={"memory": 1})
+UNDER_WAY = Outcome(verdict=Verdict.UNDER_WAY, headline="")
+UP = Outcome(verdict=Verdict.HEALTHY, headline='Job "web" is up: 1 running, its allocation is healthy')
+BLOCKED = Outcome(
+    verdict=Verdict.BLOCKED, headline="no room", details=("`encamp job why web` explains why.",)
+)
+
+
+def changing(healthy: int) -> Outcome:
+    front = Standing(group="front", stage=Stage.CHANGING, wanted=2, healthy=healthy, deadline_ns=NOW_NS)
+    return msgspec.structs.replace(
+        UNDER_WAY, groups=(front,), deployment_id=ROLLOUT.id, deployment_status="running: under way"
+    )
 
 
 @pytest.fixture
@@ -78,16 +91,16 @@ def batch_file(tmp_path: Path) -> Path:
 
 
 def serve_run(
-    agent: ScriptedAgent, *, type: str = "service", allocs: Any = (), evaluation: Any = None
+    agent: ScriptedAgent, *outcomes: Outcome, type: str = "service", allocs: Any = (), evaluation: Any = None
 ) -> None:
-    """An agent that takes a job and shows `allocs`, a list or an iterator of lists."""
+    """An agent that takes a job, and shows the outcomes in turn, and `allocs`, a list or an iterator of lists."""
+    serve_outcomes(agent, *outcomes or [UNDER_WAY])
     agent.on(api.JOB_REGISTER, api.JobRegisterResponse(eval_id=EVAL, job_modify_index=7, warnings=("soft",)))
     agent.on(api.EVAL_GET, api.EvalResponse(evaluation=evaluation or make_eval()))
     agent.on(
         api.JOB_GET,
         api.JobResponse(job=make_job(type=type, status="dead" if type == "batch" else "running")),
     )
-    agent.on(api.JOB_DEPLOYMENTS, api.DeploymentListResponse())
     agent.on(api.JOB_WHY, api.JobWhyResponse(id="web", status="running"))
     steps = iter(allocs) if hasattr(allocs, "__next__") else itertools.repeat(allocs)
     agent.on(api.ALLOC_LIST, lambda _: api.AllocListResponse(allocations=tuple(next(steps))))
@@ -95,13 +108,15 @@ def serve_run(
 
 def test_run_follows_until_healthy(agent: ScriptedAgent, encamp: Encamp, job_file: Path) -> None:
     steps = itertools.chain([[make_alloc()], [running()]], itertools.repeat([running(healthy=True)]))
-    serve_run(agent, allocs=steps)
+    serve_run(agent, changing(0), changing(0), changing(1), UP, allocs=steps)
     result = encamp("job", "run", "-var", "count=1", str(job_file))
     assert result.code == 0, result
     assert 'Monitoring evaluation "5f3a0000"' in result.out
     assert 'Allocation "8a1f0000" created: node "3c9e0000", group "front"' in result.out
     assert '"pending" -> "running"' in result.out
     assert 'Job "web" is up: 1 running, its allocation is healthy' in result.out
+    assert [result.out.count(f'Group "front": {count} of 2 healthy') for count in (0, 1)] == [1, 1]
+    assert result.out.count('Deployment "d5f3a000" running: under way') == 1
     assert "Warning: soft" in result.err
     (request,) = agent.called(api.JOB_REGISTER)
     assert request.job.task_groups[0].name == "front"
@@ -109,85 +124,73 @@ def test_run_follows_until_healthy(agent: ScriptedAgent, encamp: Encamp, job_fil
     assert not request.enforce_index
 
 
-def test_run_waits_for_the_deployment_once_all_allocations_are_healthy(agent, encamp, job_file):
-    serve_run(agent, allocs=[running(healthy=True)])
-    groups = {"front": GroupDeployment(desired_total=1, healthy_allocs=1, placed_allocs=1)}
-    active = msgspec.structs.replace(ROLLOUT, job_version=0, task_groups=groups, modify_index=20)
-    ended = msgspec.structs.replace(active, status="successful")
+@pytest.mark.parametrize(
+    ("verdict", "code", "word"),
+    [
+        (Verdict.HEALTHY, 0, "healthy"),
+        (Verdict.PROMOTABLE, 0, "promotable"),
+        (Verdict.PLACED, 0, "placed"),
+        (Verdict.COMPLETE, 0, "complete"),
+        (Verdict.BLOCKED, 2, "blocked"),
+        (Verdict.UNREACHABLE, 2, "blocked"),
+        (Verdict.UNHEALTHY, 1, "unhealthy"),
+        (Verdict.FAILED, 1, "failed"),
+        (Verdict.SUPERSEDED, 1, "failed"),
+        (Verdict.TIMED_OUT, 1, "timed-out"),
+    ],
+)
+def test_run_reports_the_verdict_of_the_servers(agent, encamp, job_file, verdict, code, word):
+    serve_run(
+        agent, Outcome(verdict=verdict, headline="So it is", details=("a\x1b[2Jb",), warnings=("mind",))
+    )
+    result = encamp("run", "-json-output", str(job_file))
+    data = json.loads(result.out)
+    assert (result.code, data["ExitCode"], data["Outcome"], data["Message"]) == (code, code, word, "So it is")
+    assert "    a [2Jb\n" in result.err and "Warning: mind" in result.err
 
-    def deployments(_):
-        return api.DeploymentListResponse(
-            deployments=(ended if agent.called(api.DEPLOYMENT_GET) else active,)
-        )
 
-    agent.on(api.JOB_DEPLOYMENTS, deployments)
-    agent.on(api.DEPLOYMENT_GET, api.DeploymentResponse(deployment=ended, index=21))
-    assert encamp("job", "run", "-timeout", "5s", str(job_file)).code == 0
-    assert [request.min_query_index for request in agent.called(api.DEPLOYMENT_GET)] == [20]
-    assert agent.called(api.ALLOC_LIST)[-1].min_query_index == 0
+@pytest.mark.parametrize(("until", "words"), [("promotable", "waiting for promotion"), ("healthy", "is up")])
+def test_run_ends_at_canaries_or_goes_on_behind_them(agent, encamp, job_file, until, words):
+    serve_run(agent, Outcome(verdict=Verdict.PROMOTABLE, headline="waiting for promotion"), UP)
+    result = encamp("run", "-until", until, str(job_file))
+    assert result.code == 0 and words in result.out.splitlines()[-1]
 
 
-def test_run_exits_1_when_an_allocation_fails(agent: ScriptedAgent, encamp: Encamp, job_file: Path) -> None:
-    serve_run(agent, allocs=[failed()])
-    result = encamp("run", str(job_file))
-    assert result.code == 1
-    assert "Exit code 3" in result.out and "encamp alloc logs -stderr 8a1f0000" in result.out
+def test_a_failure_during_a_deployment_is_reported_once_with_the_deadline(agent, encamp, job_file):
+    ailing = AilingAllocation(
+        id=ALLOC_2, group="front", ailment="has failed", has_failed=True, lines=("Exit 3",)
+    )
+    trouble = msgspec.structs.replace(changing(0), ailing=(ailing,))
+    serve_run(agent, trouble, trouble, UP)
+    out = encamp("run", str(job_file)).out
+    assert out.count('Allocation "8a1f0000" of group "front" has failed') == out.count("Exit 3") == 1
+    assert "until 2026-01-02T03:04:05Z (progress_deadline)" in out
 
 
 @pytest.mark.parametrize(
-    ("until", "promoted", "words"),
-    [
-        ("promotable", False, "1 canary is healthy and waiting for promotion"),
-        ("healthy", True, "1 running, its allocation is healthy"),
-    ],
+    "command", ["job run FILE", "deploy FILE", "env set web A=1", "rollback web", "job retry web"]
 )
-def test_run_ends_at_canaries_or_goes_on_behind_them(
-    agent: ScriptedAgent, encamp: Encamp, job_file: Path, until: str, promoted: bool, words: str
-) -> None:
-    serve_run(agent, allocs=[running(healthy=promoted or None)])
-    group = GroupDeployment(desired_canaries=1, healthy_allocs=1, promoted=promoted, desired_total=1)
-    row = Deployment(id=ALLOC_2, job_id="web", task_groups={"front": group}, status_description="under way")
-    over = msgspec.structs.replace(row, status=DeploymentStatus.SUCCESSFUL)
-    steps = itertools.chain([row], itertools.repeat(over if promoted else row))
-    agent.on(api.JOB_DEPLOYMENTS, lambda _: api.DeploymentListResponse(deployments=(next(steps),)))
-    result = encamp("run", "-until", until, str(job_file))
-    assert result.code == 0 and words in result.out
-    assert "running: under way" in result.out
+def test_no_change_begins_while_a_server_is_too_old(agent, encamp, job_file, command):
+    def refuse(_: Any) -> Any:
+        raise Unavailable("finish the upgrade of server s2", too_old=True)
 
-
-def test_run_exits_1_when_its_rollout_fails(agent: ScriptedAgent, encamp: Encamp, job_file: Path) -> None:
-    serve_run(agent, allocs=[failed()])
-    row = Deployment(
-        id=ALLOC_2,
-        job_id="web",
-        task_groups={"front": GroupDeployment(auto_revert=True)},
-        status=DeploymentStatus.FAILED,
-        status_description="rolled back to version 3",
-    )
-    running_row = msgspec.structs.replace(row, status=DeploymentStatus.RUNNING, status_description="")
-    steps = itertools.chain([running_row, running_row], itertools.repeat(row))
-    newer = Deployment(id=EVAL, job_id="web", job_version=1)
-    agent.on(api.JOB_DEPLOYMENTS, lambda _: api.DeploymentListResponse(deployments=(newer, next(steps))))
-    result = encamp("run", str(job_file))
-    assert result.code == 1 and "rolled back to version 3" in result.out
-    assert "the deployment of version 0 failed" in result.out and result.out.count("rolled back") == 1
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
+    serve_run(agent)
+    agent.on(api.JOB_OUTCOME, refuse)
+    result = encamp(*command.replace("FILE", str(job_file)).split())
+    assert result.code == 1 and "nothing was changed: finish the upgrade of server s2" in result.err
+    assert not any(api.OPERATIONS[name].is_write for name, _ in agent.calls)
 
 
 def test_run_exits_2_when_something_is_not_placed(
     agent: ScriptedAgent, encamp: Encamp, job_file: Path
 ) -> None:
     blocked = make_eval(failed_tg_allocs={"front": METRIC}, blocked_eval=ALLOC_2)
-    serve_run(agent, evaluation=blocked)
+    serve_run(agent, BLOCKED, evaluation=blocked)
     result = encamp("run", str(job_file))
     assert result.code == 2
     assert 'Dimension "memory" exhausted on 1 node' in result.out
     assert "encamp job why web" in result.out
-
-
-def test_run_exits_1_when_the_evaluation_fails(agent: ScriptedAgent, encamp: Encamp, job_file: Path) -> None:
-    serve_run(agent, evaluation=make_eval(status="failed", status_description="delivered too often"))
-    result = encamp("run", str(job_file))
-    assert result.code == 1 and "delivered too often" in result.out
 
 
 def test_run_exits_1_when_time_is_up(agent: ScriptedAgent, encamp: Encamp, job_file: Path) -> None:
@@ -221,30 +224,15 @@ def test_detach_returns_at_once(agent: ScriptedAgent, encamp: Encamp, job_file: 
     assert agent.called(api.EVAL_GET) == []
 
 
-@pytest.mark.parametrize(
-    ("args", "alloc", "code", "words"),
-    [
-        ((), make_alloc(), 0, "is placed"),
-        (("-wait",), make_alloc(client_status="complete"), 0, "is complete"),
-        (("-wait",), failed(), 1, "has failed"),
-    ],
-)
-def test_batch(
-    agent: ScriptedAgent,
-    encamp: Encamp,
-    batch_file: Path,
-    args: tuple[str, ...],
-    alloc: Any,
-    code: int,
-    words: str,
-) -> None:
-    serve_run(agent, type="batch", allocs=[alloc])
-    result = encamp("run", *args, str(batch_file))
-    assert (result.code, words in result.out) == (code, True), result
+@pytest.mark.parametrize("args", [(), ("-wait",)])
+def test_a_batch_job_is_followed_to_its_end_only_on_request(agent, encamp, batch_file, args):
+    serve_run(agent, Outcome(verdict=Verdict.COMPLETE, headline="done"), type="batch")
+    assert encamp("run", *args, str(batch_file)).code == 0
+    assert agent.called(api.JOB_OUTCOME)[-1].skips_completion is not bool(args)
 
 
 def test_json_output_is_json_alone_on_stdout(agent: ScriptedAgent, encamp: Encamp, job_file: Path) -> None:
-    serve_run(agent, evaluation=make_eval(failed_tg_allocs={"front": METRIC}))
+    serve_run(agent, BLOCKED, evaluation=make_eval(failed_tg_allocs={"front": METRIC}))
     result = encamp("run", "-json-output", str(job_file))
     data = json.loads(result.out)
     assert result.code == 2
@@ -521,7 +509,7 @@ def test_inspect_and_history(agent: ScriptedAgent, encamp: Encamp) -> None:
 def test_eval_forces_and_follows(agent: ScriptedAgent, encamp: Encamp) -> None:
     agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
     agent.on(api.JOB_EVALUATE, api.EvalIdResponse(eval_id=EVAL))
-    serve_run(agent, evaluation=make_eval(failed_tg_allocs={"front": METRIC}))
+    serve_run(agent, BLOCKED, evaluation=make_eval(failed_tg_allocs={"front": METRIC}))
     assert encamp("job", "eval", "-force-reschedule", "web").code == 2
     assert agent.called(api.JOB_EVALUATE)[0].force_reschedule
     assert encamp("job", "eval", "-detach", "web").out == f"Evaluation ID: {EVAL}\n"
@@ -552,7 +540,7 @@ def test_a_periodic_job_is_launched_by_force(agent: ScriptedAgent, encamp: Encam
 
 
 def test_a_forced_launch_without_room_says_that_it_stays_queued(agent, encamp):
-    serve_run(agent, evaluation=make_eval(failed_tg_allocs={"front": METRIC}, blocked_eval=ALLOC_2))
+    serve_run(agent, BLOCKED, evaluation=make_eval(failed_tg_allocs={"front": METRIC}, blocked_eval=ALLOC_2))
     agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(id="nightly"),)))
     agent.on(api.PERIODIC_FORCE, api.PeriodicForceResponse(job_id="nightly/periodic-1", eval_id=EVAL))
     done = encamp("job", "periodic", "force", "-wait", "nightly")

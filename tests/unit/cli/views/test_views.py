@@ -17,6 +17,7 @@ from daemon.model.base import decode, encode
 from daemon.model.enums import TaskStateName
 from daemon.model.errors import InvalidInput
 from daemon.model.monitoring.condition import Cause, Condition, Phase
+from daemon.model.monitoring.last_words import last_words
 from daemon.model.node import DeviceInstance, DriverInfo, Node, NodeDevice, NodeEvent, NodeResources
 from daemon.model.resources import (
     AllocatedDevice,
@@ -218,10 +219,10 @@ def test_last_words_name_the_cause_not_what_followed() -> None:
         ),
     )
     alloc = failed(task_states={"server": TaskState(state=TaskStateName.DEAD, failed=True, events=events)})
-    assert allocs.last_words(alloc) == ["Task \"server\": Driver Failure: command not found: 'x'"]
+    assert last_words(alloc) == ["Task \"server\": Driver Failure: command not found: 'x'"]
     late = Condition(phase=Phase.FAILING, since_ns=1, cause=Cause.TIME_LIMIT)
     alloc = failed(task_states=alloc.task_states, condition=late, client_description="It ran too long")
-    assert allocs.last_words(alloc) == ["It ran too long"]
+    assert last_words(alloc) == ["It ran too long"]
 
 
 def test_a_task_that_has_not_begun_is_shown_from_the_job() -> None:

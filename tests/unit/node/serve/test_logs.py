@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from daemon.api.alloc_files import FileFrame, LogsRequest
 from daemon.model.base import decode
 from daemon.model.errors import InvalidInput
+from daemon.node.runner import last_lines
 from daemon.node.runner.last_lines import readable
 from daemon.node.serve.files import stream_file
 from daemon.node.serve.logs import LogReader, Place, stream_logs
@@ -79,6 +80,20 @@ def test_the_last_bytes_after_a_place(tmp_path_factory, files, file, at, most):
 )
 def test_what_a_task_wrote_becomes_a_few_harmless_lines(written, shown):
     assert readable(written) == shown
+
+
+@pytest.mark.parametrize(
+    ("count", "shown"),
+    [
+        (18, [*range(18)]),
+        (30, [*range(10), "[10 lines left out]", *range(20, 30)]),
+        (3000, [*range(2990, 3000)]),
+    ],
+)
+def test_a_short_output_is_quoted_with_its_first_lines(tmp_path, count, shown):
+    (tmp_path / "alloc/logs").mkdir(parents=True)
+    (tmp_path / "alloc/logs/web.stderr.0").write_text("".join(f"{number}\n" for number in range(count)))
+    assert last_lines.read(tmp_path, "web", None).splitlines() == list(map(str, shown))
 
 
 async def test_other_tasks_with_a_longer_name_are_not_read(tmp_path):

@@ -64,7 +64,7 @@ LEAST = {
         Deployment.GetDeployment Deployment.List Eval.GetEval Eval.List Event.Stream Job.Deployments Job.GetJob
         Image.Check Job.CompareSource Job.Failures Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
         Upload.Get Upload.List Env.List Batch.Status
-        Job.LatestDeployment Job.Launches Job.Releases Job.Validate Job.Why Service.Get Service.List
+        Job.LatestDeployment Job.Launches Job.Outcome Job.Releases Job.Validate Job.Why Service.Get Service.List
         Rollout.Get Allocations.Traffic Connect.Status Vault.GetAuthority Vault.ListGrants""",
     "read-job-scaling": "Job.ScaleStatus",
     "list-scaling-policies": "Scaling.ListPolicies",

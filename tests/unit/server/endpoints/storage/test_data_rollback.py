@@ -6,8 +6,10 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
 from daemon.model.levels import ATTRIBUTE, LEVEL
+from daemon.model.policies import UpdateStrategy
 from daemon.model.releases.enclosure import Enclosure
 from daemon.model.releases.history import ReleaseWish
 from daemon.model.storage.backup import BackupTarget
@@ -115,6 +117,23 @@ async def test_the_data_returns_to_the_backup_before_the_last_deployment(shop, s
     assert names == (["DEBUG"] if "values" in since else [])
     with pytest.raises(Conflict, match=r"rolled back already.*00000002"):
         await shop.roll_back()
+
+
+async def test_a_failed_migration_names_the_rollback_that_is_possible_until_it_is_done(shop):
+    await shop.back_up()
+    job = replace(using("pg"), enclosure=Enclosure(release=ReleaseWish(is_backed_up=True)))
+    migration = replace(job.task_groups[0], name="migrate", once=True, volumes={}, update=UpdateStrategy())
+    await shop.kit.run_and_settle(replace(job, task_groups=(*job.task_groups, migration)))
+    [alloc] = (alloc for alloc in shop.kit.live("db") if alloc.task_group == "migrate")
+    await shop.kit.report(shop.nodes["a"], alloc, ClientStatus.FAILED, exit_code=1)
+    await shop.kit.call(api.DEPLOYMENT_FAIL, api.DeploymentFailRequest(deployment_id=alloc.deployment_id))
+    answer = await shop.call(api.JOB_OUTCOME, id="db", version=1)
+    assert "half migrated. `encamp rollback -with-data db`" in answer.data_warning
+    assert "roll-back-with-data" in answer.actions
+    await shop.roll_back()
+    await shop.perform()
+    answer = await shop.call(api.JOB_OUTCOME, id="db", version=1)
+    assert not answer.data_warning and "roll-back-with-data" not in answer.actions
 
 
 async def test_only_its_id_chooses_a_snapshot_that_a_rollback_has_given_up(shop):
