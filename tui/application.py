@@ -10,15 +10,15 @@ from textual.widgets import Static
 from daemon.api.alerts import ALERT_LIST
 from daemon.api.allocs import ALLOC_LIST
 from daemon.api.batch import BATCH_STATUS
-from daemon.api.deployments import JOB_LATEST_DEPLOYMENT
 from daemon.api.ingress import ROUTE_LIST
 from daemon.api.jobs import JOB_GET
+from daemon.api.outcomes import JOB_OUTCOME, Action
 from daemon.api.rehearsals import REHEARSAL_LIST
 from daemon.api.views import ViewFrame, ViewSpec
 from daemon.api.volumes import VOLUME_SUMMARIES
 from daemon.cli.terminal.text import clean
 from daemon.model.enums import JobType
-from daemon.model.errors import EncampError, NotFound
+from daemon.model.errors import EncampError, NotFound, Unavailable
 from tui import frame as draw
 from tui.actions import by_id
 from tui.application_facts import Application, facts, failed_inputs, launches_others, ruled_out, services
@@ -38,23 +38,34 @@ _FOOT = {
 }  # fmt: skip
 
 
+async def _actions(app: Host, namespace: str, job_id: str) -> Sequence[Action]:
+    """None until all servers are upgraded."""
+    try:
+        return (await app.runner.ask(JOB_OUTCOME, namespace, id=job_id, skips_routes=True)).actions
+    except Unavailable as error:
+        if error.details.get("too_old"):
+            return ()
+        raise
+
+
 async def _read(app: Host, namespace: str, job_id: str) -> Application:
     """Raises: EncampError."""
     answer = await app.runner.ask(JOB_GET, namespace, id=job_id)
     job = answer.job
     listed = app.runner.permitted_rows
     alerts = [alert for alert in await listed(ALERT_LIST, namespace) if alert.job_id == job_id]
+    actions = await _actions(app, namespace, job_id)
     if job.type is JobType.BATCH and (job.has_inputs or job.has_workspace) and not launches_others(job):
         batch = await app.runner.ask(BATCH_STATUS, namespace, id=job_id, failures=True)
-        return Application(answer, alerts, batch=batch)
+        return Application(answer, alerts, actions, batch=batch)
     has_volumes = any(group.has_storage for group in job.task_groups)
     volumes = await listed(VOLUME_SUMMARIES, namespace) if has_volumes else []
     rehearsed = await listed(REHEARSAL_LIST, namespace, job_id=job_id) if has_volumes else []
     return Application(
         answer,
         alerts,
+        actions,
         allocs=await listed(ALLOC_LIST, namespace, job=job_id),
-        deployment=(await app.runner.ask(JOB_LATEST_DEPLOYMENT, namespace, id=job_id)).deployment,
         routes=await listed(ROUTE_LIST, namespace, job=job_id) if job.claims else [],
         volumes=[summary for summary in volumes if job_id in summary.jobs and not summary.volume.copy_of],
         rehearsals=rehearsed[0] if rehearsed else None,

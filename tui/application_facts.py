@@ -9,6 +9,7 @@ from rich.text import Text
 from daemon.api.batch import BatchStatus
 from daemon.api.ingress import RouteStatus
 from daemon.api.jobs import JobResponse
+from daemon.api.outcomes import Action
 from daemon.api.volumes import VolumeSummary
 from daemon.cli.terminal.text import age, clean, span
 from daemon.cli.views.batch import summary
@@ -17,7 +18,6 @@ from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.monitoring.alert import Alert
-from daemon.model.releases.deployment import Deployment, is_to_retry
 from daemon.model.releases.rehearsal import JobRehearsals, Result
 from daemon.model.suggestions import in_namespace
 from tui.formatting import progress, status
@@ -34,9 +34,10 @@ class Application(NamedTuple):
 
     answer: JobResponse
     alerts: Sequence[Alert]
+    #: those that the servers call possible.
+    actions: Sequence[Action] = ()
     batch: BatchStatus | None = None
     allocs: Sequence[Allocation] = ()
-    deployment: Deployment | None = None
     routes: Sequence[RouteStatus] = ()
     volumes: Sequence[VolumeSummary] = ()
     rehearsals: JobRehearsals | None = None
@@ -49,17 +50,6 @@ class Application(NamedTuple):
     def has_backups(self) -> bool:
         return any(row.volume.backup for row in self.volumes)
 
-    @property
-    def can_be_retried(self) -> bool:
-        job, latest = self.answer.job, self.deployment
-        if self.batch is not None:
-            return bool(self.batch.failed) or (self.batch.is_over and self.batch.succeeded < self.batch.total)
-        if job.type in (JobType.BATCH, JobType.SYSBATCH):
-            return self.answer.health not in ("complete", "healthy")
-        return (
-            not job.stop and latest is not None and latest.job_version == job.version and is_to_retry(latest)
-        )
-
 
 def launches_others(job: Job) -> bool:
     return not job.dispatched and (job.periodic is not None or job.parameterized_job is not None)
@@ -67,21 +57,22 @@ def launches_others(job: Job) -> bool:
 
 def ruled_out(application: Application) -> set[str]:
     """The ids of the actions that could only fail."""
-    job, latest = application.answer.job, application.deployment
+    job, actions = application.answer.job, application.actions
     is_batch_work = application.batch is not None
     makes_sense = {
-        "retry": application.can_be_retried,
+        "retry": Action.RETRY in actions,
         "start_job": job.stop,
         "launch": job.periodic is not None,
         "launch_service": bool(job.schedules),
         "dispatch": job.parameterized_job is not None,
-        "promote_job": latest is not None and latest.active,
+        "promote_job": Action.PROMOTE in actions,
         "requests": bool(application.routes),
         "outdated": bool(images_of(job.tasks)),
         "back_up_job": application.has_backups,
         "rehearse": application.has_backups,
-        "rollback_with_data": application.has_backups,
-        **dict.fromkeys(("rollback", "once", "forward", "environment", "scale"), not is_batch_work),
+        "rollback": Action.ROLL_BACK in actions,
+        "rollback_with_data": Action.ROLL_BACK_WITH_DATA in actions,
+        **dict.fromkeys(("once", "forward", "environment", "scale"), not is_batch_work),
         **dict.fromkeys(("edit", "edit_outside"), not job.has_workspace),
     }
     return {id_ for id_, is_possible in makes_sense.items() if not is_possible}
@@ -181,8 +172,10 @@ def _service(application: Application, group: TaskGroup, now_ns: int) -> Row:
     job = application.answer.job
     allocs = [alloc for alloc in application.allocs if alloc.task_group == group.name]
     live = [alloc for alloc in allocs if not alloc.client_terminal]
-    running = sum(alloc.client_status == ClientStatus.RUNNING and alloc.all_run for alloc in live)
-    wanted = len(live) if job.type is JobType.SYSTEM else group.count
+    is_system = job.type is JobType.SYSTEM
+    # the canaries of a system job replace instances, whereas others run beside them
+    running = sum(alloc.all_run and (is_system or not alloc.is_canary) for alloc in live)
+    wanted = len(live) if is_system else group.count
     nodes = Counter(alloc.node_name for alloc in live)
     row = {
         "id": group.name,

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from daemon.api.batch import InputFailure
 from daemon.api.env import EnvEntry
 from daemon.api.ingress import RouteStatus
+from daemon.api.outcomes import Action, Outcome, Verdict
 from daemon.api.volumes import VolumeSummary
 from daemon.jobspec.diff import diff_jobs
 from daemon.model.alloc import Allocation
@@ -74,9 +75,12 @@ def answers(job: Job, hour_ago_ns: int) -> dict[str, dict[str, Any]]:
         "current_version": job.version,
         "diff": diff_jobs(job, earlier),
     }
+    actions: tuple[Action, ...] = (Action.RETRY,) if job is BATCH_RUN else (Action.ROLL_BACK,)
+    if job is PROJECT:
+        actions += (Action.ROLL_BACK_WITH_DATA,)
     of_any_job = {
         "Alloc.List": {"allocations": _allocs(job)},
-        "Job.LatestDeployment": {},
+        "Job.Outcome": {"outcome": Outcome(verdict=Verdict.HEALTHY, headline=""), "actions": actions},
         "Job.PlanRevert": plan,
         "Job.PlanRollback": plan,
         "Job.PlanDataRevert": {"volume_id": "5d1c", "snapshot": Snapshot(id="0123abcd", time_ns=hour_ago_ns)},

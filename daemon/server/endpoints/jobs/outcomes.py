@@ -40,7 +40,9 @@ class OutcomeEndpoints(Endpoints):
     async def outcome(self, request: api.JobOutcomeQuery, call: Call) -> api.JobOutcomeResponse:
         """Raises: NotFound; Unavailable, until all servers are upgraded. Commands ask that before they write."""
         state = self._context.state
-        if state.feature_level < OUTCOMES_SINCE:
+        # a new cluster has a low level too, until its servers have met
+        has_old_server = any(server.feature_level < OUTCOMES_SINCE for server in state.servers())
+        if has_old_server and state.feature_level < OUTCOMES_SINCE:
             raise Unavailable(
                 f"not every server can report the outcome of a change yet; {upgrade_advice(state.servers())}",
                 too_old=True,
