@@ -32,7 +32,7 @@ def run_released(released, agent, *words):
     )
 
 
-def test_servers_of_the_last_release_take_new_projects_and_replace_no_old_one(
+def test_servers_of_the_last_release_get_no_release_from_the_new_command(
     make_agent, real_executable, released
 ):
     # without a node, no container starts
@@ -45,12 +45,16 @@ def test_servers_of_the_last_release_take_new_projects_and_replace_no_old_one(
     agent.run("acl", "policy", "apply", "deploy", policy)
     token = agent.json("acl", "token", "create", "-policy", "deploy", "-json")["SecretID"]
     file = agent.job("services: {app: {image: app, environment: [A=$A]}}", "compose.yaml")
-    run = ("job", "run", "-detach", "-var", "A=hunter2")
-    agent.run(*run, "-token", token, "-name", "new", file)
-    assert "hunter2" not in agent.run("job", "inspect", "new").stdout
-    run_released(released, agent, *run, "-name", "old", file)
-    refused = agent.run(*run, "-token", token, "-name", "old", file, check=False)
-    assert refused.returncode == 1 and "finish their upgrade first" in refused.stderr
+    for command in (("job", "run", "-detach"), ("deploy",)):
+        refused = agent.run(*command, "-var", "A=hunter2", "-token", token, "-name", "new", file, check=False)
+        assert (
+            refused.returncode == 1
+            and "nothing was changed" in refused.stderr
+            and "upgrade" in refused.stderr
+        )
+    run_released(released, agent, "job", "run", "-detach", "-var", "A=hunter2", "-name", "old", file)
+    assert [job["ID"] for job in agent.json("job", "status", "-json")] == ["old"]
+    agent.run("job", "stop", "-token", token, "old")
 
 
 @pytest.mark.root

@@ -36,8 +36,10 @@ def test_a_secret_is_set_changed_and_undone(make_site):
     assert shell(site, "web", 'echo "$KEY|$OTHER|$PEM"') == "fir$t|file|line one\n$line two\n\n"
     assert shell(site, "db", 'echo "$KEY"') == "\n"
 
+    # the second command follows the rollout that the first has begun
+    site.run("env", "set", "-detach", "shop", "KEY=bad")
     output = site.run("env", "set", "shop", "KEY=bad", code=1)
-    assert "The change was undone" in output
+    assert "The change was undone: the job has its earlier values of KEY again" in output
     assert shell(site, "web", "echo $KEY") == "fir$t\n"
     assert "fir$t" not in site.run("env", "list", "shop") + site.run("job", "history", "-p", "shop")
     assert "fir$t" in site.run("env", "list", "-values", "shop/web")

@@ -61,6 +61,17 @@ class Upgrade:
         member.environment = self.new
         member.start()
 
+    @property
+    def is_mixed(self) -> bool:
+        return any(server.environment == self.old for server in self.cluster.servers.values())
+
+    def releasing(self) -> dict[str, str]:
+        """The newest version whose command may release a job now."""
+        if self.is_mixed:
+            return self.old
+        self.await_new_level()
+        return self.new
+
     def await_new_level(self) -> None:
         cluster = self.cluster
         wait_for("the new level", lambda: feature_level(cluster) == LEVEL, 60, lambda: logs(cluster))
@@ -128,11 +139,17 @@ def test_one_by_one(upgrade: Upgrade) -> None:
         wait_for(
             f"{server} to answer", lambda server=server: cluster.read("job", "status", "-json", server=server)
         )
-        # work comes in by commands and servers of both versions
+        # work comes in by servers of both versions
         upgrade.accepted(f"old{number}", server, old)
         other = f"server{number % 3 + 1}"
-        upgrade.accepted(f"new{number}", other, new)
-    upgrade.await_new_level()
+        upgrade.accepted(f"new{number}", other, upgrade.releasing())
+        if upgrade.is_mixed:
+            for asked in (server, other):
+                refused = upgrade.submit("early", asked, new)
+                assert refused.returncode == 1 and re.search("upgrade of server .*server3", refused.stderr)
+            assert "early" not in cluster.run("job", "status").stdout
+            upgrade.accepted("brief", other, old)
+            assert cluster.run("job", "stop", "brief", server=server).returncode == 0
 
     for node in cluster.nodes.values():
         upgrade.upgrade(node)
@@ -217,7 +234,7 @@ def test_planned_work_finishes_in_every_mixture(upgrade: Upgrade) -> None:
         wait_for("the nodes", lambda: cluster.ready_nodes() == 2, 60, lambda: logs(cluster))
         wait_for("a leader", lambda: cluster.run("system", "gc").returncode == 0, 60)
         path.write_text(service("web", count=2, args=f'["-c", "exec sleep {marker}", "{names[0]}"]'))
-        replaces_all("job", "run", str(path))
+        replaces_all("job", "run", str(path), version=upgrade.releasing())
         replaces_all("job", "restart", "-reschedule", "web")
         wait_for("both nodes' connections", lambda: all(map(responds, ("node1", "node2"))), 60)
         replaces_all("job", "restart", "web")

@@ -78,7 +78,7 @@ def test_old_and_new_nodes_back_up_and_restore(upgrade):
     site.run("backup-target", "apply", text=f'name = "nas"\nrepository = "{upgrade.directory}/backups"')
     for name in ("node1", "node2"):
         site.run("volume", "register", text=site.volume(name))
-        upgrade.accepted(name, "server1", upgrade.new, group=f'volume "data" {{ source = "{name}" }}')
+        upgrade.accepted(name, "server1", upgrade.old, group=f'volume "data" {{ source = "{name}" }}')
         site.back_up(name, "first")
 
     for name in ("server2", "server3"):

@@ -46,12 +46,12 @@ class Web:
         path = self.upgrade.directory / "web.hcl"
         args = f'["-c", "exec sleep {self.marker}", "{release}"]'
         path.write_text(service("web", count=2, args=args, group=SPREAD, task=CHECKED_SERVICE))
-        self.replace_tasks("job", "run", str(path))
+        self.replace_tasks("job", "run", str(path), version=self.upgrade.releasing())
 
-    def replace_tasks(self, *words: str) -> None:
+    def replace_tasks(self, *words: str, version: dict[str, str] | None = None) -> None:
         """Run a command after which both tasks must be new."""
         old_pids = processes(self.marker)
-        succeed(self.upgrade, *words)
+        succeed(self.upgrade, *words, version=version)
 
         def are_replaced() -> bool:
             pids = processes(self.marker)
@@ -81,8 +81,8 @@ class Web:
         return {(alloc["ID"], alloc["DesiredStatus"], alloc["ClientStatus"]) for alloc in allocs}
 
 
-def succeed(upgrade: Upgrade, *words: str) -> None:
-    result = upgrade.cluster.run(*words, timeout_s=120)
+def succeed(upgrade: Upgrade, *words: str, version: dict[str, str] | None = None) -> None:
+    result = upgrade.cluster.run(*words, environment=version, timeout_s=120)
     assert result.returncode == 0, result.stdout + result.stderr
 
 
@@ -147,7 +147,7 @@ def test_an_old_server_follows_new_servers_and_nodes(upgrade: Upgrade) -> None:
     # a leader keeps 68 MiB of entries for a server that lags behind
     for number in range(40):
         args = f'["{number}", "{"x" * 1_900_000}"]'
-        result = upgrade.submit("ballast", "server1", upgrade.new, count=0, args=args)
+        result = upgrade.submit("ballast", "server1", upgrade.old, count=0, args=args)
         assert result.returncode == 0, result.stderr
     old_server.start()
     wait_for_old_server()

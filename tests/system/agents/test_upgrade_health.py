@@ -69,6 +69,7 @@ class Shop:
     """A job with a check, as its operator and the receiver of its alerts see it."""
 
     def __init__(self, upgrade: Upgrade, receivers: Receivers) -> None:
+        self.upgrade = upgrade
         self.cluster = upgrade.cluster
         self.receivers = receivers
         self.folder = upgrade.directory / "shop"
@@ -77,8 +78,8 @@ class Shop:
         receivers.write(self.folder)
         self.command("notifier", "apply", str(self.folder / "hook.notifier.hcl"))
 
-    def command(self, *words: str) -> str:
-        done = self.cluster.run(*words, timeout_s=120)
+    def command(self, *words: str, version: dict[str, str] | None = None) -> str:
+        done = self.cluster.run(*words, environment=version, timeout_s=120)
         assert done.returncode == 0, done.stdout + done.stderr + logs(self.cluster)
         return done.stdout
 
@@ -86,7 +87,7 @@ class Shop:
         args = json.dumps([str(self.folder / "program.py"), str(self.folder), version])
         path = self.folder / "shop.hcl"
         path.write_text(service("shop", count=COUNT, command=sys.executable, args=args, group=GROUP))
-        self.command("job", "run", *options, str(path))
+        self.command("job", "run", *options, str(path), version=self.upgrade.releasing())
 
     def drain(self, node: str) -> None:
         """Move all instances to the other node, which must be eligible."""
