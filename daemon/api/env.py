@@ -74,6 +74,10 @@ class EnvListResponse(Answer, frozen=True, kw_only=True):
     """By name and group."""
 
     entries: tuple[EnvEntry, ...] = ()
+    #: the names for which a `${NAME}` of the job would get a value.
+    variables: tuple[str, ...] = ()
+    #: those whose values stay if a command does not find them.
+    env_files: tuple[str, ...] = ()
     job_exists: bool = True
 
 

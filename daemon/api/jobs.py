@@ -32,6 +32,10 @@ class JobRequest(Write, frozen=True, kw_only=True):
     uncounted: tuple[str, ...] = ()
     #: jobs of its namespace that will be removed, and whose routes it may claim.
     replaces: tuple[str, ...] = ()
+    #: for the HTTP API, whose jobs have no enclosure: as in `Enclosure`.
+    unset: tuple[str, ...] = ()
+
+    newer: ClassVar[dict[str, int]] = {"unset": 7}
 
 
 class JobRegisterRequest(JobRequest, frozen=True, kw_only=True):

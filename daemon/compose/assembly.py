@@ -129,7 +129,7 @@ class Assembly:
         if not isinstance(environment, Listed):
             return service
         passed_on: dict[str, Value | None] = {
-            name: Value(Private(self.environment[name]), each.range)
+            name: Value(Private.passed_on(name, self.environment), each.range)
             for name, each in environment.data.items()
             if each.data is None and name in self.environment
         }
@@ -195,4 +195,4 @@ def _with_content(declared: Value, variables: Mapping[str, str]) -> Value:
     name = declared.data.get("environment")
     if name is None or name.data not in variables:
         return declared
-    return changed(declared, {"environment": None, "content": Value(variables[name.data], name.range)})
+    return changed(declared, {"environment": None, "content": Value(str(variables[name.data]), name.range)})

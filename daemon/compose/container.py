@@ -12,7 +12,6 @@ from daemon.compose.variables import Private
 from daemon.jobspec.writer import Writer
 from daemon.model.base import NS_PER_S
 from daemon.model.job import IMAGE_REVISION, KILL_TIMEOUT_MAX_S, Task
-from daemon.model.releases.enclosure import TaskValues
 from daemon.model.wording import some_names
 from plugins.durations import format_duration
 
@@ -56,12 +55,13 @@ def write_task(
             out.set(
                 service.at(key), **{name: service.verbatim(each) for name, each in values.items() if each}
             )
+        _command(out, service)
         labels = {
-            key: each or ""
+            key: "" if each is None else service.private.text(each)
             for key, each in service.get("labels", {}).items()
             if not key.startswith("traefik.")
         }
-        out.mapping("labels", service.verbatim(labels) | routes, service.at("labels"))
+        out.mapping("labels", labels | routes, service.at("labels"))
         out.mapping("sysctl", service.get("sysctls", {}), service.at("sysctls"))
         out.mapping("storage_opt", service.get("storage_opt", {}), service.at("storage_opt"))
         limits = {
@@ -88,14 +88,15 @@ def write_task(
                     cgroup_permissions=plain.get("permissions"),
                 )
         storage.write(out, "mount")
-    _environment(out, service, storage.plan)
+    _environment(out, service)
     if (
         before := service.cluster.running_tasks.get(service.name)
     ) is not None and IMAGE_REVISION in before.meta:
         out.mapping("meta", {IMAGE_REVISION: before.meta[IMAGE_REVISION]})
     _resources(out, service, before)
     storage.write(out, "volume_mount", "template")
-    for name, words in service.verbatim(service.get("x-encamp.actions", {})).items():
+    for name, command in service.get("x-encamp.actions", {}).items():
+        words = service.private.words(command)
         with out.block("action", name, service.at("x-encamp.actions")):
             out.set(command=next(iter(words), ""), args=words[1:] or None)
 
@@ -111,28 +112,50 @@ def _check_env_file(service: Service) -> None:
         )
 
 
-def _environment(out: Writer, service: Service, plan: ProjectPlan) -> None:
+def _command(out: Writer, service: Service) -> None:
+    if (entrypoint := service.get("entrypoint")) is not None:
+        # the engine clears the image's entry point only for one empty word
+        words = service.private.words(entrypoint, may_vanish=False) or [""]
+        out.set(service.at("entrypoint"), entrypoint=words)
+    out.set(service.at("command"), args=service.private.words(service.get("command", [])) or None)
+
+
+def _environment(out: Writer, service: Service) -> None:
     _check_env_file(service)
     values = service.get("environment", {})
-    private = {name: str(value) for name, value in values.items() if isinstance(value, Private)}
-    if private:
-        plan.encrypted.append(TaskValues(group=service.group, task=service.name, values=private))
+    plain = {name: text for name, text in values.items() if not isinstance(text, Private | None)}
+    out.mapping("env", service.verbatim(plain), service.at("environment"))
+
+
+def write_private_values(out: Writer, service: Service, plan: ProjectPlan) -> None:
+    """After all else of its task, which may refer to them."""
+    private, env_files = service.private, service.project.env_files[service.name]
+    values = {
+        name: text
+        for name, text in service.get("environment", {}).items()
+        if isinstance(text, Private | None)
+    }
+    of_files = {name for file in env_files for name in file.names}
+    # the Compose file has the first claim to the name of a variable
+    for name in sorted(values, key=lambda name: name in of_files):
+        private.add(name, values[name])
+    plan.local_values[service.name] = {name: str(text) for name, text in values.items() if text is not None}
+    plan.variables_in_use.update(private.inputs)
+    if private.names or env_files:
+        plan.encrypted.append(private.enclosed(service.group, service.name, env_files))
+    if private.names:
         out.comment("The servers keep these values encrypted. Only a run of the Compose file sends them.")
-        out.set(service.at("environment"), encrypted_env=sorted(private))
-        values = {name: value for name, value in values.items() if name not in private}
-    out.mapping("env", service.verbatim(values), service.at("environment"))
+        out.set(service.at("environment"), encrypted_env=private.names)
+    if private.recipes:
+        out.set(service.at("environment"), recipes=dict(sorted(private.recipes.items())))
 
 
 def _config(service: Service, storage: Storage, network_mode: str) -> list[tuple[str, dict[str, Any]]]:
     """The attributes of the driver's block, each with the key that it comes from."""
-    entrypoint = service.get("entrypoint")
     return [
         ("image", {"image": image_of(service) or "none"}),
         ("pull_policy", _pull_policy(service)),
         ("cpus", {"cpus": _cpu_limit(service)}),
-        # the engine clears the image's entry point only for one empty word
-        ("entrypoint", {"entrypoint": [""] if entrypoint == [] else entrypoint}),
-        ("command", {"args": service.get("command")}),
         ("network_mode", {"network_mode": network_mode if network_mode == "host" else ""}),
         (
             "extra_hosts",

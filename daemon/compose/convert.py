@@ -6,7 +6,7 @@ from uuid import UUID
 
 from daemon.compose import deploy, differences, forms, spreading, traefik
 from daemon.compose.build import builds_of, image_of
-from daemon.compose.container import write_task
+from daemon.compose.container import write_private_values, write_task
 from daemon.compose.facts import ClusterFacts
 from daemon.compose.folders import Homes, folder_name, relative_mounts, seeded_name, volume_name
 from daemon.compose.in_place import choose_place
@@ -251,6 +251,7 @@ def _group(
                 write_restart(out, each, once=False)
             if not once:
                 write_services(out, each, route)
+            write_private_values(out, each, plan)
 
 
 def _has_local_image(service: Service) -> bool:

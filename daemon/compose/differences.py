@@ -76,7 +76,7 @@ def _mappings(value: Value, path: list[str]) -> Iterator[Value]:
 def _names_nomad_provider(project: Project) -> bool:
     """In the options or the variables of a Traefik."""
     settings = (each.plain() for each in project.section("services").values())
-    texts = (text for each in settings for key in ("command", "environment") for text in each.get(key) or ())
+    texts = (str(each.get(key)) for each in settings for key in ("command", "environment"))
     return any("providers.nomad" in text.lower().replace("_", ".") for text in texts)
 
 

@@ -5,11 +5,14 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from msgspec.structs import replace
+
 from daemon.compose.files import Files
 from daemon.compose.merging import changed
 from daemon.compose.variables import Private, read_env_file, read_raw_env_file
 from daemon.jobspec.body import Value, wrap
-from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error
+from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, DiagnosticKind, error
+from daemon.model.releases.task_variables import EnvFile
 
 
 def chosen_env_files(outer: Mapping[str, str]) -> list[str]:
@@ -66,9 +69,10 @@ class ServiceEnvironments:
     found: list[Diagnostic]
     #: as in `Project`.
     contradicted: dict[str, list[str]] = field(default_factory=dict)
+    env_files: dict[str, list[EnvFile]] = field(default_factory=dict)
 
     def resolved(self, label: str, service: Value) -> Value:
-        """The service with `env_file` folded into `environment`, and with values for its bare names.
+        """The service with `env_file` folded into `environment`, and with the values that its bare names have here.
 
         Raises: DiagnosticError.
         """
@@ -77,18 +81,27 @@ class ServiceEnvironments:
         outer = {name: text for name, text in own.items() if text is not None} | dict(self.variables)
         values: dict[str, str] = {}
         origins: dict[str, str] = {}
+        missing: dict[str, bool] = {}
         for entry in _env_files(service):
-            assigned = self._assigned(entry, outer, values)
-            values |= assigned
-            origins |= dict.fromkeys(assigned, os.path.abspath(entry.plain()["path"]))
+            assigned, path = self._assigned(entry, outer, values), os.path.abspath(entry.plain()["path"])
+            missing[path] = assigned is None
+            values |= assigned or {}
+            origins |= dict.fromkeys(assigned or (), path)
+        self.env_files[label] = [
+            EnvFile(
+                path=self._stored_path(path),
+                names=tuple(sorted(name for name in origins.keys() - own.keys() if origins[name] == path)),
+                is_missing=is_missing,
+            )
+            for path, is_missing in missing.items()
+        ]
         dot_env = os.path.abspath(f"{self.folder}/.env")
         self.contradicted[label] = [
             name
             for name, text in values.items()
             if name not in own and origins[name] == dot_env and self.chosen.get(name, text) != text
         ]
-        both = {name: Private(text) for name, text in values.items()} | own
-        environment = {name: text for name, text in both.items() if text is not None}
+        environment = {name: Private.of_line(name, text) for name, text in values.items()} | own
         place = service.keys.get("environment", service.range)
         return changed(service, {"env_file": None, "environment": wrap(environment, place)})
 
@@ -99,12 +112,23 @@ class ServiceEnvironments:
                 self.files.env_text(entry.plain()["path"], entry.range)
 
     def _passed_on(self, name: str) -> str | None:
-        return Private(self.variables[name]) if name in self.variables else None
+        return Private.passed_on(name, self.variables) if name in self.variables else None
 
-    def _assigned(self, entry: Value, outer: Mapping[str, str], earlier: Mapping[str, str]) -> dict[str, str]:
+    def _stored_path(self, path: str) -> str:
+        return os.fsencode(os.path.relpath(path, self.folder)).decode(errors="replace")
+
+    def _assigned(
+        self, entry: Value, outer: Mapping[str, str], earlier: Mapping[str, str]
+    ) -> dict[str, str] | None:
+        """None: the file is missing."""
         wanted = entry.plain()
-        if not wanted.get("required", True) and not self.files.exists(wanted["path"], entry.range):
-            return {}
+        if not self.files.exists(wanted["path"], entry.range):
+            if wanted.get("required", True):
+                missing = error(
+                    f"there is no file {wanted['path']}", entry.range, kind=DiagnosticKind.MISSING_ENV_FILE
+                )
+                self.found.append(replace(missing, subject=self._stored_path(wanted["path"])))
+            return None
         source = self.files.env_text(wanted["path"], entry.range)
         if wanted.get("format") == "raw":
             return read_raw_env_file(source, outer)

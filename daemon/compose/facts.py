@@ -24,6 +24,13 @@ class OwnNode(NamedTuple):
     name: str
 
 
+class StoredValues(NamedTuple):
+    """The variables for which a project has values in the cluster, and the env files whose values it has."""
+
+    variables: frozenset[str] = frozenset()
+    env_files: frozenset[str] = frozenset()
+
+
 @dataclass(frozen=True, kw_only=True, repr=False)
 class ClusterFacts:
     """The defaults describe an empty cluster. Facts that few projects need are functions, which ask when called."""
@@ -55,6 +62,8 @@ class ClusterFacts:
     is_vacant: Callable[[str], bool] = lambda volume: False
     #: finds the ids of the nodes that run the project.
     running_nodes: Callable[[], frozenset[str]] = frozenset
+    #: None: the caller may not know them.
+    stored_values: Callable[[], StoredValues | None] = StoredValues
     #: whether the caller may register a folder as a volume.
     may_register: Callable[[], bool] = lambda: True
 

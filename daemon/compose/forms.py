@@ -5,13 +5,14 @@ Theory: after this step a key has one form, that of `docker compose config`, so 
 
 import os
 import re
-import shlex
 from collections.abc import Callable
 from typing import Any, NamedTuple, NoReturn
 
 from daemon.compose.variables import Private
 from daemon.jobspec.body import Value, wrap
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, nearest
+from daemon.model.errors import InvalidInput
+from daemon.model.releases.substitution import split_words
 from plugins.durations import parse_duration
 from plugins.sizes import bytes_of
 
@@ -35,9 +36,7 @@ PORTS_MAX = 2048
 
 _RANGE = r"[0-9]{1,5}(?:-[0-9]{1,5})?"
 _PORT = re.compile(rf"(?:(?:(\[.*\]|[0-9a-fA-F.:]*):)?({_RANGE})?:)?({_RANGE})(?:/(\w+))?")
-_QUOTED = re.compile(r"""'[^']*+'|"((?:\\.|[^"\\])*+)("?)|(\\.)""", re.DOTALL)
 _LISTED_KEYS_MAX = 12
-_ESCAPES = {"n": "\n", "t": "\t"}
 _TRUTH = dict.fromkeys(("true", "yes", "y", "on"), True) | dict.fromkeys(("false", "no", "n", "off"), False)
 
 
@@ -131,22 +130,20 @@ def anything(value: Value, _: Origin | None = None) -> Value:
     return value
 
 
-def words(value: Value, _: Origin | None = None) -> list[str]:
-    """A command line."""
+def private_text(value: Value, _: Origin | None = None) -> str:
+    """Like `text`, but a `Private` one stays that."""
+    return value.data if isinstance(value.data, Private) else text(value)
+
+
+def words(value: Value, _: Origin | None = None) -> list[str] | Private:
+    """A command line. One with variables stays whole, because the cluster may have other values for them."""
     if isinstance(value.data, list):
-        return [text(each) for each in value.data]
+        return [private_text(each) for each in value.data]
     try:
-        return shlex.split(_QUOTED.sub(_without_escapes, text(value)))
-    except ValueError as failure:
-        refuse(value, f"this command cannot be split into words: {str(failure).lower()}")
-
-
-def _without_escapes(found: re.Match[str]) -> str:
-    """Unlike a shell, Compose drops every backslash outside of single quotes, and knows `\\n` and `\\t`."""
-    quoted, closing, bare = found.groups()
-    if not (closing or bare):
-        return found[0]
-    return shlex.quote(re.sub(r"(?s)\\(.)", lambda each: _ESCAPES.get(each[1], each[1]), bare or quoted))
+        found = split_words(text(value))
+    except InvalidInput as failure:
+        refuse(value, failure.message)
+    return value.data if isinstance(value.data, Private) else found
 
 
 def each_of(form: Form, *, or_one: bool = False) -> Form:
@@ -222,14 +219,19 @@ def assignment(word: str) -> tuple[str, str | None]:
     return name, value if sign else None
 
 
-def environment(value: Value, origin: Origin) -> Value:
-    """A mapping, or a list of assignments. Unlike with other forms, a `Private` text stays one."""
-    pairs: Value = named(text, assignment)(value, origin)
-    is_list = isinstance(value.data, list)
-    written = {assignment(text(entry))[0]: entry for entry in value.data} if is_list else value.data
-    for name, pair in pairs.data.items():
-        if pair.data is not None and isinstance(written[name].data, Private):
-            pair.data = Private(pair.data)
+def private_pairs(value: Value, origin: Origin) -> Value:
+    """A mapping, or a list of assignments, in which a `Private` text stays one."""
+    pairs: Value = named(private_text, assignment)(value, origin)
+    written = (
+        {assignment(text(entry))[0]: entry.data for entry in value.data}
+        if isinstance(value.data, list)
+        else {}
+    )
+    for name, whole in written.items():
+        pair = pairs.data[name]
+        if pair.data is not None and isinstance(whole, Private):
+            recipe_name, recipe = assignment(whole.recipe or "")
+            pair.data = Private(pair.data, recipe if recipe_name == name else None, whole.inputs)
     return pairs
 
 

@@ -80,7 +80,9 @@ def _device(value: Value, _: Origin) -> dict[str, Any]:
 
 
 def _test(value: Value, origin: Origin) -> Any:
-    return _TEXTS(value, origin) if isinstance(value.data, list) else ["CMD-SHELL", f.text(value)]
+    if isinstance(value.data, list):
+        return each_of(f.private_text)(value, origin)
+    return ["CMD-SHELL", f.private_text(value)]
 
 
 _MOUNT = keyed(
@@ -169,8 +171,8 @@ SERVICE: dict[str, Form] = {
     **forms(_TEXTS, "expose links cap_add cap_drop security_opt dns_opt group_add profiles"),
     **forms(_TEXT_OR_MORE, "dns_search tmpfs"),
     "dns": each_of(_unless_empty, or_one=True),
-    **forms(_PAIRS, "labels sysctls storage_opt"),
-    "environment": f.environment,
+    **forms(_PAIRS, "sysctls storage_opt"),
+    **forms(f.private_pairs, "environment labels"),
     **forms(each_of(_GRANT), "secrets configs"),
     "cpus": f.number,
     "gpus": each_of(lambda value, origin: {} if value.data == "all" else _GPU(value, origin), or_one=True),

@@ -47,6 +47,10 @@ class ProjectPlan:
     secrets: dict[str, bytes] = field(default_factory=dict)
     #: the values of the environment that the Compose file does not spell out. They travel in the job's enclosure.
     encrypted: list[TaskValues] = field(default_factory=list)
+    #: by service: its private environment with the variables of this machine alone.
+    local_values: dict[str, dict[str, str]] = field(default_factory=dict)
+    #: the variables to which the job's recipes refer.
+    variables_in_use: set[str] = field(default_factory=set)
     #: the size of each file that is sent with the job.
     sent_sizes: list[int] = field(default_factory=list)
     #: group -> its built images, if only they keep it on its node.

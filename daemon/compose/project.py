@@ -24,6 +24,7 @@ from daemon.compose.yaml_text import Document, read_yaml
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error
 from daemon.jobspec.source import Range, Source
+from daemon.model.releases.task_variables import EnvFile
 
 
 @dataclass(frozen=True)
@@ -70,8 +71,8 @@ class Project:
     disabled: Mapping[str, str]
     #: by service: the names that its `env_file` takes from `.env`, although `-env-file` gives them other values.
     contradicted: Mapping[str, list[str]]
-    #: the services that have an `env_file`, even if that is optional and missing.
-    with_env_file: tuple[str, ...]
+    #: by service, also those that are missing.
+    env_files: Mapping[str, list[EnvFile]]
     #: with which it was loaded.
     options: Options
 
@@ -122,14 +123,14 @@ def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
         name=name,
         is_named_by_folder=not own_name,
         whole=whole,
-        environment=environment,
+        environment={name: str(text) for name, text in environment.items()},
         files=files,
         folder=folder,
         paths=(source.name, *overrides),
         unsettled=beside if beside.paths and counts is None and not options.overrides else None,
         disabled=disabled,
         contradicted=environments.contradicted,
-        with_env_file=tuple(sorted(label for label in enabled if enabled[label].plain().get("env_file"))),
+        env_files=environments.env_files,
         options=options,
     )
 

@@ -17,7 +17,15 @@ from daemon.compose.facts import ClusterFacts, LookUp, offline
 from daemon.compose.kept_files import STDIN, files_of, option_words
 from daemon.compose.plan import ProjectPlan
 from daemon.compose.project import Options, Project, load
-from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, ordered, warning
+from daemon.jobspec.diagnostics import (
+    Diagnostic,
+    DiagnosticError,
+    DiagnosticKind,
+    Severity,
+    error,
+    ordered,
+    warning,
+)
 from daemon.jobspec.hcl.layout import laid_out
 from daemon.jobspec.parse import ParseResult, parse_job
 from daemon.jobspec.read import decode_text
@@ -211,7 +219,8 @@ def _converted(project: Project, cluster: ClusterFacts, name: str, found: list[D
     try:
         out, plan = convert(project, cluster, arguments, found)
     except DiagnosticError as failure:
-        found += failure.diagnostics
+        return _refused([*found, *failure.diagnostics])
+    found = [kept for each in found if (kept := _with_stored_values(each, plan)) is not None]
     if any(each.is_error for each in found):
         return _refused(found)
     result = parse_job(laid_out("\n".join(out.lines) + "\n"), filename=name, allow_files=False)
@@ -223,13 +232,36 @@ def _converted(project: Project, cluster: ClusterFacts, name: str, found: list[D
     diagnostics = ordered([*found, *map(moved, result.diagnostics)])
     enclosure = Enclosure(
         tasks=tuple(plan.encrypted),
-        env_file_tasks=project.with_env_file,
+        env_file_tasks=tuple(sorted(service for service, files in project.env_files.items() if files)),
         sent=tuple(plan.sent),
         secrets=plan.secrets,
+        unset=(),
     )
     job = result.job and replace(result.job, enclosure=enclosure, mounts=tuple(plan.mounts))
     included = frozenset(project.files.included)
     return ComposeResult(job, diagnostics, result.source, result.fields, plan, included)
+
+
+def _with_stored_values(found: Diagnostic, plan: ProjectPlan) -> Diagnostic | None:
+    """None: it says that this machine lacks something that the cluster has, or that the job does not need."""
+    if not found.subject:
+        return found
+    stored = plan.cluster.stored_values()
+    if found.kind is DiagnosticKind.UNSET_VARIABLE:
+        # the servers check what the caller may not know
+        if stored is None or found.subject in stored.variables:
+            return None
+        is_unused = found.subject not in plan.variables_in_use
+        return None if is_unused and plan.cluster.job is not None else found
+    if stored is None:
+        return found
+    if found.kind is DiagnosticKind.MISSING_ENV_FILE:
+        return None if found.subject in stored.env_files else found
+    if found.subject not in stored.variables:
+        return found
+    return replace(
+        found, severity=Severity.ERROR, summary=f"the variable {found.subject} is not set on this machine"
+    )
 
 
 def _load(

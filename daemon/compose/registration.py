@@ -80,7 +80,7 @@ def _refuse_bypass(service: Service, port: str) -> None:
 
 def _healthcheck(out: Writer, service: Service) -> None:
     check = service.get("healthcheck", {})
-    kind, *words = service.verbatim(check.get("test")) or [""]
+    kind, *words = check.get("test") or [""]
     if kind not in ("", "NONE", "CMD", "CMD-SHELL") or (kind.startswith("CMD") and not words):
         service.error("healthcheck.test", "expected NONE, or CMD or CMD-SHELL and a command")
         return
@@ -100,6 +100,7 @@ def _healthcheck(out: Writer, service: Service) -> None:
         if not kind:
             out.set(from_image=True, interval="4s", timeout="10s")
             return
+        words = service.private.words(words)
         command, *args = words if kind == "CMD" else ["/bin/sh", "-c", " ".join(words)]
         times = {
             key: format_duration(max(check.get(key) or 30 * NS_PER_S, NS_PER_S))

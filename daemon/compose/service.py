@@ -3,6 +3,7 @@
 from typing import Any
 
 from daemon.compose.facts import ClusterFacts
+from daemon.compose.private_values import PrivateValues, verbatim
 from daemon.compose.project import Project
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import Diagnostic, error, warning
@@ -19,6 +20,7 @@ class Service:
         self.value = project.section("services")[name]
         self.place = project.whole.data["services"].keys.get(name, self.value.range)
         self.found = found
+        self.private = PrivateValues()
         self._plain = self.value.plain()
         kind, _, other = self.get("network_mode", "").partition(":")
         #: the group of its task: that of the service whose network it uses.
@@ -34,7 +36,7 @@ class Service:
             return {key: self.verbatim(each) for key, each in data.items()}
         if isinstance(data, list):
             return [self.verbatim(each) for each in data]
-        return data.replace("${", "${char.dollar}{") if isinstance(data, str) else data
+        return verbatim(str(data)) if isinstance(data, str) else data
 
     def get(self, path: str, default: Any = None) -> Any:
         """The plain value at a path such as `deploy.replicas`."""

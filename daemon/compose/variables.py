@@ -2,18 +2,24 @@
 
 import re
 from collections import ChainMap
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from typing import Self
+
+from msgspec.structs import replace
 
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, DiagnosticKind, error, warning
 from daemon.jobspec.source import Range, Source
+from daemon.model.errors import InvalidInput
+from daemon.model.releases.recipes import PASSED_ON, VARIABLES_MAX
+from daemon.model.releases.substitution import TEXT_MAX, Malformed, Reference, escaped, names_in, substituted
 
-#: of a value after substitution, since variables can double each other.
-TEXT_MAX = 1024 * 1024
-_DEPTH_MAX = 16
-_NEXT = re.compile(r"\$(?:(\$)|([A-Za-z_]\w*)|\{)", re.ASCII)
-_BRACED = re.compile(r"([A-Za-z_]\w*)(?:(:?[-+?])(.*))?", re.ASCII | re.DOTALL)
-_BRACE = re.compile(r"[{}]")
+#: the keys of a service whose variables the servers fill in.
+_FOR_CONTAINER = (
+    *((key,) for key in ("environment", "command", "entrypoint", "labels")),
+    ("healthcheck", "test"),
+    ("x-encamp", "actions"),
+)
 _BLANK = re.compile(r"(?:\s|#[^\n]*+)*+")
 _SPACE = r"[ \t\u00a0]"
 _ASSIGNMENT = re.compile(
@@ -26,10 +32,71 @@ _ESCAPE = re.compile(r'\\(?:0([0-3][0-7]{2})|([abfnrtv\\"$]))')
 _ESCAPED = dict(zip('abfnrtv\\"', '\a\b\f\n\r\t\v\\"', strict=True)) | {"$": "$$"}
 
 
+#: by name: a value in the syntax of a recipe; None: it is not set here.
+Inputs = dict[str, str | None]
+
+
 class Private(str):
     """A text that is not written in the Compose file, but comes from a variable or an `env_file`."""
 
-    __slots__ = ()
+    __slots__ = ("inputs", "recipe", "unset")
+
+    #: as in `Task.recipes`; None: it is stored as it is.
+    recipe: str | None
+    #: all variables of the recipe; None: they cannot be told apart by their names.
+    inputs: Inputs | None
+    #: about those of them that are not set.
+    unset: Sequence[Diagnostic]
+
+    def __new__(
+        cls,
+        text: str,
+        recipe: str | None = None,
+        inputs: Inputs | None = None,
+        unset: Sequence[Diagnostic] = (),
+    ) -> Self:
+        self = super().__new__(cls, text)
+        self.recipe, self.inputs, self.unset = recipe, inputs, unset
+        return self
+
+    @classmethod
+    def passed_on(cls, name: str, values: Mapping[str, str]) -> Self:
+        """The value of a bare name, which is set."""
+        return cls(values[name], PASSED_ON, inputs_of([name], values))
+
+    @classmethod
+    def of_line(cls, name: str, value: str) -> Self:
+        """A line of an `env_file`. Its own text is private too, so with references it becomes a variable."""
+        reference = f"${{{name}}}"
+        if (
+            isinstance(value, Private)
+            and name not in (value.inputs or [name])
+            and names_in(reference) == [name]
+        ):
+            return cls(value, reference, inputs_of([name], {name: value}))
+        return cls(value)
+
+
+def joined(one: Inputs, other: Inputs | None) -> Inputs | None:
+    """None if they disagree about a name."""
+    if other is None or any(one.get(name, value) != value for name, value in other.items()):
+        return None
+    return one | other
+
+
+def inputs_of(names: Sequence[str], values: Mapping[str, str]) -> Inputs | None:
+    """These variables, and those from which they are made."""
+    found: Inputs | None = {}
+    for name in names:
+        value = values.get(name)
+        own: Inputs = {name: None if value is None else escaped(value)}
+        if isinstance(value, Private) and value.inputs is not None:
+            if value.recipe == PASSED_ON:
+                own = value.inputs
+            elif name not in value.inputs:
+                own = value.inputs | {name: value.recipe}
+        found = None if found is None else joined(found, own)
+    return found if found is not None and len(found) <= VARIABLES_MAX else None
 
 
 class Variables:
@@ -39,70 +106,73 @@ class Variables:
         self.values = values
         self._found = found
 
-    def value(self, value: Value) -> Value:
+    def value(self, value: Value, keys: tuple[str, ...] = ()) -> Value:
         """A tree with the variables in all its strings substituted. Keys stay as they are."""
         data = value.data
         if isinstance(data, dict):
-            data = {key: self.value(each) for key, each in data.items()}
+            data = {key: self.value(each, (*keys, key)) for key, each in data.items()}
         elif isinstance(data, list):
-            data = [self.value(each) for each in data]
+            data = [self.value(each, keys) for each in data]
         elif isinstance(data, str):
-            has_variable = any(not sign[1] for sign in _NEXT.finditer(data))
-            data = self.text(data, value.range)
-            data = Private(data) if has_variable else data
+            data = self.text(data, value.range, shapes_job=not _is_for_container(keys, data))
         return Value(data, value.range, value.keys)
 
-    def text(self, text: str, place: Range, depth: int = 0) -> str:
-        """One string. Raises: DiagnosticError, for a text that grows beyond all use."""
-        result, at = "", 0
-        while found := _NEXT.search(text, at):
-            result, at = result + text[at : found.start()], found.end()
-            if found[1]:
-                result += "$"
-            elif found[2]:
-                result += self._of(found[2], "", "", place, depth)
-            else:
-                end = _closing(text, at)
-                braced = _BRACED.fullmatch(text, at, end) if end >= 0 else None
-                if braced is None:
-                    self._found.append(
-                        error("this ${...} is not a variable", place, suggestion="write $$ for a dollar sign")
-                    )
-                    return text
-                result, at = result + self._of(braced[1], braced[2] or "", braced[3], place, depth), end + 1
-            if len(result) > TEXT_MAX or depth > _DEPTH_MAX:
-                raise DiagnosticError(
-                    error("the variables of this value are too long, or nested too deep", place)
-                )
-        return result + text[at:]
+    def text(self, text: str, place: Range, *, shapes_job: bool = False) -> str:
+        """One string, which is `Private` if it has a variable.
 
-    def _of(self, name: str, operator: str, other: str, place: Range, depth: int) -> str:
-        value = self.values.get(name)
-        is_set = bool(value) if operator.startswith(":") else value is not None
-        if operator.endswith("+"):
-            return self.text(other, place, depth + 1) if is_set else ""
-        if is_set:
-            return value or ""
-        if operator.endswith("-"):
-            return self.text(other, place, depth + 1)
-        advice = f"set it in .env, in the environment, or with -var {name}=VALUE"
-        if operator:
-            self._found.append(
-                error(f"the variable {name} is required", place, detail=other, suggestion=advice)
-            )
-        else:
-            summary = f"the variable {name} is not set, so it is empty"
-            self._found.append(warning(summary, place, suggestion=advice, kind=DiagnosticKind.UNSET_VARIABLE))
-        return ""
+        Raises: DiagnosticError, for a text that grows beyond all use.
+        """
+        unset: list[Diagnostic] = []
+        inherited: dict[str, Diagnostic] = {}
+
+        def value_of(name: str) -> str | None:
+            value = self.values.get(name)
+            if isinstance(value, Private):
+                inherited.update((each.subject, each) for each in value.unset)
+            return value
+
+        try:
+            result = substituted(text, value_of, lambda reference: unset.append(_unset(reference, place)))
+        except Malformed as failure:
+            self._found.append(error(failure.message, place, suggestion="write $$ for a dollar sign"))
+            return text
+        except InvalidInput as failure:
+            raise DiagnosticError(error(failure.message, place)) from None
+        all_unset = [*unset, *inherited.values()]
+        self._found += map(_for_shape, all_unset) if shapes_job else unset
+        names = names_in(text)
+        return Private(result, text, inputs_of(names, self.values), all_unset) if names else result
 
 
-def _closing(text: str, at: int) -> int:
-    depth = 1
-    for brace in _BRACE.finditer(text, at):
-        depth += 1 if brace[0] == "{" else -1
-        if not depth:
-            return brace.start()
-    return -1
+def _is_for_container(keys: tuple[str, ...], text: str) -> bool:
+    """What stands in an extension counts where an alias repeats it. Traefik's labels are routes."""
+    if keys[:1] != ("services",):
+        return bool(keys) and keys[0].startswith("x-") and keys[0] != "x-encamp"
+    inner = keys[2:]
+    if inner[:1] == ("labels",) and (*inner[1:], text)[0].startswith("traefik."):
+        return False
+    is_assignment = inner in (("labels",), ("environment",))
+    if is_assignment and "$" in text.partition("=")[0]:
+        return False
+    return any(inner[: len(known)] == known for known in _FOR_CONTAINER)
+
+
+def _unset(reference: Reference, place: Range) -> Diagnostic:
+    name = reference.name
+    advice = f"set it in .env, in the environment, with -var {name}=VALUE, or with `encamp env set`"
+    if reference.operator:
+        found = error(f"the variable {name} is required", place, detail=reference.other, suggestion=advice)
+    else:
+        found = warning(f"the variable {name} is not set, so it is empty", place, suggestion=advice)
+    return replace(found, kind=DiagnosticKind.UNSET_VARIABLE, subject=name)
+
+
+def _for_shape(unset: Diagnostic) -> Diagnostic:
+    advice = (
+        f"set it in .env, in the environment, or with -var {unset.subject}=VALUE; here it shapes the job, so it "
+        "never comes from the cluster"
+    )
+    return replace(unset, suggestion=advice, kind=DiagnosticKind.UNSET_IN_SHAPE)
 
 
 def read_env_file(

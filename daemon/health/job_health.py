@@ -182,7 +182,7 @@ def _phase(state: State, job: Job) -> JobPhase:
         return JobPhase.STEADY
     if latest.status is DeploymentStatus.FAILED and latest.job_version == job.version:
         return JobPhase.DEPLOYMENT_FAILED
-    if job.reverts_to >= 0 and reverted_deployment(state, job) is not None:
+    if reverted_deployment(state, job) is not None:
         return JobPhase.REVERTED
     return JobPhase.DEPLOYING if latest.active else JobPhase.STEADY
 
@@ -342,6 +342,12 @@ def reverted_deployment(state: State, job: Job) -> Deployment | None:
     return next((each for each in state.deployments_by_job(*job.key) if each.has_reverted(job)), None)
 
 
+def returned_to(state: State, job: Job) -> int:
+    """The version that a revert repeats, or -1. Unlike in `Job.reverts_to`, it need not have been stable."""
+    records = state.releases(*job.key).records if job.reverts_to < 0 else ()
+    return next((record.returns_to for record in records if record.version == job.version), job.reverts_to)
+
+
 def revert_notice(state: State, job: Job) -> str:
     """A sentence about the automatic revert that has made the job's current version; "" if there was none."""
     failed = reverted_deployment(state, job)
@@ -351,5 +357,5 @@ def revert_notice(state: State, job: Job) -> str:
     cause = failed.status_description.rpartition("; ")[0] or failed.status_description
     return (
         f"the deployment of version {failed.job_version} failed, and the job was reverted to version "
-        f"{job.reverts_to} (now version {job.version}). Cause: {cause}."
+        f"{returned_to(state, job)} (now version {job.version}). Cause: {cause}."
     )

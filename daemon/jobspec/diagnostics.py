@@ -25,7 +25,10 @@ class Severity(StrEnum):
 class DiagnosticKind(Enum):
     """The diagnostics that a caller treats differently from the others."""
 
+    #: in what a container gets, so the cluster may have it.
     UNSET_VARIABLE = auto()
+    UNSET_IN_SHAPE = auto()
+    MISSING_ENV_FILE = auto()
     SHELL_SYNTAX = auto()
 
 
@@ -38,6 +41,8 @@ class Diagnostic(Struct, frozen=True):
     range: Range | None = None
     suggestion: str = ""
     kind: DiagnosticKind | None = None
+    #: the variable or the file that one of these kinds is about.
+    subject: str = ""
 
     @property
     def is_error(self) -> bool:

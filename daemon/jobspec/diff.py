@@ -19,6 +19,7 @@ from daemon.jobspec.updates import changes_pin, replaces_task
 from daemon.model.base import encode, wire_name
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.releases.projects import as_if_encrypted, is_encrypted_in
+from daemon.model.releases.recipes import NO_VARIABLES, compared
 from daemon.model.resources import Network
 from daemon.model.scheduling.annotation import GroupAnnotation
 
@@ -41,6 +42,8 @@ _COMPARED_APART: dict[str, Any] = {
     "encrypted_env": (),
     "encrypted_ids": {},
     "overridden_ids": {},
+    "recipes": {},
+    "variables": NO_VARIABLES,
 }
 
 _Content = tuple[list[FieldDiff], list[ObjectDiff]]
@@ -321,14 +324,14 @@ def _pin_fields(old: Task | None, new: Task | None) -> list[FieldDiff]:
 
 def _as_if_encrypted(old: Job, new: Job) -> Job:
     """A value that is merely encrypted has not changed."""
-    return old.with_tasks(lambda group, task: as_if_encrypted(old, group.name, task, new))
+    return old.with_tasks(lambda group, task: as_if_encrypted(old, group.name, compared(task), new))
 
 
 def _encrypted_fields(old: Task | None, new: Task | None) -> list[FieldDiff]:
     """The names whose values differ. Their ids would tell people nothing."""
     before, after = (
         {name: task.encrypted_ids.get(name, "") for name in task.encrypted_env} if task else {}
-        for task in (old, new)
+        for task in (old and compared(old), new and compared(new))
     )
 
     def new_text(name: str) -> str:

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 from daemon.jobspec.difftypes import FieldDiff, JobDiff, TaskDiff
 from daemon.model.job import Job
 from daemon.model.releases.projects import encrypts_values
+from daemon.model.releases.recipes import shown_name
 
 _HIDDEN = "(hidden)"
 
@@ -32,9 +33,12 @@ def without_values(diff: JobDiff, *, hides_old: bool, hides_new: bool) -> JobDif
     return replace(diff, task_groups=tuple(groups))
 
 
-def changed_values(diff: JobDiff) -> list[str]:
-    """The names of the encrypted values that are added to, changed in or removed from a task that stays."""
+def changed_values(diff: JobDiff) -> dict[str, list[str]]:
+    """The names of the encrypted values that differ in a task that stays, by the type of their difference."""
     tasks = (task for group in diff.task_groups for task in group.tasks if task.type == "Edited")
-    fields = (field for task in tasks for field in task.fields)
     prefix = "EncryptedEnv["
-    return sorted({field.name[len(prefix) : -1] for field in fields if field.name.startswith(prefix)})
+    fields = [field for task in tasks for field in task.fields if field.name.startswith(prefix)]
+    return {
+        kind: sorted({shown_name(field.name[len(prefix) : -1]) for field in fields if field.type == kind})
+        for kind in ("Added", "Edited", "Deleted")
+    }

@@ -17,6 +17,7 @@ from daemon.model.enums import JobType
 from daemon.model.job import COMPOSE_META, Job, Task, TaskGroup
 from daemon.model.releases.encrypted_files import as_if_files_encrypted
 from daemon.model.releases.projects import as_if_encrypted, is_encrypted_in
+from daemon.model.releases.recipes import compared
 from daemon.model.releases.start_order import starts_first
 
 
@@ -117,6 +118,7 @@ def _task_facts(job: Job, other: Job, group_name: str, task_name: str) -> tuple[
         return None
     # it does not matter at which level a value of `meta` is written
     meta = job.meta | group.meta | task.meta
+    task = compared(task)
     if is_encrypted_in(job, other):
         task = as_if_encrypted(job, group_name, task, other)
         meta[COMPOSE_META] = other.meta.get(COMPOSE_META, "")

@@ -32,6 +32,7 @@ from daemon.model.releases.enclosure import Enclosure
 from daemon.model.releases.multiregion import Multiregion
 from daemon.model.releases.pins import ImagePin
 from daemon.model.releases.rehearsal import CopyOf
+from daemon.model.releases.task_variables import TaskVariables
 from daemon.model.resources import PRIVATE_MODE, Network, Resources
 from daemon.model.runs.batch import Workspace
 from daemon.model.runs.one_off import RunSpec, Schedule
@@ -204,6 +205,10 @@ class Task(Wire, frozen=True, kw_only=True):
     encrypted_ids: dict[str, str] = {}
     #: set by the servers: the name of an override -> the id of the file's value that it hides, or "".
     overridden_ids: dict[str, str] = {}
+    #: not in Nomad: how names in `encrypted_env` are made; see daemon/model/releases/recipes.py. Nodes get the results.
+    recipes: dict[str, str] = {}
+    #: set by the servers.
+    variables: TaskVariables = TaskVariables()
     #: not in Nomad.
     workspace: Workspace | None = None
 
@@ -463,6 +468,8 @@ class EnvOverride(Wire, frozen=True, kw_only=True):
     #: "": it is for the job's services that have an `env_file`.
     group: str = ""
     value_id: str
+    #: in a project with several services and no `env_file`, it is only for those that name it. Not so in 0.6.
+    is_narrow: bool = False
 
 
 class Job(Wire, frozen=True, kw_only=True):
@@ -536,7 +543,7 @@ class Job(Wire, frozen=True, kw_only=True):
     #: set by the servers: see daemon/model/releases/project_files.py. "": its files were too large; None: it came
     #: without any. Like `mounts`, it is no part of the spec.
     files_id: str | None = None
-    #: set by the servers: by the id of an encrypted value, the versions that have it in `env`; None: no version has
+    #: set by the servers: by the place and id of a value, the versions that have it in `env`; None: no version has
     #: plain values. See daemon/model/releases/projects.py. It is no part of the spec, and nodes need not understand it.
     plain_versions: dict[str, tuple[int, ...]] | None = None
     #: likewise for encrypted files; see daemon/model/releases/encrypted_files.py.

@@ -111,7 +111,7 @@ shape(Job, finish=_job, hidden=("enclosure", "env_overrides", "env_file_tasks", 
       constants=_texts("ConsulNamespace VaultNamespace NomadTokenID"))
 shape(TaskGroup, null_if_unset=("shutdown_delay_ns", "max_run_duration_ns"), finish=_group,
       constants=nulls("Consul MaxClientDisconnect StopAfterClientDisconnect") | {"PreventRescheduleOnLost": False})
-shape(Task, finish=_task, constants=nulls("Consul Schedule") | _texts("Kind"))
+shape(Task, finish=_task, hidden=("variables",), constants=nulls("Consul Schedule") | _texts("Kind"))
 shape(Resources, constants=nulls("NUMA Networks") | {"DiskMB": 0, "IOPS": 0})
 shape(Network, constants=_texts("CIDR Device IP"))
 shape(Service, constants=nulls("CheckRestart Identity TaggedAddresses Weights") | _texts("Kind TaskName")

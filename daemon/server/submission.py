@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum, auto
 from typing import TYPE_CHECKING
 
-from daemon.api.jobs import JobRequest
+from daemon.api.jobs import JobRegisterRequest, JobRequest
 from daemon.api.rights import Rights
 from daemon.jobspec.validate import SoundJobs
 from daemon.model.job import Job
@@ -51,6 +51,10 @@ class RevertWithValues(JobRequest, frozen=True, kw_only=True):
     """For a revert that also brings back the values of the earlier version. Only the servers make it."""
 
 
+class RehearsedUpgrade(JobRegisterRequest, frozen=True, kw_only=True):
+    """Only a copy gets this version, so the job loses nothing by it. Only the servers make it."""
+
+
 @dataclass(frozen=True)
 class AdmissionParts:
     """What steps need of the server, besides its context."""
@@ -89,6 +93,11 @@ class Submission:
     def enclosure(self) -> Enclosure:
         """What the command has sent inside the job."""
         return self.request.job.enclosure or Enclosure()
+
+    @property
+    def unset(self) -> set[str]:
+        """The names whose values the caller lets go."""
+        return {*self.request.unset, *(self.enclosure.unset or ())}
 
     @property
     def current(self) -> Job | None:

@@ -6,9 +6,10 @@ from msgspec.structs import replace
 
 from daemon.jobspec.updates import changes_pin
 from daemon.model.enums import JobStatus
-from daemon.model.job import Job, TaskGroup
+from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.releases.encrypted_files import without_secret_ids
 from daemon.model.releases.env_overrides import without_overrides
+from daemon.model.releases.recipes import NO_VARIABLES, written_recipes
 from daemon.model.summary import JobSummary
 
 #: versions kept, including the latest.
@@ -139,13 +140,13 @@ def repeated(version: Job, submit_time_ns: int, submitted_by: str = "") -> Job:
 
 def same_code(one: Job, other: Job) -> bool:
     """True when both are the same release: they differ at most in counts and in the values that a rollback keeps."""
-    return same_release(
-        *(
-            without_overrides(job).with_tasks(
-                lambda _, task: replace(without_secret_ids(task), encrypted_env=(), encrypted_ids={})
-            )
-            for job in (one, other)
-        )
+    return same_release(*(without_overrides(job).with_tasks(_without_values) for job in (one, other)))
+
+
+def _without_values(group: TaskGroup, task: Task) -> Task:
+    code = written_recipes(task)
+    return replace(
+        without_secret_ids(task), encrypted_env=(), encrypted_ids={}, recipes=code, variables=NO_VARIABLES
     )
 
 

@@ -11,11 +11,13 @@ from daemon.compose.project import Options, load
 from daemon.compose.read import read_compose
 from daemon.jobspec.diagnostics import DiagnosticError, render
 from daemon.jobspec.read import decode_text
+from daemon.model.releases.substitution import split_words
 from plugins.durations import parse_duration
 from tests.interop.conftest import installed
 from tests.interop.generated_projects import generate
 from tests.support.banks import bank
 from tests.support.compose_projects import DIFFERENCES, PROJECTS, write
+from tests.support.containers import container_of
 
 SEEDS_PER_TEST = 50
 #: the warnings with which encamp says that it differs.
@@ -50,6 +52,9 @@ def ours(project):
     """The project, with what encamp's converter adds to it, and Compose's loader."""
     whole, variables = project.whole.plain(), project.environment
     for service in whole["services"].values():
+        for key in ("command", "entrypoint"):
+            if isinstance(service.get(key), str):
+                service[key] = split_words(service[key])
         for link in service.get("links", ()):
             service["depends_on"] = {
                 link.partition(":")[0]: {"condition": "service_started", "restart": True}
@@ -136,6 +141,11 @@ def compare(options, main="compose.yaml"):
         return "differs"
     assert not [each for each in found if each.is_error or _REFUSED in each.summary]
     assert summary(ours(project), expected) == summary(expected, expected)
+    if (job := read_compose(data, main, options).job) is not None:
+        for name, service in expected["services"].items():
+            container = container_of(job, name)
+            assert container["environment"] == comparable(service.get("environment", {}), "environment")
+            assert container["config"].get("args", []) == (service.get("command") or [])
     return "equal"
 
 

@@ -26,6 +26,7 @@ from daemon.cli.apply.resources import CREATE, REMOVE, UPDATE, Difference, Key, 
 from daemon.cli.connection.session import Session
 from daemon.cli.following.follow import require_verdicts
 from daemon.cli.job_file import Loaded
+from daemon.cli.release.lost_values import with_unset
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.terminal.text import clean, many
 from daemon.jobspec.rules.limits import check_limits
@@ -74,6 +75,8 @@ class Run:
         """Nothing is asked yet."""
         self.left_over = LeftOver(self.session, self.record)
         self.jobs = [each for each in self.declared if isinstance(each, DeclaredJob)]
+        for each in self.jobs:
+            each.job = with_unset(each.job, self.options.unset)
         # volumes are never removed, so they need no entry
         self._keys = {key for each in self.declared for key in each.keys if key.kind != "volume"}
         self._releases = {
@@ -86,8 +89,10 @@ class Run:
 
     def check(self) -> None:
         """Run the checks of each Compose project that has changed. Raises: EncampError."""
-        for release in self._releases.values():
-            release.check()
+        for each in self.jobs:
+            if (release := self._releases.get(each.key)) is not None:
+                release.check()
+                each.job = with_unset(each.job, release.unset)
 
     def build(self, cleanup: ExitStack) -> None:
         """Build their missing images. Raises: EncampError."""

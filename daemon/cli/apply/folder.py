@@ -25,7 +25,7 @@ from daemon.cli.terminal.console import Console
 from daemon.cli.terminal.text import clean, many
 from daemon.cli.uploads.folders import read_folders
 from daemon.folders.text import legible_part
-from daemon.jobspec.diagnostics import Diagnostic, DiagnosticKind, Severity, render, warning
+from daemon.jobspec.diagnostics import Diagnostic, Severity, render, warning
 from daemon.jobspec.parse import ParseResult, parse_job
 from daemon.jobspec.read import decode_text
 from daemon.model.errors import InvalidInput, PermissionDenied
@@ -308,8 +308,8 @@ class Folder:
         result = self._read_compose(file, name)
         if self.root:
             # nobody reads a watcher's warnings in time, and `.env` is rarely committed
-            advice = "-watch refuses that: commit a .env file, or write ${NAME:-} for an empty value"
-            unset = (warning for warning in result.warnings if warning.kind is DiagnosticKind.UNSET_VARIABLE)
+            advice = "-watch refuses that: use `encamp env set`, commit a .env, or write ${NAME:-} for an empty value"
+            unset = (warning for warning in result.warnings if warning.subject)
             self._check([replace(each, severity=Severity.ERROR, suggestion=advice) for each in unset])
         declared = self._job(result)
         # to Compose, a service without `replicas` has one

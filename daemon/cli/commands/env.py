@@ -51,9 +51,9 @@ def set_(
 ) -> int:
     """Store environment variables encrypted, and roll them out. A rollout that fails is undone.
 
-    A group gets them, or else the job's services that have an `env_file`; all, if none has. They override the values
-    of the job's file until `env unset` or a purge. The value of a KEY without
-    `=` is asked for, or read from standard input.
+    A group gets them, or else the job's services that have an `env_file` or refer to them as `${KEY}`. They override
+    the values of the job's files until `env unset`. The value of a KEY without `=` is asked for, or read from standard
+    input.
     """
     values = _read_values(session.console, assignments, file)
     if not values:
@@ -134,9 +134,8 @@ def _change(
     if not answer.is_changed:
         console.line("The job has these values already.")
         return _follow(session, job_id, answer, verbose=verbose) if answer.is_unproven and not detach else 0
-    console.progress(
-        [clean(f"==> {_sentence(what)} for {some_names(answer.groups) or 'no running service'}")]
-    )
+    effect = f" for {some_names(answer.groups)}" if answer.groups else "; no service has to restart"
+    console.progress([clean(f"==> {_sentence(what)}{effect}")])
     if not answer.eval_id:
         console.line(
             clean(f"The job is stopped; `encamp job start {shlex.quote(job_id)}` starts it with this.")
@@ -209,7 +208,7 @@ def _read_file(console: Console, path: str) -> dict[str, str]:
     problems: list[Diagnostic] = []
     text = text_of(path, _read_bytes(path))
     try:
-        values = read_env_file(Source(path, text), {}, problems)
+        values = {name: str(value) for name, value in read_env_file(Source(path, text), {}, problems).items()}
     except DiagnosticError as error:
         raise InvalidInput(f"nothing was set: {error}") from None
     for problem in problems:

@@ -37,7 +37,6 @@ from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, EncampError, NotFound
 from daemon.model.job import Job, JobSource
 from daemon.model.policies import Constraint
-from daemon.model.releases.enclosure import Enclosure
 from daemon.model.storage.seeds import DATA
 from daemon.model.storage.volume import VolumeKind, anonymous_name
 from plugins.docker_driver.mounts import anonymous_folder
@@ -232,8 +231,7 @@ class Adoption:
             (group, task) for group in self._job.task_groups if (task := group.task(container.service))
         )
         given = {name: f"{name}={value}".replace("${char.dollar}", "$") for name, value in task.env.items()}
-        encrypted = (self._job.enclosure or Enclosure()).by_task().get((group.name, task.name), {})
-        given |= {name: f"{name}={value}" for name, value in encrypted.items()}
+        given |= {name: f"{name}={value}" for name, value in self._plan.local_values[task.name].items()}
         others = [
             f"another value of {name}" for name, each in given.items() if each not in container.environment
         ]

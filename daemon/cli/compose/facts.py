@@ -5,12 +5,13 @@ from functools import cache, partial
 
 from daemon.api.acl import ACL_CHECK
 from daemon.api.autopilot import FEATURES
+from daemon.api.env import ENV_LIST
 from daemon.api.jobs import JOB_GET, JOB_PLAN
 from daemon.api.node_list import NODE_LIST
 from daemon.cli.compose.mount_data import is_vacant, node_with
 from daemon.cli.compose.own_node import find_own_node
 from daemon.cli.connection.session import Session
-from daemon.compose.facts import ClusterFacts, Registered
+from daemon.compose.facts import ClusterFacts, Registered, StoredValues
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.model.job import COMPOSE_META, Job, Task, TaskGroup
 from daemon.model.releases.projects import ENCRYPTED
@@ -59,6 +60,7 @@ def cluster_facts(session: Session, namespace: str, name: str) -> ClusterFacts:
         find_node=partial(node_with, session, namespace),
         is_vacant=partial(is_vacant, session, records),
         running_nodes=cache(partial(_running_nodes, session, namespace, name)),
+        stored_values=cache(partial(_stored_values, session, namespace, name)),
         may_register=partial(_may_register, session, namespace),
     )
 
@@ -67,6 +69,16 @@ def _other_job(session: Session, namespace: str, name: str) -> Job | None:
     with suppress(NotFound, PermissionDenied):
         return session.call(JOB_GET, id=name, namespace=namespace, allow_stale=False).job
     return None
+
+
+def _stored_values(session: Session, namespace: str, name: str) -> StoredValues | None:
+    try:
+        answer = session.call(ENV_LIST, job_id=name, namespace=namespace, allow_stale=False)
+    except PermissionDenied:
+        return None
+    except NotFound:
+        return StoredValues()
+    return StoredValues(frozenset(answer.variables), frozenset(answer.env_files))
 
 
 def _may_register(session: Session, namespace: str) -> bool:

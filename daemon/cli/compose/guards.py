@@ -17,6 +17,7 @@ from daemon.model.errors import Conflict
 from daemon.model.job import Job, TaskGroup
 from daemon.model.networking.route_changes import lost_hosts_warning
 from daemon.model.releases.projects import ENCRYPTS_IN_PLACE_SINCE, has_plain_values
+from daemon.model.releases.recipes import is_part
 from daemon.model.releases.start_order import overlap_obstacle
 
 
@@ -57,8 +58,18 @@ def _restarts(running: Job, job: Job) -> Iterator[str]:
             f'"{job.id}" moves into the private network, so all its containers are replaced once, and old ones cannot '
             f"reach new ones meanwhile.{closed}"
         )
+    for service in _hiding_variables(running, job):
+        yield f'"{service}" is replaced once, to keep the variables in its command, checks and labels encrypted.'
     for service in dict.fromkeys(mount.service for mount in copies_into_volumes(job, running)):
         yield f'"{service}" is replaced once, because the files that it has written move into a volume.'
+
+
+def _hiding_variables(running: Job, job: Job) -> list[str]:
+    """A version without any recipe has their values in its text, if a command of 0.6 has made it."""
+    if not running.is_project or any(task.recipes for task in running.tasks):
+        return []
+    stored = {task.name for task in running.tasks}
+    return [task.name for task in job.tasks if task.name in stored and any(map(is_part, task.encrypted_env))]
 
 
 def _sharing_data(running: Job, job: Job) -> Iterator[TaskGroup]:

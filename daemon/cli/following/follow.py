@@ -213,7 +213,10 @@ class Follower:
         self.session.console.progress([f"==> Rolling back to version {failed.revert.returns_to}"])
         self._is_brief = not self._verbose
         query = {"version": failed.revert.version, "skips_routes": True}
-        revert = self.end(self._until_verdict(job_id, query, limit_s).outcome)
+        answer = self._until_verdict(job_id, query, limit_s)
+        revert = self.end(answer.outcome)
+        # a rollout of several changes is undone in steps
+        revert = self.revert(job_id, failed.revert.version, answer, limit_s).revert or revert
         return replace(self.fetch(JOB_OUTCOME, id=job_id, version=version), revert=revert)
 
     def _until_verdict(

@@ -10,6 +10,7 @@ from daemon.api.jobs import JOB_PLAN, JobPlanResponse
 from daemon.cli.connection.session import Session
 from daemon.cli.job_file import Loaded
 from daemon.cli.release.choice import release_of
+from daemon.cli.release.lost_values import with_unset
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.terminal.text import clean
 from daemon.cli.uploads.folders import read_folders
@@ -30,7 +31,7 @@ class DryRun:
     def __init__(self, session: Session, loaded: Loaded, options: ReleaseOptions) -> None:
         self._session = session
         self._plan = loaded.plan
-        self._job = read_folders(loaded.job, loaded.file).job
+        self._job = with_unset(read_folders(loaded.job, loaded.file).job, options.unset)
         command = "`deploy`" if options.is_deploy else "`job run`"
         self.is_refused = False
         try:

@@ -23,6 +23,8 @@ class ReleaseOptions(msgspec.Struct, frozen=True, kw_only=True):
     follows: bool = True
     #: a service may begin to start its replacement on the data that it still uses.
     shares_data: bool = False
+    #: the names whose stored values may go.
+    unset: tuple[str, ...] = ()
     #: ask no question.
     yes: bool = False
     #: `encamp deploy`, which is expected to push images, and drops no host name without consent.

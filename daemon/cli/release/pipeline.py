@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from daemon.api.jobs import JOB_GET, JOB_PLAN
 from daemon.cli.connection.session import Session
 from daemon.cli.job_file import Loaded
+from daemon.cli.release.lost_values import unset_in, with_consent, with_unset
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.uploads.folders import upload_folders
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
@@ -55,7 +56,7 @@ class Release:
         self._loaded = loaded
         self._options = options
         self._meanwhile = meanwhile
-        self._job = loaded.job
+        self._job = with_unset(loaded.job, options.unset)
         self._cleanup = ExitStack()
         self._steps_left = [self._check, self._build, self._pin, self._provide]
 
@@ -68,6 +69,11 @@ class Release:
     def check(self) -> None:
         """Raise what the release would be refused for, and ask what the user must confirm. It changes nothing."""
         self._run_through(self._check)
+
+    @property
+    def unset(self) -> tuple[str, ...]:
+        """The names whose values the user has let go, also during the checks."""
+        return unset_in(self._job)
 
     def build(self) -> None:
         """Build the images, and push or upload them."""
@@ -118,7 +124,15 @@ class Release:
         """The volumes and variables of a job file are its author's business."""
 
     def _send(self, send: Send) -> int:
-        return send(self._job)
+        return self._with_consent(send)
+
+    def _with_consent[T](self, ask: Callable[[Job], T]) -> T:
+        """Sends the job again if it would lose a value, and the user accepts that."""
+        try:
+            return ask(self._job)
+        except Conflict as refusal:
+            self._job = with_consent(self._session.console, self._job, refusal, may_ask=self._options.may_ask)
+        return ask(self._job)
 
     @cached_property
     def _shipment(self) -> Shipment:
@@ -171,13 +185,15 @@ class Release:
             back_up_job(session, job.id, namespace)
         except (NotFound, Conflict) as error:
             raise Conflict(f"nothing was released: {error.message}") from None
-        self._job = with_wish(job, is_backed_up=True)
+        self._job = with_wish(self._job, is_backed_up=True)
 
     def _is_update(self) -> bool:
         """A first deployment has no data, and a repeated one has its backup. Raises what the release is refused for."""
         session, job = self._session, self._job
         try:
-            plan = session.call(JOB_PLAN, job=job, only_diff=True, namespace=job.namespace)
+            plan = self._with_consent(
+                lambda job: session.call(JOB_PLAN, job=job, only_diff=True, namespace=job.namespace)
+            )
         except PermissionDenied:
             with suppress(NotFound):
                 return bool(session.call(JOB_GET, id=job.id, namespace=job.namespace))

@@ -93,7 +93,7 @@ class ProjectRelease(Release):
         """Ask the servers about the job. Returns whether it is to be submitted."""
         options = self._options
         try:
-            diff = require_admission(self._session, self._job, options.check_index)
+            diff = self._with_consent(lambda job: require_admission(self._session, job, options.check_index))
         except InvalidInput, NotFound:
             if not options.is_declared:
                 raise
@@ -103,7 +103,9 @@ class ProjectRelease(Release):
         if self._stored is None:
             return True
         if options.is_declared:
-            self._keeps_images = diff is None or (has_plain_values(self._stored) and not _changes_tasks(diff))
+            self._keeps_images = diff is None or (
+                _only_converts(self._stored, diff) and not _changes_tasks(diff)
+            )
             return diff is not None
         if diff is not None and not options.is_dry:
             self._session.console.progress(_notable_changes(diff))
@@ -171,6 +173,11 @@ class ProjectRelease(Release):
         return self._adoption.run(self._job, self._loaded.source, self._write_needed, send)
 
 
+def _only_converts(stored: Job, diff: JobDiff) -> bool:
+    """Whether the new version may merely store the same values in another form."""
+    return has_plain_values(stored) or diff.type == "None"
+
+
 def _changes_tasks(diff: JobDiff) -> bool:
     return any(task.type != "None" for group in diff.task_groups for task in group.tasks)
 
@@ -178,8 +185,11 @@ def _changes_tasks(diff: JobDiff) -> bool:
 def _notable_changes(diff: JobDiff) -> list[str]:
     """Shown before the build, so that there is time to notice an outdated .env or checkout."""
     removed = [group.name for group in diff.task_groups if group.type == "Deleted"]
+    values = changed_values(diff)
     lists = {
-        "These values change": changed_values(diff),
+        "These values are added": values["Added"],
+        "These values change": values["Edited"],
+        "These values are removed": values["Deleted"],
         "These secrets change": changed_secrets(diff),
         "These services are removed": removed,
     }

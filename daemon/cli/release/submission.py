@@ -157,6 +157,8 @@ def follow_failure(
     result = follower.revert(job_id, version, result, limit_s)
     if result.revert is not None and result.revert.is_good:
         follower.session.console.progress([_REVERTED])
+    if result.values is not None and result.values.undone:
+        follower.session.console.progress([clean(f"==> {result.values.text}")])
     if result.data_warning:
         follower.session.console.progress([clean(f"==> {result.data_warning}")])
 

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from daemon.api.ingress import RouteStatus
 from daemon.api.outcomes import Outcome, Stage, Standing, Verdict
+from daemon.health.job_health import returned_to
 from daemon.health.outcomes.attempt import Attempt, described
 from daemon.health.outcomes.completion import has_ended, has_run_before, of_ended_batch
 from daemon.health.outcomes.services import deployed, of_service, under_way
@@ -38,7 +39,7 @@ def outcome_of(attempt: Attempt, routes: Sequence[RouteStatus] = ()) -> Outcome:
     if (row := attempt.deployment) is not None:
         status = f"{row.status}: {row.status_description}".rstrip(": ")
         outcome = replace(outcome, deployment_id=row.id, deployment_status=status)
-    return replace(outcome, version=attempt.job.version, returns_to=attempt.job.reverts_to)
+    return replace(outcome, version=attempt.job.version, returns_to=returned_to(attempt.state, attempt.job))
 
 
 def _next_record(attempt: Attempt) -> history.VersionRecord | None:

@@ -59,6 +59,7 @@ from daemon.model.policies import (
 from daemon.model.releases.dependency import Dependency
 from daemon.model.releases.multiregion import Multiregion, MultiregionRegion, MultiregionStrategy
 from daemon.model.releases.pins import ImagePin
+from daemon.model.releases.task_variables import EnvFile, TaskVariables
 from daemon.model.resources import CNIConfig, DeviceRequest, DNSConfig, Network, Port, Resources, Segment
 from daemon.model.runs.batch import Workspace
 from daemon.model.runs.one_off import Schedule
@@ -667,6 +668,13 @@ IMAGE_PIN = job_block("image_pin", ImagePin, CONDITIONAL, "",
 MIGRATION_BASIS = job_block("migration_basis", MigrationBasis, DESTRUCTIVE, "",
     *(Key(field, "", ALLOWED, hidden=True) for field in MigrationBasis.__struct_fields__),
 )
+ENV_FILE = job_block("env_file", EnvFile, IN_PLACE, "",
+    *(Key(field, "", ALLOWED, hidden=True) for field in EnvFile.__struct_fields__),
+)
+TASK_VARIABLES = job_block("variables", TaskVariables, IN_PLACE, "",
+    *(Key(field, "", ALLOWED, hidden=True) for field in TaskVariables.__struct_fields__ if field != "env_files"),
+    Child("env_file", ENV_FILE, hidden=True),
+)
 WORKSPACE = job_block("workspace", Workspace, DESTRUCTIVE,
     "In a batch job, an uploaded folder that the task sees at `/work`, read-only; see `encamp help batch`.",
     Key("source", "The folder, relative to the job file. The command uploads it, without what git ignores.", ALLOWED),
@@ -696,6 +704,9 @@ TASK = job_block("task", Task, DESTRUCTIVE, "One program. Directly inside a job,
     Key("encrypted_env",
         "Environment variables whose values a Compose file has stored encrypted. A job file keeps those that it lists.",
         ALLOWED, own=True),
+    Key("recipes",
+        "How names in `encrypted_env` are made from the job's encrypted variables, in the syntax of Compose.",
+        ALLOWED, own=True),
     Key("encrypted_ids", "", ALLOWED, hidden=True),
     Key("overridden_ids", "", ALLOWED, hidden=True, update=IN_PLACE),
     Key("port_labels", "", ALLOWED, hidden=True),
@@ -711,6 +722,7 @@ TASK = job_block("task", Task, DESTRUCTIVE, "One program. Directly inside a job,
     Child("template", TEMPLATE), Child("secret", SECRET), Child("action", ACTION),
     Child("pre_stop", PRE_STOP, own=True), Child("image_pin", IMAGE_PIN, own=True, hidden=True, update=CONDITIONAL),
     Child("migration_basis", MIGRATION_BASIS, own=True, hidden=True), Child("workspace", WORKSPACE, own=True),
+    Child("variables", TASK_VARIABLES, own=True, hidden=True),
     Child("consul", CONSUL, field="", api="Consul"), Child("vault", VAULT),
     Child("identity", IDENTITY, field="identities", aliases=("Identity",)),
     Child("scaling", TASK_SCALING, field="scaling_policies"),

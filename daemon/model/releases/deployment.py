@@ -118,7 +118,7 @@ class Deployment(Wire, frozen=True, kw_only=True):
         """True when this version of the job was made by the log entry that failed this deployment."""
         return (
             self.status == DeploymentStatus.FAILED
-            and job.reverts_to >= 0
+            and job.version > self.job_version
             and self.modify_index == job.job_modify_index
         )
 

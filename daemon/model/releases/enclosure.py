@@ -5,6 +5,7 @@ from typing import ClassVar
 from daemon.model.base import Wire
 from daemon.model.releases.history import ReleaseWish
 from daemon.model.releases.project_files import ProjectFiles
+from daemon.model.releases.task_variables import EnvFile
 
 
 class TaskValues(Wire, frozen=True, kw_only=True):
@@ -13,6 +14,11 @@ class TaskValues(Wire, frozen=True, kw_only=True):
     group: str
     task: str
     values: dict[str, str]
+    #: those of its recipes that the command has, in the syntax of a recipe.
+    variables: dict[str, str] = {}
+    env_files: tuple[EnvFile, ...] = ()
+
+    newer: ClassVar[dict[str, int]] = {"variables": 7, "env_files": 7}
 
     def __repr__(self) -> str:
         """Without the values."""
@@ -44,8 +50,10 @@ class Enclosure(Wire, frozen=True, kw_only=True):
     sent: tuple[SentFile, ...] = ()
     #: by name. One that is missing keeps its value.
     secrets: dict[str, bytes] = {}
+    #: the names whose values may be lost. None: the command is of 0.6, or has not said.
+    unset: tuple[str, ...] | None = None
 
-    newer: ClassVar[dict[str, int]] = {"release": 7, "sent": 7, "secrets": 7}
+    newer: ClassVar[dict[str, int]] = {"release": 7, "sent": 7, "secrets": 7, "unset": 7}
 
     def __repr__(self) -> str:
         """Without the values."""

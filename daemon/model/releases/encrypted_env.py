@@ -16,6 +16,20 @@ from daemon.model.job import COMPOSE_META, Job, Task, TaskGroup
 from daemon.model.releases.enclosure import Enclosure
 from daemon.model.releases.encrypted_files import secret_ids
 from daemon.model.releases.projects import PLAIN, encrypts_values
+from daemon.model.releases.recipes import (
+    Held,
+    compared,
+    has_recipe,
+    held_by,
+    is_part,
+    needed,
+    needed_by,
+    shown_name,
+    value_ids,
+    variable_id,
+    with_variables,
+    written_recipes,
+)
 from daemon.model.security.acl import Sealed
 
 #: of one value, which is the limit of a variable too; and of all values of one version.
@@ -54,14 +68,15 @@ def _value_ids(job: Job) -> Iterator[str]:
         yield job.files_id
     yield from (override.value_id for override in job.env_overrides)
     for task in job.tasks:
-        yield from task.encrypted_ids.values()
+        yield from value_ids(task)
         yield from filter(None, (template.value_id for template in task.templates))
-        yield from filter(None, task.overridden_ids.values())
 
 
 def value_names(job: Job) -> set[str]:
     """The names under which its tasks have values."""
-    return {name for task in job.tasks for name in task.encrypted_ids} | secret_ids(job).keys()
+    return {name for task in job.tasks for name in (*task.encrypted_ids, *task.variables.ids)} | secret_ids(
+        job
+    ).keys()
 
 
 def has_encrypted_env(job: Job) -> bool:
@@ -72,7 +87,7 @@ def value_problems(enclosure: Enclosure) -> Iterator[str]:
     """Why the values cannot be stored. No message has a value."""
     total_bytes = 0
     for given in enclosure.tasks:
-        for name, value in given.values.items():
+        for name, value in (*given.values.items(), *given.variables.items()):
             subject = f'the value of "{name}" in "{given.task}"'
             try:
                 size = len(value.encode())
@@ -84,7 +99,10 @@ def value_problems(enclosure: Enclosure) -> Iterator[str]:
                 yield f"{subject} cannot contain a NUL character"
             if size > VALUE_BYTES_MAX:
                 yield f"{subject} has more than {VALUE_BYTES_MAX // 1024} KB; give the service a file with `secrets`"
-    if total_bytes > VERSION_BYTES_MAX or sum(len(given.values) for given in enclosure.tasks) > VALUES_MAX:
+    if (
+        total_bytes > VERSION_BYTES_MAX
+        or sum(len(given.values) + len(given.variables) for given in enclosure.tasks) > VALUES_MAX
+    ):
         yield (
             f"a job can have {VALUES_MAX} encrypted values, with {VERSION_BYTES_MAX // 1024} KB in all; give each "
             "service an env_file with only the values that it needs"
@@ -105,19 +123,9 @@ def with_values_of(earlier: Job, present: Job) -> Job:
 
     def updated(group: TaskGroup, task: Task) -> Task:
         now = present.task(group.name, task.name)
-        if now is None:
-            return task
-        env = dict(task.env)
-        ids = dict(task.encrypted_ids)
-        for name, value_id in now.encrypted_ids.items():
-            if name not in env or has_earlier_clear_values:
-                env.pop(name, None)
-                ids[name] = value_id
-        if has_present_clear_values:
-            for name in sorted(ids.keys() & now.env.keys()):
-                del ids[name]
-                env[name] = now.env[name]
-        return replace(task, env=env, encrypted_env=tuple(sorted(ids)), encrypted_ids=ids)
+        if now is not None:
+            task = _with_names_of(task, now, has_earlier_clear_values, has_present_clear_values)
+        return _with_variables_of(task, now, present)
 
     if has_present_clear_values and encrypts_values(earlier):
         # so that its `env` is hidden from readers
@@ -125,21 +133,69 @@ def with_values_of(earlier: Job, present: Job) -> Job:
     return earlier.with_tasks(updated)
 
 
-def changed_names(one: Job, other: Job) -> list[str]:
-    """The names that have an encrypted value in a task of either, and not the same in the other."""
-    ours, theirs = (
-        {
-            (group.name, task.name, *pair)
-            for group in job.task_groups
-            for task in group.tasks
-            for pair in task.encrypted_ids.items()
-        }
-        for job in (one, other)
+def _with_names_of(task: Task, now: Task, has_clear_values: bool, has_clear_values_now: bool) -> Task:
+    env, ids, recipes = dict(task.env), dict(task.encrypted_ids), dict(task.recipes)
+    own_code, later_code = written_recipes(task), written_recipes(now)
+    for name in now.encrypted_env:
+        is_code = name in later_code and (name in own_code or not (name in env or name in task.encrypted_env))
+        if (
+            is_code
+            or (name in env and not has_clear_values)
+            or (is_part(name) and name not in task.encrypted_env)
+        ):
+            continue
+        for place in (env, ids, recipes):
+            place.pop(name, None)
+        if name in now.recipes:
+            recipes[name] = now.recipes[name]
+        elif name in now.encrypted_ids:
+            ids[name] = now.encrypted_ids[name]
+    for name in sorted({*ids, *recipes} & now.env.keys()) if has_clear_values_now else ():
+        ids.pop(name, None)
+        recipes.pop(name, None)
+        env[name] = now.env[name]
+    # a line that has come back belongs to no file any more
+    variables = replace(task.variables, env_files=now.variables.env_files or task.variables.env_files)
+    names = tuple(sorted({*ids, *recipes}))
+    return replace(
+        task, env=env, encrypted_env=names, encrypted_ids=ids, recipes=recipes, variables=variables
     )
+
+
+def _with_variables_of(task: Task, now: Task | None, present: Job) -> Task:
+    """Those that only the later code needs stay too, for the release that repairs it."""
+    needed_now = needed(now) if now is not None else ()
+
+    def find(name: str) -> Held | None:
+        own = held_by([now] if now is not None else [], name)
+        return own if own or name in needed_now else held_by([*present.tasks, task], name)
+
+    return with_variables(task, find, also=now.variables.ids if now is not None else ())
+
+
+def _changed_in(one: Task | None, other: Task | None) -> Iterator[str]:
+    ours, theirs = (compared(task).encrypted_ids if task is not None else {} for task in (one, other))
+    for name in {name for name, _ in ours.items() ^ theirs.items()}:
+        holders = [task for task in (one, other) if task is not None and name in task.encrypted_env]
+        if not all(has_recipe(task, name) for task in holders):
+            yield shown_name(name)
+            continue
+        for variable in {each for task in holders for each in needed_by(task, name)}:
+            ids = [variable_id(task, variable) if task is not None else "" for task in (one, other)]
+            if ids[0] != ids[1]:
+                yield variable
+
+
+def changed_names(one: Job, other: Job) -> list[str]:
+    """The names and variables that have a value in a task of either, and not the same in the other."""
+    places = {
+        (group.name, task.name) for job in (one, other) for group in job.task_groups for task in group.tasks
+    }
+    names = {name for place in places for name in _changed_in(one.task(*place), other.task(*place))}
     secrets = {name for name, _ in secret_ids(one).items() ^ secret_ids(other).items()}
-    return sorted({name for _, _, name, _ in ours ^ theirs} | secrets)
+    return sorted(names | secrets)
 
 
-def encrypted_names(job: Job) -> list[tuple[str, ...]]:
-    """The names of each task's encrypted variables."""
-    return [task.encrypted_env for task in job.tasks]
+def encrypted_names(job: Job) -> list[tuple[tuple[str, ...], dict[str, str]]]:
+    """What the job's file says about each task's encrypted variables."""
+    return [(task.encrypted_env, task.recipes) for task in job.tasks]

@@ -6,7 +6,7 @@ taken off again. Until a job exists, they wait in a row of their own.
 """
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import ClassVar
 
 from msgspec.structs import replace
@@ -15,6 +15,7 @@ from daemon.model.base import Wire
 from daemon.model.errors import InvalidInput
 from daemon.model.job import EnvOverride, Job, Task, TaskGroup
 from daemon.model.releases.encrypted_env import value_key, value_keys
+from daemon.model.releases.recipes import RECIPES_SINCE, compared, needed
 
 #: of one job; and the jobs of a namespace that have overrides before their first deployment.
 OVERRIDES_MAX = 1000
@@ -55,58 +56,86 @@ def check_name(name: str) -> None:
         )
 
 
-def _gets_values_of_job(job: Job, task: Task) -> bool:
-    """Whether the overrides that name no group are for this task."""
+def has_strangers(job: Job) -> bool:
+    """Whether it has several services, and nothing says which of them are the application."""
+    return job.is_project and not job.env_file_tasks and len(job.tasks) > 1
+
+
+def _is_for_environment(job: Job, task: Task, override: EnvOverride) -> bool:
+    if override.group:
+        return True
+    if override.is_narrow and has_strangers(job):
+        return override.name in task.env or override.name in task.encrypted_env
     return not job.env_file_tasks or task.name in job.env_file_tasks
 
 
-def _overrides_of(job: Job, group: TaskGroup, task: Task) -> dict[str, EnvOverride]:
-    """The overrides that apply to a task, by name. One for its group wins over one for the job."""
-    scopes = ("", group.name) if _gets_values_of_job(job, task) else (group.name,)
-    return {
-        override.name: override
-        for scope in scopes
-        for override in job.env_overrides
-        if override.group == scope
-    }
+def _overrides_of(job: Job, group: TaskGroup) -> list[EnvOverride]:
+    """Those for the job, and then those for the group, which win."""
+    return [
+        override for scope in ("", group.name) for override in job.env_overrides if override.group == scope
+    ]
 
 
 def without_overrides(job: Job) -> Job:
     """The job as its file describes it."""
-    if not (job.env_overrides or any(task.overridden_ids for task in job.tasks)):
+    if not (job.env_overrides or any(map(_has_traces, job.tasks))):
         return job
 
     def plain(group: TaskGroup, task: Task) -> Task:
         hidden = task.overridden_ids
-        names = tuple(name for name in task.encrypted_env if hidden.get(name) != "")
-        ids = {name: value_id for name, value_id in (task.encrypted_ids | hidden).items() if value_id}
-        return replace(task, encrypted_env=names, encrypted_ids=ids, overridden_ids={})
+        return replace(
+            task,
+            encrypted_env=tuple(
+                name for name in task.encrypted_env if hidden.get(name) != "" or name in task.recipes
+            ),
+            encrypted_ids={
+                name: value_id for name, value_id in (task.encrypted_ids | hidden).items() if value_id
+            },
+            overridden_ids={},
+            variables=replace(task.variables, set_ids={}, equals={}),
+        )
 
     return replace(job.with_tasks(plain), env_overrides=())
 
 
+def _has_traces(task: Task) -> bool:
+    return bool(task.overridden_ids or task.variables.set_ids or task.variables.equals)
+
+
 def with_overrides(job: Job, overrides: tuple[EnvOverride, ...]) -> Job:
-    """The job with these overrides in place of those that it has."""
+    """The job with these overrides in place of those that it has. It no longer knows which of its values are equal."""
     plain = without_overrides(job)
     if not overrides:
         return plain
     changed = replace(plain, env_overrides=overrides)
 
     def overridden(group: TaskGroup, task: Task) -> Task:
-        own = _overrides_of(changed, group, task)
-        ids = task.encrypted_ids | {name: override.value_id for name, override in own.items()}
+        in_scope, variables = _overrides_of(changed, group), needed(task)
+        set_ids = {each.name: each.value_id for each in in_scope if each.name in variables}
+        own = {each.name: each.value_id for each in in_scope if _is_for_environment(changed, task, each)}
         return replace(
             task,
             encrypted_env=tuple(sorted({*task.encrypted_env, *own})),
-            encrypted_ids=dict(sorted(ids.items())),
+            encrypted_ids=dict(sorted((task.encrypted_ids | own).items())),
             overridden_ids={name: task.encrypted_ids.get(name, "") for name in sorted(own)},
+            variables=replace(task.variables, set_ids=dict(sorted(set_ids.items()))),
         )
 
     return changed.with_tasks(overridden)
 
 
+def unreached(job: Job) -> list[str]:
+    """The names of the overrides for the whole job that no service gets, because none of them refers to it."""
+    named = {name for task in job.tasks for name in (*task.overridden_ids, *task.variables.set_ids)}
+    return [each.name for each in job.env_overrides if not each.group and each.name not in named]
+
+
 def edited(
-    overrides: Iterable[EnvOverride], group: str, value_ids: Mapping[str, str], unset: Iterable[str]
+    overrides: Iterable[EnvOverride],
+    group: str,
+    value_ids: Mapping[str, str],
+    unset: Iterable[str],
+    level: int,
 ) -> tuple[EnvOverride, ...]:
     """The overrides after `env set` or `env unset`. Unsetting a name for the job removes it from its groups too."""
     removed = set(unset)
@@ -116,7 +145,10 @@ def edited(
         if override.name not in removed or group not in ("", override.group)
     }
     for name, value_id in value_ids.items():
-        by_place[name, group] = EnvOverride(name=name, group=group, value_id=value_id)
+        new = EnvOverride(
+            name=name, group=group, value_id=value_id, is_narrow=not group and level >= RECIPES_SINCE
+        )
+        by_place[name, group] = replace(by_place.get((name, group), new), value_id=value_id)
     return tuple(by_place[place] for place in sorted(by_place))
 
 
@@ -124,14 +156,25 @@ def changed_groups(before: Job, after: Job) -> tuple[str, ...]:
     return tuple(
         group.name
         for old, group in zip(before.task_groups, after.task_groups, strict=True)
-        if [task.encrypted_ids for task in old.tasks] != [task.encrypted_ids for task in group.tasks]
+        if _values_of(old) != _values_of(group)
     )
+
+
+def _values_of(group: TaskGroup) -> list[dict[str, str]]:
+    return [compared(task).encrypted_ids for task in group.tasks]
 
 
 def hides_file(task: Task, name: str) -> bool:
     """Whether an override of this name hides a value that the file gives the task."""
-    return name in task.overridden_ids and (bool(task.overridden_ids[name]) or name in task.env)
+    is_of_file = task.overridden_ids.get(name) or name in task.env or name in task.variables.ids
+    return bool(is_of_file) and (name in task.overridden_ids or name in task.variables.set_ids)
 
 
-def hidden_names(job: Job) -> list[str]:
-    return sorted({name for task in job.tasks for name in task.overridden_ids if hides_file(task, name)})
+def hidden_ids(task: Task) -> Iterator[tuple[str, str, str]]:
+    """For each stored value that an override hides: its name, its id, and that of the override."""
+    for name, hidden_id in task.overridden_ids.items():
+        if hidden_id:
+            yield name, hidden_id, task.encrypted_ids[name]
+    for name, set_id in task.variables.set_ids.items():
+        if name in task.variables.ids:
+            yield name, task.variables.ids[name], set_id

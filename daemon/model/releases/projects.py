@@ -9,6 +9,7 @@ replaces none of their containers for that.
 from msgspec.structs import replace
 
 from daemon.model.job import COMPOSE_META, Job, MigrationBasis, Task
+from daemon.model.releases.recipes import compared
 
 #: the values of `COMPOSE_META`.
 ENCRYPTED = "3"
@@ -36,6 +37,11 @@ def is_encrypted_in(plain: Job, other: Job) -> bool:
     return other.plain_versions is not None and has_plain_values(plain)
 
 
+def place_of(group_name: str, task_name: str, value_id: str) -> str:
+    """A key of `plain_versions`."""
+    return f"{group_name}/{task_name}/{value_id}"
+
+
 def as_if_encrypted(plain: Job, group_name: str, task: Task, other: Job) -> Task:
     """A task of `plain`, in the form that `other` would give it if nothing in the project had changed."""
     twin = other.task(group_name, task.name)
@@ -45,13 +51,15 @@ def as_if_encrypted(plain: Job, group_name: str, task: Task, other: Job) -> Task
     versions = {plain.version, plain.reverts_to}
     same = {
         name: value_id
-        for name, value_id in (twin.encrypted_ids | twin.overridden_ids).items()
-        if name in task.env and not versions.isdisjoint(other.plain_versions.get(value_id, ()))
+        for name, value_id in compared(twin).encrypted_ids.items()
+        if name in task.env
+        if not versions.isdisjoint(other.plain_versions.get(place_of(group_name, task.name, value_id), ()))
     }
+    overridden = task.encrypted_ids.keys() - twin.env.keys()
     ids = same | task.encrypted_ids
     return replace(
         task,
-        env={name: value for name, value in task.env.items() if name not in same},
+        env={name: value for name, value in task.env.items() if name not in same and name not in overridden},
         encrypted_env=tuple(sorted(ids)),
         encrypted_ids=ids,
         migration_basis=_with_directories(task.migration_basis, twin.migration_basis),

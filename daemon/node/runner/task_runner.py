@@ -21,6 +21,7 @@ from msgspec.structs import replace
 from daemon.aio.retry import backoff_s
 from daemon.aio.scope import Scope
 from daemon.model.errors import EncampError, NotFound
+from daemon.model.releases.recipes import spliced
 from daemon.model.storage.volume import source_of
 from daemon.node.drivers.remote import NoInput, RemoteDriver
 from daemon.node.drivers.starts import EndedAgent
@@ -141,7 +142,7 @@ class TaskRunner:
         delivered = self.context.delivered
         names = self.context.interpolator(self.driver().capabilities, delivered)
         names = names.with_env({**delivered.tokens, **delivered.env})
-        return [names.text(arg) for arg in argv]
+        return list(spliced([names.text(arg) for arg in argv]))
 
     def id_of(self, attempt: int) -> str:
         """The driver's id of an attempt."""

@@ -17,6 +17,7 @@ from daemon.model.enums import JobType
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.node import HostVolume, Node
+from daemon.model.releases.recipes import environment, spliced
 from daemon.model.resources import AllocatedTask, DNSConfig, Network
 from daemon.model.security.registry_login import RegistryCredentials, preferring_local_image, with_credentials
 from daemon.node.devices.cuda import cuda_variables
@@ -169,7 +170,7 @@ def build(
     interpolator = interpolator.with_env(added_env)
     requested = _mounts(placed, task, start, node, interpolator)
     mounts = show(requested, layout.task(name), capabilities, task.driver)
-    config = _with_login(task, interpolator.value(task.config), start)
+    config = _with_login(task, spliced(interpolator.value(task.config)), start)
     if start.wrote_files:
         make_executable(layout, name, config.get("command"), capabilities)
     mode = _network_mode(placed.group, task, capabilities)
@@ -200,7 +201,7 @@ def build(
         group=alloc.task_group,
         task=name,
         config=config,
-        env={**env, **added_env, **start.run_env, **devices.env},
+        env={**env, **environment(added_env), **start.run_env, **devices.env},
         user=user,
         limits=_limits(alloc.allocated_resources.tasks.get(name), task, node.cpu_total_mhz),
         ports=port_mappings(placed, task),

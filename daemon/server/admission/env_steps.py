@@ -2,66 +2,38 @@
 
 import shlex
 from collections.abc import Iterator
+from contextlib import suppress
 
 from msgspec.structs import replace
 
 from daemon.api.rights import needed
 from daemon.model.enums import DeploymentStatus
-from daemon.model.errors import Conflict
-from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.errors import Conflict, NotFound, Unavailable
+from daemon.model.job import Job, Task
 from daemon.model.releases.encrypted_env import has_encrypted_env, value_keys, value_problems, with_values_of
 from daemon.model.releases.encrypted_files import with_secrets_of
-from daemon.model.releases.env_overrides import hidden_names, with_overrides, without_overrides
-from daemon.model.releases.projects import ENCRYPTS_IN_PLACE_SINCE, HIDDEN, encrypts_values, has_plain_values
+from daemon.model.releases.env_overrides import (
+    has_strangers,
+    hidden_ids,
+    unreached,
+    with_overrides,
+    without_overrides,
+)
+from daemon.model.releases.projects import (
+    ENCRYPTS_IN_PLACE_SINCE,
+    HIDDEN,
+    encrypts_values,
+    has_plain_values,
+    place_of,
+)
+from daemon.model.releases.recipes import compared, value_ids
+from daemon.model.releases.substitution import escaped
 from daemon.model.runs.job_kinds import is_parent
 from daemon.model.wording import some_names
+from daemon.server.admission.value_ids import may_compare, reader, value_of
 from daemon.server.auth.authorize import volume_capabilities
-from daemon.server.context import ServerContext
 from daemon.server.submission import RevertWithValues, Submission
 from daemon.state.job_versions import newest_stable
-
-_ID_BYTES = 8
-
-
-def new_value_id(context: ServerContext) -> str:
-    return context.ids.secret(_ID_BYTES).hex()
-
-
-def assign_ids(submission: Submission) -> Job:
-    """A value that the task has had in a kept version gets that id again. A name without a value keeps its value."""
-    job = without_overrides(submission.job)
-    if not has_encrypted_env(job):
-        return job
-    versions = [without_overrides(version) for version in submission.state.versions_with_values(*job.key)]
-    enclosed = submission.enclosure.by_task()
-    may_compare = _may_compare(submission)
-
-    def id_of(name: str, value: str | None, current: Task | None, former: list[Task]) -> str:
-        """ "": the name has no value."""
-        current_id = current.encrypted_ids.get(name, "") if current is not None else ""
-        if value is None:
-            return current_id
-        if not may_compare:
-            return current_id or new_value_id(submission.context)
-        known_ids = dict.fromkeys(task.encrypted_ids[name] for task in former if name in task.encrypted_ids)
-        for value_id in known_ids:
-            if submission.parts.encrypted_values.is_same(job.key, value_id, value):
-                return value_id
-        return new_value_id(submission.context)
-
-    def with_ids(group: TaskGroup, task: Task) -> Task:
-        values = enclosed.get((group.name, task.name), {})
-        current = versions[0].task(group.name, task.name) if versions else None
-        former = [
-            earlier for version in versions if (earlier := version.task(group.name, task.name)) is not None
-        ]
-        names = tuple(sorted(set(task.encrypted_env)))
-        ids = {
-            name: value_id for name in names if (value_id := id_of(name, values.get(name), current, former))
-        }
-        return replace(task, encrypted_env=names, encrypted_ids=ids)
-
-    return job.with_tasks(with_ids)
 
 
 def record_plain_versions(submission: Submission) -> Job:
@@ -71,25 +43,23 @@ def record_plain_versions(submission: Submission) -> Job:
     plain = list(filter(has_plain_values, state.job_versions(*job.key))) if may_record else []
     if not plain or _has_older_nodes(submission, plain):
         return job if job.plain_versions is None else replace(job, plain_versions=None)
-    may_compare = _may_compare(submission)
+    is_comparing, read = may_compare(submission), reader(submission)
 
-    def has_value(earlier: Task | None, name: str, value: str) -> bool:
+    def has_value(earlier: Task | None, task: Task, name: str) -> bool:
         if earlier is None or name not in earlier.env:
             return False
-        return not may_compare or earlier.env[name].replace("${char.dollar}", "$") == value
+        return not is_comparing or earlier.env[name].replace("${char.dollar}", "$") == value_of(
+            task, name, read
+        )
 
-    versions = {}
-    for given in submission.enclosure.tasks:
-        task = job.task(given.group, given.task)
-        if task is None:
-            continue
-        for name, value_id in task.encrypted_ids.items():
-            if name in given.values:
-                versions[value_id] = tuple(
-                    version.version
-                    for version in plain
-                    if has_value(version.task(given.group, given.task), name, given.values[name])
-                )
+    versions = {
+        place_of(group.name, task.name, value_id): tuple(
+            version.version for version in plain if has_value(version.task(group.name, task.name), task, name)
+        )
+        for group in job.task_groups
+        for task in group.tasks
+        for name, value_id in compared(task).encrypted_ids.items()
+    }
     return replace(job, plain_versions=versions)
 
 
@@ -147,6 +117,40 @@ def check_waiting_values(submission: Submission) -> Iterator[str]:
             return
 
 
+def check_unreached_values(submission: Submission) -> Iterator[str]:
+    job = submission.job
+    if submission.current is None and has_strangers(job) and (names := unreached(job)):
+        quoted = shlex.quote(job.id)
+        yield (
+            f"no service refers to {some_names(names)}, which `env set` has stored for the whole job; remove that "
+            f"with `encamp env unset {quoted} {names[0]}`, and use `encamp env set -new {quoted}/SERVICE`"
+        )
+
+
+def _hidden_changes(submission: Submission) -> list[str]:
+    """The names to which the file gives a new value, in vain. One that a kept version has is no news."""
+    job, read = submission.job, reader(submission)
+    versions = submission.state.versions_with_values(*job.key)
+    known_ids = {value_id for version in versions for task in version.tasks for value_id in value_ids(task)}
+    known_lines = {line for version in versions for task in version.tasks for line in task.env.items()}
+    names = set()
+    for task in job.tasks:
+        new = [
+            (name, task.env[name], task.encrypted_ids[name])
+            for name in task.overridden_ids.keys() & task.env.keys()
+            if (name, task.env[name]) not in known_lines
+        ]
+        new += [
+            (name, read(hidden_id), set_id)
+            for name, hidden_id, set_id in hidden_ids(task)
+            if hidden_id not in known_ids
+        ]
+        names |= {
+            name for name, value, set_id in new if value not in ("", read(set_id), escaped(read(set_id)))
+        }
+    return sorted(names)
+
+
 def warn_of_overrides(submission: Submission) -> Iterator[str]:
     job = submission.job
     if not job.env_overrides:
@@ -157,17 +161,16 @@ def warn_of_overrides(submission: Submission) -> Iterator[str]:
     if waiting is not None and set(waiting.authors) - {bearer.id if bearer is not None else ""}:
         names = sorted({override.name for override in job.env_overrides})
         yield f"the job gets {some_names(names)} from an `encamp env set` with another token"
-    if hidden := hidden_names(job):
-        yield f"a value of `env set` overrides the file's {some_names(hidden)}; see `encamp env list {quoted}`"
+    with suppress(NotFound, Unavailable):
+        if may_compare(submission) and (hidden := _hidden_changes(submission)):
+            yield (
+                f"the file's new value of {some_names(hidden)} has no effect, because `env set` overrides it; "
+                f"`encamp env unset {quoted} {hidden[0]}` ends that"
+            )
     if missing := sorted(
         {override.group for override in job.env_overrides} - {"", *(group.name for group in job.task_groups)}
     ):
         yield f"the job lacks {some_names(missing)}, for which `encamp env list {quoted}` has values"
-
-
-def _may_compare(submission: Submission) -> bool:
-    """A plan would tell whether a guess is right. Whoever may submit the job can have it print its values anyway."""
-    return submission.call.rights.has("register-job", submission.job.namespace)
 
 
 def check_values(submission: Submission) -> Iterator[str]:
@@ -179,11 +182,13 @@ def check_values(submission: Submission) -> Iterator[str]:
     yield from value_problems(enclosure)
     tasks = {(group.name, task.name): task for group in job.task_groups for task in group.tasks}
     for task in tasks.values():
-        if missing := sorted(set(task.encrypted_env) - task.encrypted_ids.keys()):
+        if missing := sorted(set(task.encrypted_env) - task.encrypted_ids.keys() - task.recipes.keys()):
             yield (
                 f'encrypted_env: the job has no value for {", ".join(missing)} of the task "{task.name}"; '
                 "run its Compose file, which sends the values"
             )
+        if unlisted := sorted(task.recipes.keys() - set(task.encrypted_env)):
+            yield f'recipes: the task "{task.name}" lacks {some_names(unlisted)} in its `encrypted_env`'
     for place, values in enclosure.by_task().items():
         if place not in tasks or not values.keys() <= set(tasks[place].encrypted_env):
             yield f'encrypted_env: the task "{place[1]}" does not list all names for which values were sent'
@@ -199,7 +204,7 @@ def check_hidden_values(submission: Submission) -> Iterator[str]:
 
 
 def warn_of_uncompared_values(submission: Submission) -> Iterator[str]:
-    if submission.enclosure.tasks and submission.current is not None and not _may_compare(submission):
+    if submission.enclosure.tasks and submission.current is not None and not may_compare(submission):
         yield "encrypted values count as unchanged, because only those who may submit the job may compare them"
 
 
@@ -217,8 +222,8 @@ def keep_present_values(submission: Submission) -> Job:
     in_force = _version_in_force(submission, current)
     restored = with_values_of(without_overrides(earlier), without_overrides(in_force))
     restored = with_secrets_of(restored, in_force)
-    # what was set for a stopped job has not been tried yet
-    return with_overrides(restored, current.env_overrides if current.stop else in_force.env_overrides)
+    # a change of these that has failed was undone then
+    return with_overrides(restored, current.env_overrides)
 
 
 def _version_in_force(submission: Submission, current: Job) -> Job:

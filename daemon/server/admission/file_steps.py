@@ -19,7 +19,7 @@ from daemon.model.releases.encrypted_files import (
 )
 from daemon.model.template import ENCRYPTED_SINCE, Template
 from daemon.model.wording import some_names
-from daemon.server.admission.env_steps import new_value_id
+from daemon.server.admission.value_ids import new_value_id
 from daemon.server.submission import Submission
 
 

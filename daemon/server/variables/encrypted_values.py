@@ -3,6 +3,7 @@
 import base64
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import cache, partial
 
 from daemon.model.errors import NotFound, Unavailable
 from daemon.model.job import Job, Task
@@ -10,6 +11,7 @@ from daemon.model.releases.enclosure import Enclosure
 from daemon.model.releases.encrypted_env import EncryptedValue, value_key
 from daemon.model.releases.encrypted_files import Item, encrypted_files
 from daemon.model.releases.env_overrides import without_overrides
+from daemon.model.releases.recipes import Read, Values
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.state import State
 
@@ -25,7 +27,19 @@ class EncryptedValues:
 
     def of_task(self, namespace: str, job_id: str, task: Task) -> dict[str, str]:
         """By name. Only the task's node may get them. Raises: NotFound, Unavailable."""
-        return {name: self.open(namespace, job_id, value_id) for name, value_id in task.encrypted_ids.items()}
+        return Values(task, partial(self.open, namespace, job_id)).all()
+
+    def reader(self, job: Job, enclosure: Enclosure) -> Read:
+        """Of the values that the job has, and of those that an admitted version of it encloses."""
+        stored = self._state.table(_TABLE)
+        enclosed = dict(_enclosed_values(job, enclosure))
+
+        @cache
+        def read(value_id: str) -> str:
+            is_new = value_id in enclosed and value_key(job.namespace, job.owner_id, value_id) not in stored
+            return enclosed[value_id] if is_new else self.open(job.namespace, job.owner_id, value_id)
+
+        return read
 
     def is_same(self, job_key: tuple[str, str], value_id: str, value: str) -> bool:
         """Whether the job has this value under the id. A damaged one equals none, so that it can be replaced."""
@@ -36,14 +50,11 @@ class EncryptedValues:
     def sealed(self, job: Job, enclosure: Enclosure) -> tuple[EncryptedValue, ...]:
         """The values that an admitted job needs and the state lacks. Raises: Unavailable."""
         stored = self._state.table(_TABLE)
-        given = enclosure.by_task()
-        rows = []
-        for group in without_overrides(job).task_groups:
-            for task in group.tasks:
-                for name, value in given.get((group.name, task.name), {}).items():
-                    value_id = task.encrypted_ids[name]
-                    if value_key(job.namespace, job.owner_id, value_id) not in stored:
-                        rows.append(self.seal(job.namespace, job.owner_id, value_id, value))
+        rows = [
+            self.seal(job.namespace, job.owner_id, value_id, value)
+            for value_id, value in dict(_enclosed_values(job, enclosure)).items()
+            if value_key(job.namespace, job.owner_id, value_id) not in stored
+        ]
         for value_id, content in dict(_enclosed_files(job, enclosure)).items():
             if value_key(job.namespace, job.owner_id, value_id) not in stored:
                 rows.append(self.seal(job.namespace, job.owner_id, value_id, _text(content)))
@@ -84,6 +95,15 @@ class EncryptedValues:
         if row is None:
             raise NotFound(f"the encrypted value {key} is gone; run the job's Compose file again")
         return self._encrypter.open_secret(_TABLE, key, row.secret)
+
+
+def _enclosed_values(job: Job, enclosure: Enclosure) -> Iterator[tuple[str, str]]:
+    """The values that came with an admitted job, each after its id."""
+    plain = without_overrides(job) if enclosure.tasks else job
+    for given in enclosure.tasks:
+        if (task := plain.task(given.group, given.task)) is not None:
+            for ids, values in ((task.encrypted_ids, given.values), (task.variables.ids, given.variables)):
+                yield from ((ids[name], value) for name, value in values.items() if name in ids)
 
 
 def _text(content: bytes) -> str:

@@ -15,6 +15,7 @@ from daemon.jobspec.updates import leaves_alone
 from daemon.model.alloc import Allocation, AllocHealth
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
+from daemon.model.job import Job
 from daemon.model.releases.deployment import (
     Deployment,
     DeploymentChange,
@@ -33,6 +34,7 @@ from daemon.state.apply.tags import set_stable
 from daemon.state.changes import DeploymentChanged
 from daemon.state.commands import DeploymentHealth, DeploymentPromote, DeploymentStatusUpdate
 from daemon.state.commands.deployments import DeploymentWait, ReleaseFail
+from daemon.state.fallbacks import Fallbacks
 from daemon.state.job_versions import newest_stable, repeated, same_spec, with_current_counts
 from daemon.state.routes import Routes, with_restrictions
 
@@ -126,6 +128,8 @@ def apply_release_fail(draft: Draft, command: ReleaseFail) -> None:
     words, reverted = command.description, -1
     if command.reverts_to >= 0:
         words, reverted = _revert(draft, row, words, up_to=command.reverts_to)
+    elif command.kept_data and (undone := _undo_values(draft, row)) >= 0:
+        words, reverted = f"{words}; its change of values is undone", undone
     if reverted >= 0:
         for version in draft.tables.old_versions.get(key) or ():
             if version.version > reverted:
@@ -276,6 +280,32 @@ def _set_status(draft: Draft, row: Deployment, status: DeploymentStatus, words: 
     draft.put_deployment(replace(row, status=status, status_description=words))
 
 
+def _fallbacks(draft: Draft, job: Job, stable: Job) -> Fallbacks:
+    deployments = draft.tables.deployments.of_job(job.key)
+    return Fallbacks(job, draft.tables.old_versions.get(job.key) or (), stable, deployments)
+
+
+def _undo_values(draft: Draft, row: Deployment, *, up_to: float = inf) -> int:
+    """Undo a change of values, but not the release under it. Returns the version that the job repeats, or -1."""
+    key = (row.namespace, row.job_id)
+    job, old_versions = draft.tables.jobs.get(key), draft.tables.old_versions.get(key) or ()
+    stable = newest_stable(tuple(version for version in old_versions if version.version <= up_to))
+    if draft.tables.feature_level < since.SEPARATE_VALUES or stable is None:
+        return -1
+    if job is None or job.stop or job.version != row.job_version:
+        return -1
+    earlier = _fallbacks(draft, job, stable).of_values()
+    if earlier is None:
+        return -1
+    spec = repeated(
+        with_current_counts(earlier, job, {group.name for group in job.task_groups}), draft.time_ns
+    )
+    spec = replace(spec, is_undone_on_failure=earlier.is_undone_on_failure)
+    source = (draft.tables.sources.get(key) or {}).get(job.version)
+    add_version(draft, job, spec, source, note=ReleaseNote(returns_to=earlier.version))
+    return earlier.version
+
+
 def _revert(draft: Draft, row: Deployment, words: str, *, up_to: float = inf) -> tuple[str, int]:
     """Revert the job to the newest stable version up to that one. Returns the description, and the version or -1."""
     key = (row.namespace, row.job_id)
@@ -286,6 +316,10 @@ def _revert(draft: Draft, row: Deployment, words: str, *, up_to: float = inf) ->
     stable = newest_stable(tuple(version for version in old_versions if version.version <= up_to))
     if stable is None:
         return f"{words}; there is no stable version to revert to", -1
+    if (undone := _undo_values(draft, row, up_to=up_to)) >= 0:
+        return words + reverted_to(undone), undone
+    if draft.tables.feature_level >= since.SEPARATE_VALUES:
+        stable = _fallbacks(draft, job, stable).of_release()
     if why := hidden_data(job, stable):
         return f"{words}; it was not reverted, because {why}", -1
     written, stable = stable, with_current_counts(stable, job, also=row.scaled_groups)
@@ -305,9 +339,12 @@ def _revert(draft: Draft, row: Deployment, words: str, *, up_to: float = inf) ->
         source = None
     spec = repeated(Routes(draft.tables).without_conflicts(stable), draft.time_ns)
     excused = tuple(name for name in job.excused_groups if leaves_alone(job, spec, name))
-    add_version(
-        draft, job, replace(spec, excused_groups=excused), source, note=ReleaseNote(returns_to=stable.version)
+    # its values of `env set` are still to be proven, if they are not the stable version's own
+    is_unproven = all(
+        each.env_overrides != spec.env_overrides for each in old_versions if each.version == stable.version
     )
+    spec = replace(spec, excused_groups=excused, is_undone_on_failure=is_unproven)
+    add_version(draft, job, spec, source, note=ReleaseNote(returns_to=stable.version))
     return words + reverted_to(stable.version), stable.version
 
 

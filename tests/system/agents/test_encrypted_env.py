@@ -59,8 +59,16 @@ def test_values_are_delivered_and_never_written_or_shown(agent, private_engine, 
 
     snapshot = str(agent.directory / "backup.snap")
     run("operator", "snapshot", "save", snapshot)
-    project.others["web"] |= {"command": ["sh", "-c", "sleep 9999"]}
-    run("job", "run", project.file())
+    project.others["web"] |= {
+        "command": """sh -c 'echo "$$#:$$2" >/dev/shm/words; exec sleep 9999' sh $WORDS""",
+        "healthcheck": {"test": ["CMD", "test", "${CHECKED}", "-eq", "7"], "interval": "1s"},
+    }
+    run("job", "run", "-var", "WORDS=a 'hunter1 b'", "-var", "CHECKED=7", project.file())
+    assert project.shell("cat /dev/shm/words; env | grep -c hunter1; true", "web").split() == [
+        "2:hunter1",
+        "b",
+        "0",
+    ]
     run("job", "revert", "shop", "0")
     assert environment() == f"hunter2||{ODD}|"
 

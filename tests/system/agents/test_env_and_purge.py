@@ -32,7 +32,7 @@ def test_a_secret_is_set_changed_and_undone(make_site):
     (site.project / ".env").write_text("KEY=file\nOTHER=file\n")
     piped(site, "line one\n$line two\n", "env", "set", "-new", "shop", "PEM")
     piped(site, "KEY='fir$t'\n", "env", "set", "-file", "-", "shop")
-    assert "overrides the file's KEY" in site.run("deploy")
+    assert "new value of KEY has no effect" in site.run("deploy")
     assert shell(site, "web", 'echo "$KEY|$OTHER|$PEM"') == "fir$t|file|line one\n$line two\n\n"
     assert shell(site, "db", 'echo "$KEY"') == "\n"
 

@@ -8,10 +8,15 @@ from daemon.jobspec.diff import diff_jobs
 from daemon.jobspec.hidden import hidden_in_diff
 from daemon.jobspec.render import render_diff
 from tests.support.compose_projects import one, read
+from tests.support.containers import container_of
 
 
 def encrypted(result):
-    return {given.task: given.values for given in result.job.enclosure.tasks} if result.job.enclosure else {}
+    found = {}
+    for task in (task for task in result.job.tasks if task.encrypted_env):
+        values = container_of(result.job, task.name)["environment"]
+        found[task.name] = {name: value for name, value in values.items() if name not in task.env}
+    return found
 
 
 @pytest.mark.parametrize(
@@ -52,7 +57,40 @@ def test_what_the_file_does_not_spell_out_is_encrypted(tmp_path, keys, rest, pri
     result = read(tmp_path, one(keys, rest))
     [task] = result.job.task_groups[0].tasks
     assert encrypted(result).get("app", {}) == private
-    assert (set(task.encrypted_env), set(task.env)) == (set(private), clear)
+    assert (set(task.encrypted_env) - {"MISSING"}, set(task.env)) == (set(private), clear)
+    assert "s3cret" not in result.source.source + repr(result)
+
+
+@pytest.mark.parametrize(
+    ("command", "value", "words"),
+    [
+        ("run --pass $TOKEN", "a$b${c}", ["run", "--pass", "a$b${c}"]),
+        ("run ${TOKEN} last", "", ["run", "last"]),
+        ("run $TOKEN$EMPTY last", "-a 'b c' ''", ["run", "-a", "b c", "", "last"]),
+        ("run --pass=${TOKEN}x", "", ["run", "--pass=x"]),
+        ("run a${TOKEN}z", " b c ", ["run", "a", "b", "c", "z"]),
+        ("""sh -c "echo $TOKEN $$HOME" '${TOKEN}'""", "a b", ["sh", "-c", "echo a b $HOME", "a b"]),
+        ("""run "$TOKEN" ${TOKEN:+--tls "on here"}""", "x", ["run", "x", "--tls", "on here"]),
+        ("['run', '$${$TOKEN}', '${TOKEN:-none}']", "a 'b", ["run", "${a 'b}", "a 'b"]),
+    ],
+)
+def test_a_command_is_split_as_if_its_machine_had_the_values_of_the_cluster(tmp_path, command, value, words):
+    result = read(tmp_path, one(f"command: {command}"))
+    assert container_of(result.job, "app", TOKEN=value)["config"]["args"] == words
+    assert "s3cret" not in result.source.source
+
+
+def test_all_that_a_container_gets_refers_to_its_variables(tmp_path):
+    keys = (
+        "entrypoint: [start, $TOKEN]\nhealthcheck: {test: ping -a $TOKEN}\nlabels: [key=x$TOKEN, bare]\n"
+        "x-encamp: {actions: {flush: flush $TOKEN}}\nenv_file: e"
+    )
+    result = read(tmp_path, one(keys, "--- e\nUSER=s3cret-user\nURL=$USER:$TOKEN@db\n"))
+    container = container_of(result.job, "app", TOKEN="set")
+    assert container["config"]["entrypoint"] == ["start", "set"]
+    assert container["config"]["labels"] in ({"key": "xset", "bare": ""}, [{"key": "xset", "bare": ""}])
+    assert container["check"] == ["/bin/sh", "-c", "ping -a set"]
+    assert container["environment"] == {"USER": "s3cret-user", "URL": "s3cret-user:set@db"}
     assert "s3cret" not in result.source.source + repr(result)
 
 
@@ -78,7 +116,9 @@ def test_printed_differences_have_no_private_value(tmp_path, older, newer):
         if mark == "3":
             return result.job
         private = encrypted(result)["app"]
-        job = result.job.with_tasks(lambda _, task: replace(task, env=task.env | private, encrypted_env=()))
+        job = result.job.with_tasks(
+            lambda _, task: replace(task, env=task.env | private, encrypted_env=(), recipes={})
+        )
         return replace(job, meta={"compose_edition": mark} if mark else {})
 
     before = version(older, "info", "CHANGED=hunter1\nREMOVED=hunter2")

@@ -60,8 +60,8 @@ async def test_a_value_overrides_the_file_until_it_is_unset(cluster, kit):
     assert b"only set" not in encode(await kit.call(api.JOB_VERSIONS, api.IdQuery(id="web")))
 
     plan = await kit.call(api.JOB_PLAN, api.JobPlanRequest(job=project({"A": "old", "B": "file"})))
-    assert plan.diff.type == "None" and "overrides the file's A" in plan.warnings[0]
-    await kit.run(project({"A": "new", "B": "file"}))
+    assert plan.diff.type == "None" and not plan.warnings
+    assert "new value of A has no effect" in (await kit.run(project({"A": "new", "B": "file"}))).warnings[0]
     assert (await cluster.newest()).id == alloc.id
     await change(kit, unset=("A", "C"))
     assert await cluster.values() == {"A": "new", "B": "file"}
@@ -108,12 +108,22 @@ async def test_an_equal_value_or_a_resubmitted_job_makes_no_version(cluster, kit
 
 @pytest.mark.parametrize(
     ("env_file_tasks", "group", "expected"),
-    [(("app",), "", {"app"}), ((), "", {"app", "db"}), (("app",), "db", {"db"})],
+    [(("app",), "", {"app"}), (("app",), "db", {"db"})],
 )
 async def test_who_gets_a_value(cluster, kit, env_file_tasks, group, expected):
     await kit.run(services("app", "db", env_file_tasks=env_file_tasks))
     assert set((await change(kit, group, A="1")).groups) == expected
     assert await revealed(kit) == {(name, "A"): "1" for name in expected}
+
+
+async def test_a_value_for_no_particular_service_reaches_no_database(cluster, kit):
+    await change(kit, A="1")
+    with pytest.raises(InvalidInput, match="no service refers to A"):
+        await kit.run(services("app", "db", env_file_tasks=()))
+    await change(kit, unset=("A",))
+    await kit.run(services("app", "db", env_file_tasks=()))
+    with pytest.raises(InvalidInput, match="web/SERVICE"):
+        await change(kit, A="1")
 
 
 async def test_a_group_keeps_its_own_value_and_new_services_get_that_of_the_job(cluster, kit):

@@ -31,7 +31,7 @@ def project(values, *, mark, code="1"):
     task = {"env": env, "encrypted_env": tuple(values) if mark == "3" else ()}
     group = {"update": UpdateStrategy(min_healthy_time_ns=0, auto_revert=True)}
     job = make_job(NAME, task=task, group=group, meta={"compose_edition": mark} if mark else {})
-    enclosure = Enclosure(tasks=(TaskValues(group="g", task="t", values=values),))
+    enclosure = Enclosure(tasks=(TaskValues(group="g", task="t", values=values),), unset=("B",))
     return replace(job, enclosure=enclosure) if mark == "3" else job
 
 

@@ -75,7 +75,7 @@ async def test_files_go_with_their_versions_and_outlast_their_root_key(cluster, 
 async def test_a_version_from_a_job_file_has_none_and_cannot_name_another_value(cluster, kit):
     await kit.run(with_file(b"first", values={"A": "secret"}))
     [value_id] = (await cluster.job()).tasks[0].encrypted_ids.values()
-    await kit.run(replace(project({}), files_id=value_id))
+    await kit.run(replace(project({}, unset=("A",)), files_id=value_id))
     with pytest.raises(NotFound, match="those that have files: 0"):
         await stored(kit)
 

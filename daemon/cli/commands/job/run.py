@@ -18,6 +18,7 @@ from daemon.cli.framework import (
     verbose_option,
 )
 from daemon.cli.release.choice import release_of
+from daemon.cli.release.lost_values import unset_option
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.release.submission import submit
 from daemon.model.errors import InvalidInput
@@ -57,6 +58,7 @@ from daemon.model.errors import InvalidInput
 @option("-build", is_flag=True, help="Compose: build images even if your engine has them.")
 @option("-pin", is_flag=True, help="Record what the names of the images stand for. Compose: always done.")
 @job_file.pull_option
+@unset_option
 @job_file.discard_option
 @job_file.share_data_option
 @job_file.prefer_option
@@ -112,6 +114,7 @@ def run(
         check_index=wishes["check_index"],
         follows=not wishes["detach"],
         shares_data=shares_data,
+        unset=wishes.pop("unset"),
         yes=yes,
     )
     # scripts may read the lines about evaluations and allocations

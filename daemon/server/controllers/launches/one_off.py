@@ -122,7 +122,7 @@ def one_off_run(
     task = replace(
         _with_memory(task, request.memory_mb),
         volume_mounts=tuple(mounts),
-        encrypted_env=tuple(sorted(encrypted_ids)),
+        encrypted_env=tuple(sorted({*task.encrypted_env, *env_ids})),
         encrypted_ids=encrypted_ids,
         lifecycle=None,
         leader=False,

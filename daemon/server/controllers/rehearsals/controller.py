@@ -20,6 +20,7 @@ from daemon.model.job import Job
 from daemon.model.monitoring.fault import Subject
 from daemon.model.releases.enclosure import Enclosure
 from daemon.model.releases.encrypted_env import EncryptedValue
+from daemon.model.releases.recipes import value_ids
 from daemon.model.releases.rehearsal import JobRehearsals, Rehearsal, Result, Stage
 from daemon.model.storage.volume import DELETING, PENDING, READY
 from daemon.server.context import ServerContext
@@ -120,18 +121,9 @@ class RehearsalController(Controller):
 
     def _own_values(self, job: Job, copy: Job, enclosure: Enclosure) -> tuple[EncryptedValue, ...]:
         """The copy's encrypted values, which come and go with it, whatever happens to the job's."""
-        given = enclosure.by_task()
-        sealed = {}
-        for group in copy.task_groups:
-            for task in group.tasks:
-                for name, value_id in task.encrypted_ids.items():
-                    try:
-                        value = self._values.open(job.namespace, job.id, value_id)
-                    except NotFound:
-                        if name not in given.get((group.name, task.name), {}):
-                            raise
-                        value = given[group.name, task.name][name]
-                    sealed[value_id] = self._values.seal(copy.namespace, copy.id, value_id, value)
+        read = self._values.reader(replace(copy, id=job.id, namespace=job.namespace), enclosure)
+        ids = dict.fromkeys(value_id for task in copy.tasks for value_id in value_ids(task))
+        sealed = {value_id: self._values.seal(*copy.key, value_id, read(value_id)) for value_id in ids}
         return (*sealed.values(), *self._values.files_for_copy(job, copy, enclosure))
 
     async def _follow_schedules(self) -> None:

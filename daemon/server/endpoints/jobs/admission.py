@@ -25,6 +25,8 @@ from daemon.server.admission import (
     oom_default,
     place_steps,
     release_steps,
+    value_guards,
+    value_ids,
 )
 from daemon.server.context import ServerContext
 from daemon.server.controllers import dependencies
@@ -83,10 +85,11 @@ COMPLETING_STEPS: tuple[Change, ...] = (
     Change(csi.record_denied_volumes),
     Change(vault.add_constraints),
     Change(job_steps.keep_stored_fields),
-    Change(env_steps.assign_ids),
+    Change(value_ids.assign_ids),
     Change(file_steps.assign_ids),
-    Change(env_steps.record_plain_versions),
     Change(env_steps.inherit_overrides),
+    Change(value_ids.record_equals),
+    Change(env_steps.record_plain_versions),
     Change(env_steps.drop_foreign_files),
 )
 ADMISSION_STEPS: tuple[Step, ...] = (
@@ -111,6 +114,8 @@ ADMISSION_STEPS: tuple[Step, ...] = (
     Check(vault.check_secrets, only=Feature.SECRETS),
     Check(uploads.check_uploads, only=Feature.IMAGES_OR_FILES),
     Check(env_steps.check_values),
+    Check(value_guards.check_recipes),
+    Check(env_steps.check_unreached_values),
     Check(file_steps.check_files, only=Feature.SECRETS),
     Check(env_steps.check_hidden_values),
     Check(env_steps.check_waiting_values, only=Feature.VOLUMES),
@@ -120,6 +125,8 @@ ADMISSION_STEPS: tuple[Step, ...] = (
     Check(job_steps.check_kind, only=Feature.UPDATE),
     Guard(job_steps.refuse_change_of_run, tuple(Purpose), only=Feature.UPDATE),
     Guard(job_steps.refuse_problems),
+    Guard(value_guards.refuse_older_command, only=Feature.UPDATE),
+    Guard(value_guards.refuse_lost_values, (Purpose.REGISTER, Purpose.DIFF)),
     Guard(release_steps.refuse_early, (Purpose.DIFF, Purpose.VALIDATE), only=Feature.UPDATE),
     Guard(place_steps.require_evaluation_priority, (Purpose.REGISTER,)),
     Guard(volumes.require_data_after_revert, (Purpose.REVERT,)),
@@ -132,6 +139,7 @@ ADMISSION_STEPS: tuple[Step, ...] = (
     Guard(place_steps.require_limits_for_growth, (Purpose.SCALE,)),
     Change(pins.pin_earlier_version, (Purpose.REVERT,)),
     Change(env_steps.keep_present_values, (Purpose.REVERT,)),
+    Change(value_ids.record_equals, (Purpose.REVERT,)),
     Change(job_steps.repeat_version, (Purpose.REVERT,)),
     Warn(consul_advice.warn_of_missing_consul),
     Warn(address_advice.warn_of_closed_networks, only=Feature.SERVICES),
@@ -152,6 +160,7 @@ ADMISSION_STEPS: tuple[Step, ...] = (
     Warn(job_steps.warn_of_repeated_work, only=Feature.UPDATE),
     Warn(env_steps.warn_of_uncompared_values, (Purpose.PLAN, Purpose.DIFF), only=Feature.UPDATE),
     Warn(env_steps.warn_of_overrides),
+    Warn(value_guards.warn_of_lost_values, (Purpose.PLAN,)),
     Warn(vault.warn_without_vault, only=Feature.SECRETS),
     Warn(outages.warn_of_outages, (Purpose.PLAN,)),
 )

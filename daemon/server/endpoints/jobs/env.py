@@ -3,6 +3,7 @@
 import asyncio
 import shlex
 from collections.abc import Iterator
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -21,20 +22,25 @@ from daemon.model.releases.env_overrides import (
     changed_groups,
     check_name,
     edited,
-    hides_file,
+    has_strangers,
+    unreached,
     with_overrides,
 )
+from daemon.model.releases.recipes import RECIPES_SINCE
 from daemon.model.runs.job_kinds import is_parent
 from daemon.model.security.variable import JOBS
 from daemon.model.wording import some_names
 from daemon.rpc.dispatch import Call, handles, require
-from daemon.server.admission.env_steps import new_value_id
+from daemon.server.admission.value_guards import recipe_problems
+from daemon.server.admission.value_ids import new_value_id, with_equal_values
 from daemon.server.endpoints.base import Endpoints, Parts
+from daemon.server.endpoints.jobs.env_list import entries_of, require_group
 from daemon.server.queries import namespace_of
 from daemon.server.submission import Purpose
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobRegister, WaitingEnvPut
 from daemon.state.job_index import JobKey
+from daemon.state.job_versions import newest_stable
 from daemon.state.state import State
 
 _ID_CHARS_MAX = 128
@@ -66,8 +72,10 @@ class EnvEndpoints(Endpoints):
             elif not (before or request.is_new_job):
                 raise NotFound(f'no job is named "{request.job_id}"', is_unknown_job=True)
             unproven = _unproven_names(context.state, job)
-            _require_set(job, before, replace(request, unset=tuple(sorted(set(request.unset) - unproven))))
-            overrides, sealed = self._edit(key, before, request)
+            just_unset = unproven - {override.name for override in before}
+            _require_set(job, before, replace(request, unset=tuple(sorted(set(request.unset) - just_unset))))
+            overrides, new_values = self._edit(key, before, request)
+            sealed = tuple(self._values.seal(*key, *pair) for pair in new_values.items())
             if overrides == before:
                 return api.EnvChangeResponse(
                     index=context.state.index,
@@ -76,7 +84,8 @@ class EnvEndpoints(Endpoints):
                     is_unproven=not unproven.isdisjoint((*request.values, *request.unset)),
                 )
             if job is not None:
-                return await self._register(job, overrides, sealed, request, call)
+                changed = self._with_values(job, overrides, new_values, request)
+                return await self._register(job, changed, sealed, request, call)
             row = WaitingEnv(
                 namespace=key[0],
                 job_id=key[1],
@@ -90,8 +99,8 @@ class EnvEndpoints(Endpoints):
 
     def _edit(
         self, key: JobKey, before: tuple[EnvOverride, ...], request: api.EnvChangeRequest
-    ) -> tuple[tuple[EnvOverride, ...], tuple[EncryptedValue, ...]]:
-        """The new overrides, and the values that the state lacks for them. Raises: InvalidInput."""
+    ) -> tuple[tuple[EnvOverride, ...], dict[str, str]]:
+        """The new overrides, and the values that the state lacks for them, by id. Raises: InvalidInput."""
         known_ids = {
             override.name: override.value_id for override in before if override.group == request.group
         }
@@ -103,7 +112,7 @@ class EnvEndpoints(Endpoints):
             else:
                 value_ids[name] = new_value_id(self._context)
                 new_values[value_ids[name]] = value
-        overrides = edited(before, request.group, value_ids, request.unset)
+        overrides = edited(before, request.group, value_ids, request.unset, self._context.state.feature_level)
         if len(overrides) > OVERRIDES_MAX:
             raise InvalidInput(f"`env set` keeps at most {OVERRIDES_MAX} values for a job")
         clear = []
@@ -115,24 +124,44 @@ class EnvEndpoints(Endpoints):
             clear.append(TaskValues(group="", task=override.group or key[1], values={override.name: value}))
         if problem := next(value_problems(Enclosure(tasks=tuple(clear))), ""):
             raise InvalidInput(problem)
-        return overrides, tuple(self._values.seal(*key, *pair) for pair in new_values.items())
+        return overrides, new_values
+
+    def _with_values(
+        self,
+        job: Job,
+        overrides: tuple[EnvOverride, ...],
+        new_values: dict[str, str],
+        request: api.EnvChangeRequest,
+    ) -> Job:
+        """Raises: InvalidInput."""
+        state, read_stored = self._context.state, self._values.reader(job, Enclosure())
+        changed = with_overrides(job, overrides)
+        _require_reached(changed, request)
+        if state.feature_level < RECIPES_SINCE:
+            return changed
+
+        def read(value_id: str) -> str:
+            return new_values[value_id] if value_id in new_values else read_stored(value_id)
+
+        if problem := next(recipe_problems(state, changed, read), ""):
+            raise InvalidInput(f"nothing was changed: {problem}")
+        return with_equal_values(changed, state.job_versions(*job.key), read)
 
     async def _register(
         self,
         job: Job,
-        overrides: tuple[EnvOverride, ...],
+        changed: Job,
         sealed: tuple[EncryptedValue, ...],
         request: api.EnvChangeRequest,
         call: Call,
     ) -> api.EnvChangeResponse:
         context = self._context
         changed = replace(
-            with_overrides(job, overrides),
+            changed,
             submit_time_ns=context.clock.now_ns(),
             submitted_by=context.who(call),
             reverts_to=-1,
-            # otherwise the last stable version may have other code, which may not be able to read the data
-            is_undone_on_failure=job.stable or job.is_undone_on_failure,
+            is_undone_on_failure=job.stable or job.is_undone_on_failure or _may_succeed(context.state, job),
         )
         failing = failing_bystanders(context.state, job, changed, changed.submit_time_ns)
         needed = sorted(failing & needed_by_change(job, changed))
@@ -170,8 +199,17 @@ class EnvEndpoints(Endpoints):
         """The encrypted variables of a job, without their values. Raises: NotFound."""
         state = self._context.state
         key = (namespace_of(request.namespace), request.job_id)
-        entries = tuple(entry for entry, _ in _entries(state, key, request.group))
-        return api.EnvListResponse(index=state.index, entries=entries, job_exists=state.job(*key) is not None)
+        entries = tuple(listed.entry for listed in entries_of(state, key, request.group))
+        tasks = [task for version in state.versions_with_values(*key)[:1] for task in version.tasks]
+        variables = {name for task in tasks for name in task.variables.ids}
+        variables |= {override.name for override in state.env_overrides(*key)}
+        return api.EnvListResponse(
+            index=state.index,
+            entries=entries,
+            variables=tuple(sorted(variables)),
+            env_files=tuple(sorted({file.path for task in tasks for file in task.variables.env_files})),
+            job_exists=state.job(*key) is not None,
+        )
 
     @handles(api.ENV_REVEAL)
     async def reveal(self, request: api.EnvRevealRequest, call: Call) -> api.EnvListResponse:
@@ -181,12 +219,12 @@ class EnvEndpoints(Endpoints):
         key = (namespace, request.job_id)
         call.require("read-variables", variable_name(namespace, f"{JOBS}/{request.job_id}"))
         entries = []
-        for entry, value_id in _entries(state, key, request.group):
+        for entry, value_of in entries_of(state, key, request.group):
             if entry.group:
                 call.require(
                     "read-variables", variable_name(namespace, f"{JOBS}/{request.job_id}/{entry.group}")
                 )
-            entries.append(replace(entry, value=self._values.open(*key, value_id)))
+            entries.append(replace(entry, value=value_of(partial(self._values.open, *key))))
         return api.EnvListResponse(
             index=state.index, entries=tuple(entries), job_exists=state.job(*key) is not None
         )
@@ -210,6 +248,34 @@ def _authors(state: State, key: JobKey, call: Call) -> tuple[str, ...]:
     return tuple(dict.fromkeys((*earlier, call.bearer.id)))
 
 
+def _may_succeed(state: State, job: Job) -> bool:
+    """Whether it is a release under way that shows no fault so far. One that fails may lack further values."""
+    deployment = state.latest_deployment(*job.key)
+    if state.feature_level < RECIPES_SINCE or newest_stable(state.job_versions(*job.key)) is None:
+        return False
+    if job.stop or deployment is None or deployment.job_version != job.version or not deployment.active:
+        return False
+    allocs = (alloc for alloc in state.allocs_by_job(*job.key) if alloc.deployment_id == deployment.id)
+    return not any(
+        alloc.is_unhealthy or any(task.failed or task.restarts for task in alloc.task_states.values())
+        for alloc in allocs
+    )
+
+
+def _require_reached(job: Job, request: api.EnvChangeRequest) -> None:
+    """A database or another party's image must not get the application's keys. Raises: InvalidInput."""
+    if (
+        not request.group
+        and has_strangers(job)
+        and (names := sorted(request.values.keys() & set(unreached(job))))
+    ):
+        services = ", ".join(group.name for group in job.task_groups)
+        raise InvalidInput(
+            f'nothing was changed: no service of "{job.id}" refers to {some_names(names)}, and none has an env_file. '
+            f"Name the one that needs it, as in {shlex.quote(job.id)}/SERVICE; there are {services}"
+        )
+
+
 def _check_request(request: api.EnvChangeRequest) -> None:
     """Raises: InvalidInput."""
     for text in (require(request.job_id, "a job id"), request.group):
@@ -219,12 +285,6 @@ def _check_request(request: api.EnvChangeRequest) -> None:
         check_name(name)
     if both := request.values.keys() & set(request.unset):
         raise InvalidInput(f"{min(both)} cannot be both set and unset")
-
-
-def _require_group(job: Job, name: str) -> None:
-    if name and job.group(name) is None:
-        names = ", ".join(group.name for group in job.task_groups)
-        raise NotFound(f'job "{job.id}" has no group "{name}"; it has {names}')
 
 
 def _require_changeable(state: State, job: Job, request: api.EnvChangeRequest) -> None:
@@ -241,7 +301,7 @@ def _require_changeable(state: State, job: Job, request: api.EnvChangeRequest) -
         raise Conflict(f'job "{job.id}" is being purged; try again when it is gone')
     if not request.values:
         return
-    _require_group(job, request.group)
+    require_group(job, request.group)
     is_unknown = job.is_project and job.env_file_tasks is None
     if is_unknown and not request.group and len(job.task_groups) > 1:
         raise Conflict(
@@ -259,8 +319,10 @@ def _require_set(job: Job | None, overrides: tuple[EnvOverride, ...], request: a
             continue
         if "" in groups:
             advice = f"it is set for the whole job, so use `encamp env unset {quoted} {name}`"
-        elif job is not None and any(name in (*task.env, *task.encrypted_env) for task in job.tasks):
-            advice = "it comes from the job's file, so remove it there, and deploy"
+        elif job is not None and any(
+            name in (*task.env, *task.encrypted_env, *task.variables.ids) for task in job.tasks
+        ):
+            advice = f"it comes from the job's files, so remove it there, and deploy with -unset {name}"
         else:
             advice = f"`encamp env list {quoted}` lists the names"
         raise NotFound(f"`env set` has not set {name} there; {advice}")
@@ -281,39 +343,3 @@ def _warnings(job: Job, request: api.EnvChangeRequest) -> Iterator[str]:
                 f"{override.group} keeps its own value of {override.name}; `encamp env unset {target} "
                 f"{override.name}` removes that"
             )
-
-
-def _entries(state: State, key: JobKey, group_name: str) -> list[tuple[api.EnvEntry, str]]:
-    """A job's encrypted variables, each with the id of its value. Raises: NotFound."""
-    job = state.job(*key)
-    overrides = state.env_overrides(*key)
-    if job is None and not overrides:
-        raise NotFound(f'there is no job "{key[1]}", and no value was set for it', job_id=key[1])
-    rows = dict(_entries_of_tasks(job)) if job is not None else {}
-    used_ids = {value_id for _, _, value_id in rows}
-    for override in overrides:
-        if override.value_id not in used_ids:
-            place = (override.name, override.group, override.value_id)
-            rows[place] = api.EnvEntry(
-                name=override.name, group=override.group, is_override=True, is_for_group=bool(override.group)
-            )
-    if job is not None and all(override.group != group_name for override in overrides):
-        _require_group(job, group_name)
-    shown = (place for place in sorted(rows) if not group_name or place[1] in ("", group_name))
-    return [(rows[place], place[2]) for place in shown]
-
-
-def _entries_of_tasks(job: Job) -> Iterator[tuple[tuple[str, str, str], api.EnvEntry]]:
-    """The entries of a job's tasks, each after its name, its group and the id of its value."""
-    set_for = {(override.name, override.group) for override in job.env_overrides}
-    for group in job.task_groups:
-        for task in group.tasks:
-            for name, value_id in task.encrypted_ids.items():
-                entry = api.EnvEntry(
-                    name=name,
-                    group=group.name,
-                    is_override=name in task.overridden_ids,
-                    hides_file=hides_file(task, name),
-                    is_for_group=(name, group.name) in set_for,
-                )
-                yield (name, group.name, value_id), entry

@@ -12,7 +12,7 @@ from daemon.model.job import Job
 from daemon.model.releases.encrypted_env import EncryptedValue
 from daemon.model.releases.project_files import TOO_LARGE, ProjectFiles
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.admission.env_steps import new_value_id
+from daemon.server.admission.value_ids import new_value_id
 from daemon.server.context import ServerContext
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import namespace_of

@@ -16,7 +16,7 @@ from daemon.server.controllers.rehearsals.progress import ended
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.places import marked, require_places
 from daemon.server.queries import blocking, check_namespace, listed, namespace_of
-from daemon.server.submission import Purpose
+from daemon.server.submission import Purpose, RehearsedUpgrade
 
 _TIMEOUT_MAX_NS = 7 * 24 * HOUR
 
@@ -67,7 +67,7 @@ class RehearsalEndpoints(Endpoints):
             raise InvalidInput(f'the file has the job "{upgrade.id}", and not "{stored.id}"')
         if upgrade.enclosure is not None and upgrade.enclosure.has_values:
             await self._tokens.need_key()
-        submission = api.JobRegisterRequest(job=upgrade, namespace=stored.namespace)
+        submission = RehearsedUpgrade(job=upgrade, namespace=stored.namespace)
         return self._admission.admit(Purpose.REGISTER, submission, call).job
 
     @handles(api.REHEARSAL_CANCEL)

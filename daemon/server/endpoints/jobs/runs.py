@@ -8,7 +8,7 @@ from daemon.model.enums import Trigger
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.admission.env_steps import new_value_id
+from daemon.server.admission.value_ids import new_value_id
 from daemon.server.auth.authorize import require_exec
 from daemon.server.controllers.launches.one_off import check_request, chosen_task, enclosure_of, one_off_run
 from daemon.server.endpoints.base import Endpoints

@@ -22,7 +22,7 @@ from tests.support.serverkit import make_job
 CURRENT = {"kernel.name": "linux", ATTRIBUTE: str(LEVEL)}
 
 
-def project(values, *, job_id="web", env=None, is_plain=False, auto_revert=False, **changes):
+def project(values, *, job_id="web", env=None, is_plain=False, auto_revert=False, unset=None, **changes):
     job = make_job(
         job_id,
         task={"encrypted_env": tuple(values), "env": env or {}},
@@ -31,7 +31,7 @@ def project(values, *, job_id="web", env=None, is_plain=False, auto_revert=False
         **changes,
     )
     tasks = (TaskValues(group="g", task="t", values=values),) if values else ()
-    return replace(job, enclosure=Enclosure(tasks=tasks))
+    return replace(job, enclosure=Enclosure(tasks=tasks, unset=unset))
 
 
 class Cluster:
@@ -104,7 +104,7 @@ async def test_a_plan_names_what_has_changed_and_equal_values_make_no_version(cl
     await cluster.release(project({"A": "1", "B": "1", "C": "1"}))
     assert await changed_fields(kit, project({"C": "1", "B": "1", "A": "1"})) is None
     assert (await kit.run(project({"A": "1", "B": "1", "C": "1"}))).version == 0
-    assert await changed_fields(kit, project({"A": "1", "B": "2", "D": "1"})) == [
+    assert await changed_fields(kit, project({"A": "1", "B": "2", "D": "1"}, unset=("C",))) == [
         ("Edited", "EncryptedEnv[B]"),
         ("Deleted", "EncryptedEnv[C]"),
         ("Added", "EncryptedEnv[D]"),
@@ -147,7 +147,9 @@ async def test_a_revert_by_a_person_keeps_the_current_values(cluster):
     await cluster.release(
         project({"ROTATED": "old", "REMOVED": "old"}, env={"CODE": "1", "MOVED": "literal"})
     )
-    await cluster.release(project({"ROTATED": "new", "ADDED": "new", "MOVED": "new"}, env={"CODE": "2"}))
+    await cluster.release(
+        project({"ROTATED": "new", "ADDED": "new", "MOVED": "new"}, env={"CODE": "2"}, unset=("REMOVED",))
+    )
     await cluster.revert(0)
     assert await cluster.values() == {"ROTATED": "new", "REMOVED": "old", "ADDED": "new"}
     assert (await cluster.job()).task_groups[0].tasks[0].env == {"CODE": "1", "MOVED": "literal"}
@@ -245,7 +247,7 @@ async def test_values_go_with_their_last_version_but_the_latest_outlast_a_purge(
     # an entry that was prepared before the purge
     with pytest.raises(Conflict, match="lost an encrypted value"):
         await kit.server.context.propose(JobRegister(time_ns=1, job=earlier, values=()))
-    await kit.run(replace(project({"SAME": ""}), enclosure=None))
+    await kit.run(replace(project({"SAME": ""}), enclosure=Enclosure(unset=("CHANGING",))))
     assert await cluster.values() == {"SAME": "1"} and cluster.stored_count() == 1
 
 

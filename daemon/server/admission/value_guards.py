@@ -1,0 +1,109 @@
+"""The steps of admission that keep a release from losing a value, or from using one that cannot be filled in."""
+
+import shlex
+from collections.abc import Iterator
+from contextlib import suppress
+
+from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
+from daemon.model.job import Job
+from daemon.model.releases.enclosure import Enclosure, TaskValues
+from daemon.model.releases.encrypted_env import value_problems
+from daemon.model.releases.lost_values import lost_names
+from daemon.model.releases.recipes import RECIPES_SINCE, WORD_BREAK, WORDS_PART, Read, Values, shown_name
+from daemon.model.wording import some_names
+from daemon.server.admission.value_ids import may_compare, reader
+from daemon.server.submission import RehearsedUpgrade, Submission
+from daemon.state.state import State
+
+
+def check_recipes(submission: Submission) -> Iterator[str]:
+    job, state = submission.job, submission.state
+    if not any(task.recipes for task in job.tasks):
+        return
+    if state.feature_level < RECIPES_SINCE:
+        yield "recipes: servers of 0.6 cannot fill them in; finish the upgrade of the servers first"
+    elif may_compare(submission):
+        yield from recipe_problems(state, job, reader(submission))
+
+
+def recipe_problems(state: State, job: Job, read: Read) -> Iterator[str]:
+    """Why a node would not get what its tasks need. No message has a value."""
+    results = []
+    for task in (task for task in job.tasks if task.recipes):
+        values = Values(task, read)
+        try:
+            made = {name: value for name in task.recipes if (value := values.of(name)) is not None}
+        except NotFound, Unavailable:
+            # a damaged value must be replaceable
+            continue
+        except InvalidInput as failure:
+            yield f'the variables of "{task.name}" cannot be filled in: {failure.message}'
+            continue
+        for name in sorted(values.lacking):
+            yield f"the variable {name} is required; `encamp env set {shlex.quote(job.id)} {name}` gives it a value"
+        split = {
+            name: value for name, value in made.items() if name.startswith(WORDS_PART) and WORD_BREAK in value
+        }
+        if split and (older := _older_nodes(state)):
+            yield (
+                f'{shown_name(min(split))} is not exactly one word in the command of "{task.name}", which nodes of '
+                f"0.6 cannot fill in; upgrade {some_names(older)} first"
+            )
+        made |= {name: value.replace(WORD_BREAK, " ") for name, value in split.items()}
+        results.append(TaskValues(group="", task=task.name, values=made))
+    yield from value_problems(Enclosure(tasks=tuple(results)))
+
+
+def _older_nodes(state: State) -> list[str]:
+    return sorted(node.name for node in state.nodes() if node.feature_level < RECIPES_SINCE and not node.lost)
+
+
+def _is_of_older_command(enclosure: Enclosure) -> bool:
+    return enclosure.env_file_tasks is not None and enclosure.unset is None
+
+
+def refuse_older_command(submission: Submission) -> None:
+    """It has filled in its own variables, in place of those of `env set`. Raises: Conflict."""
+    current = submission.current
+    if current is None or not _is_of_older_command(submission.enclosure):
+        return
+    if names := sorted({name for task in current.tasks for name in task.variables.set_ids}):
+        raise Conflict(
+            f'nothing was released: job "{current.id}" takes {some_names(names)} from `env set`, which a command of '
+            "0.6 cannot keep; upgrade the command"
+        )
+
+
+def _lost(submission: Submission) -> list[str]:
+    job, enclosure = submission.job, submission.enclosure
+    before = next(iter(submission.state.versions_with_values(*job.key)), None)
+    if before is None or isinstance(submission.request, RehearsedUpgrade) or not may_compare(submission):
+        return []
+    # a damaged value must be replaceable
+    with suppress(InvalidInput, NotFound, Unavailable):
+        names = lost_names(
+            before, job, reader(submission), knows_variables=not _is_of_older_command(enclosure)
+        )
+        return [name for name in names if name not in submission.unset]
+    return []
+
+
+def _loss(submission: Submission, names: list[str]) -> str:
+    job_id = submission.job.id
+    options = " ".join(f"-unset {shlex.quote(name)}" for name in names)
+    upgrade = "upgrade the command, and " if _is_of_older_command(submission.enclosure) else ""
+    return (
+        f'this release of "{job_id}" would remove or empty the value of {", ".join(names)}. To keep it, give it to '
+        f"the command, or store it with `encamp env set`; to let it go, {upgrade}add {options}"
+    )
+
+
+def refuse_lost_values(submission: Submission) -> None:
+    """Raises: Conflict."""
+    if names := _lost(submission):
+        raise Conflict(_loss(submission, names), reason="lost_values", names=names)
+
+
+def warn_of_lost_values(submission: Submission) -> Iterator[str]:
+    if names := _lost(submission):
+        yield _loss(submission, names)
