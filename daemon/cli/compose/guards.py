@@ -16,7 +16,7 @@ from daemon.compose.plan import ProjectPlan
 from daemon.model.errors import Conflict
 from daemon.model.job import Job, TaskGroup
 from daemon.model.networking.route_changes import lost_hosts_warning
-from daemon.model.releases.projects import ENCRYPTS_IN_PLACE_SINCE, has_plain_values
+from daemon.model.releases.projects import has_plain_values
 from daemon.model.releases.recipes import is_part
 from daemon.model.releases.start_order import overlap_obstacle
 
@@ -26,11 +26,6 @@ def check_update(console: Console, job: Job, cluster: ClusterFacts, options: Rel
     running = cluster.running_job
     if running is None:
         return
-    if has_plain_values(running) and cluster.feature_level < ENCRYPTS_IN_PLACE_SINCE:
-        raise Conflict(
-            f'this would encrypt the private values of "{job.id}", for which servers of 0.6 would replace all its '
-            "containers; finish their upgrade first (`encamp cluster status` shows the versions)"
-        )
     for restart in map(clean, _restarts(running, job)):
         if options.is_unattended:
             raise Conflict(
