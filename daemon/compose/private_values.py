@@ -67,7 +67,7 @@ class PrivateValues:
         if isinstance(command, list):
             return [self.text(word) for word in command]
         assert isinstance(command, Private)
-        if not (command.recipe and self._takes(command.inputs)):
+        if not command.recipe or "\0" in command.recipe or not self._takes(command.inputs):
             return [self._whole(WORDS_PART, command)]
         line, runs = _with_slots(command.recipe)
         try:

@@ -64,9 +64,17 @@ def needed_by(task: Task, name: str) -> list[str]:
     """The variables of a name's recipe, and those to which their stored values refer."""
     recipe = task.recipes.get(name)
     names = [] if recipe is None else [name] if recipe == PASSED_ON else names_in(recipe)
-    for each in names:
-        names += [inner for inner in task.variables.references.get(each, "").split() if inner not in names]
-    return names
+    return _with_inner(names, lambda each: task.variables.references.get(each, "").split())
+
+
+def _with_inner(names: Iterable[str], references_of: Callable[[str], Iterable[str]]) -> list[str]:
+    found = list(dict.fromkeys(names))
+    seen = set(found)
+    for name in found:
+        new = [inner for inner in references_of(name) if inner not in seen]
+        seen.update(new)
+        found += new
+    return found
 
 
 def needed(task: Task) -> list[str]:
@@ -92,11 +100,14 @@ def held_by(tasks: Iterable[Task], variable: str) -> Held | None:
 def with_variables(task: Task, find: Callable[[str], Held | None], also: Iterable[str] = ()) -> Task:
     """The task with the stored variables that its recipes need, and with those in `also`."""
     bare = replace(task, variables=NO_VARIABLES)
-    names, found = list(dict.fromkeys((*needed(bare), *also))), {}
-    for name in names:
+    found: dict[str, Held] = {}
+
+    def references_of(name: str) -> Sequence[str]:
         if (held := find(name)) is not None:
             found[name] = held
-            names += [inner for inner in held.references if inner not in names]
+        return held.references if held is not None else ()
+
+    _with_inner((*needed(bare), *also), references_of)
     ids = {name: found[name].id for name in sorted(found)}
     references = {name: " ".join(found[name].references) for name in ids if found[name].references}
     return replace(task, variables=replace(task.variables, ids=ids, references=references))

@@ -119,7 +119,8 @@ def check_waiting_values(submission: Submission) -> Iterator[str]:
 
 def check_unreached_values(submission: Submission) -> Iterator[str]:
     job = submission.job
-    if submission.current is None and has_strangers(job) and (names := unreached(job)):
+    is_first = not submission.state.versions_with_values(*job.key)
+    if is_first and has_strangers(job) and (names := unreached(job)):
         quoted = shlex.quote(job.id)
         yield (
             f"no service refers to {some_names(names)}, which `env set` has stored for the whole job; remove that "

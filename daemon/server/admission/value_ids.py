@@ -66,6 +66,14 @@ class _Assignment:
         self._current_tasks = self._versions[0].tasks if self._versions else []
         self._given = {(given.group, given.task): given for given in submission.enclosure.tasks}
         self._unset = submission.unset
+        #: by the id of a variable: what the command has for it. It cannot know what a missing env file refers to.
+        self._successors = {
+            task.variables.ids[name]: value
+            for given in submission.enclosure.tasks
+            if self._versions and (task := self._versions[0].task(given.group, given.task)) is not None
+            for name, value in given.variables.items()
+            if name in task.variables.ids
+        }
         #: by name and value, so that all tasks share a variable.
         self._variable_ids: dict[tuple[str, str], str] = {}
 
@@ -99,8 +107,8 @@ class _Assignment:
 
     def _variable(self, given: TaskValues, current: Task | None, name: str) -> Held | None:
         own = held_by([current] if current is not None else [], name)
-        if name in given.variables:
-            value = given.variables[name]
+        value = given.variables.get(name, self._successors.get(own.id) if own is not None else None)
+        if value is not None:
             known_ids = (
                 task.variables.ids.get(name, "") for version in self._versions for task in version.tasks
             )

@@ -160,6 +160,19 @@ def test_a_missing_env_file_still_wins_over_an_earlier_one(project):
     assert project.values("web") == {"A": "secret", "B": "2"}
 
 
+def test_a_new_value_reaches_the_lines_of_a_missing_env_file(project):
+    services = {"web": {"env_file": ".env"}, "db": DB}
+    project.release({".env": DOT_ENV}, **services)
+    assert project.release({}, "-var", "PASSWORD=new", **services).code == 0
+    assert project.values("web")["CACHE"] == "redis://hunter5:new@cache"
+
+
+def test_values_outlast_a_purge_for_a_fresh_clone(project, regions):
+    project.release({".env": DOT_ENV})
+    assert project.encamp("job", "stop", "-purge", "-yes", "-detach", "shop").code == 0
+    assert project.release({}).code == 0 and project.values("web")["LEVEL"] == "hunter2"
+
+
 def test_a_variable_that_shapes_the_job_never_comes_from_the_cluster(project):
     web = {"image": "app:v${TAG}", "environment": {"VERSION": "${TAG}"}}
     project.release({".env": "TAG=1"}, web=web)
