@@ -268,3 +268,32 @@ def test_an_alert_outlasts_the_upgrade(upgrade: Upgrade, receivers) -> None:
     upgrade.accepted("web", "server1", upgrade.new)
     wait_for("the recovery", lambda: "resolved" in told(), 90)
     assert told() == ["firing", "resolved"]
+
+
+_WITH_RECIPE = """job "secretive" {
+  group "g" {
+    task "t" {
+      driver        = "raw_exec"
+      encrypted_env = ["URL", "encamp.value.PASSWORD"]
+      recipes       = { URL = "pg://$${PASSWORD}@db", "encamp.value.PASSWORD" = "$${PASSWORD}" }
+      config {
+        command = "/bin/sh"
+        args    = ["-c", "echo $URL $0 $1 >OUT; exec sleep 9999", "$${encamp.value.PASSWORD}", "${PASSWORD}"]
+      }
+    }
+  }
+}"""
+
+
+@pytest.mark.long
+def test_nodes_of_the_last_release_get_values_that_are_made_from_variables(upgrade: Upgrade) -> None:
+    cluster, out, file = upgrade.cluster, upgrade.directory / "out", upgrade.directory / "job.hcl"
+    for server in cluster.servers.values():
+        upgrade.upgrade(server)
+    upgrade.await_new_level()
+    file.write_text(_WITH_RECIPE.replace("OUT", str(out)))
+    for words in (("env", "set", "-new", "secretive", "PASSWORD=set"), ("job", "run", "-detach", str(file))):
+        wait_for(
+            "a leader", lambda words=words: not cluster.run(*words).returncode, 40, lambda: logs(cluster)
+        )
+    assert wait_for("the task", lambda: out.exists() and out.read_text(), 60) == "pg://set@db set set\n"
