@@ -18,6 +18,7 @@ from tests.support.aclkit import WITH_ACLS, ask, token_for
 from tests.support.casekit import case_files, parse_case
 from tests.support.httpkit import HttpKit
 from tests.support.serverkit import Kit, make_job
+from tests.unit.server.admission.test_env_steps import project
 
 TASK = {
     "Name": "t",
@@ -180,6 +181,14 @@ async def test_counts_and_resources_can_be_preserved(kit, http):
     await http.put("/v1/jobs", larger | {"PreserveCounts": True, "PreserveResources": True})
     [group] = kit.server.context.state.job("default", "web").task_groups
     assert (group.count, group.tasks[0].resources.cpu, group.tasks[0].env) == (3, 20, {"A": "b"})
+
+
+async def test_a_value_goes_only_if_it_is_named(kit, http):
+    await kit.run(project({"KEY": "1"}))
+    without = job(group={"Tasks": [TASK | {"EncryptedEnv": []}]})
+    assert "-unset KEY" in (await http.send("PUT", "/v1/jobs", without)).text
+    await http.put("/v1/jobs", without | {"Unset": ["KEY"]})
+    assert kit.server.context.state.job("default", "web").tasks[0].encrypted_env == ()
 
 
 async def test_the_autoscaler_reads_back_its_metadata_and_waits_for_changes(http):
