@@ -185,7 +185,7 @@ async def test_counts_and_resources_can_be_preserved(kit, http):
 
 async def test_a_value_goes_only_if_it_is_named(kit, http):
     await kit.run(project({"KEY": "1"}))
-    without = job(group={"Tasks": [TASK | {"EncryptedEnv": []}]})
+    without = job(MaxRunning=0)
     assert "-unset KEY" in (await http.send("PUT", "/v1/jobs", without)).text
     await http.put("/v1/jobs", without | {"Unset": ["KEY"]})
     assert kit.server.context.state.job("default", "web").tasks[0].encrypted_env == ()
