@@ -107,6 +107,13 @@ class NodeBlobRequest(NodeUploadRequest, frozen=True, kw_only=True):
     is_suspect: bool = False
 
 
+class UploadReadRequest(IdQuery, frozen=True, kw_only=True):
+    """Ask for a piece of one of an upload's blobs."""
+
+    digest: str
+    offset: int = 0
+
+
 class BlobResponse(Answer, frozen=True, kw_only=True):
     """`data`: see daemon/rpc/pieces.py."""
 
@@ -167,6 +174,8 @@ UPLOAD_PUT = Operation(
     "Upload.Put", UploadPutRequest, UploadResponse, Kind.IDEMPOTENT, needs=_MAY_SUBMIT, http="PUT /v1/encamp/uploads")
 UPLOAD_GET = Operation(
     "Upload.Get", IdQuery, UploadResponse, Kind.READ, needs=InNamespace("read-job"), http=None)
+#: whoever may submit a job can run the image, and read it so.
+UPLOAD_READ = Operation("Upload.Read", UploadReadRequest, BlobResponse, Kind.READ, needs=_MAY_SUBMIT, http=None)
 UPLOAD_LIST = Operation(
     "Upload.List", Query, UploadListResponse, Kind.READ, needs=Filtered("read-job"), http="GET /v1/encamp/uploads")
 #: `id`: a name, an id, or a unique prefix of an id.

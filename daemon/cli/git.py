@@ -13,6 +13,7 @@ from daemon.model.releases.history import Origin
 
 #: follows the commit of a folder that differs from it.
 DIRTY = "-dirty"
+_COMMIT = "[0-9a-f]{40,64}"
 _LIMIT_S = 300.0
 #: a URL of the scheme `ext` names a command.
 _PROTOCOLS = "file:git:http:https:ssh"
@@ -90,14 +91,28 @@ def origin_of(folder: Path) -> Origin:
     return replace(origin, root_commit=root, remote=remote, path=prefix.rstrip("/"))
 
 
-def lacks_commit(folder: Path, commit: str) -> bool:
-    """Whether a commit is known to be missing from a folder's history. A shallow clone does not know."""
+def has_commit(folder: Path, commit: str, tip: str = "HEAD") -> bool:
+    """Whether a folder's repository knows that the commit is in the history of `tip`."""
+    return bool(re.fullmatch(_COMMIT, commit)) and _fact(folder, "merge-base", commit, tip) == commit
+
+
+def lacks_commit(folder: Path, commit: str, tip: str = "HEAD") -> bool:
+    """Whether the commit is known to be missing from the history of `tip`. A shallow clone does not know."""
     if (
-        not re.fullmatch("[0-9a-f]{40,64}", commit)
-        or _fact(folder, "rev-parse", "--is-shallow-repository") != "false"
+        not re.fullmatch(_COMMIT, commit)
+        or not re.fullmatch(f"HEAD|{_COMMIT}", tip)
+        or has_commit(folder, commit, tip)
     ):
         return False
-    return _fact(folder, "merge-base", commit, "HEAD") != commit
+    is_whole = _fact(folder, "rev-parse", "--is-shallow-repository") == "false"
+    return is_whole and _fact(folder, "cat-file", "-t", tip) == "commit"
+
+
+def is_tip_of(folder: Path, branch: str) -> bool:
+    """Whether the folder's commit is the newest of a branch, here or in a remote. CI often checks out no branch."""
+    return bool(
+        _fact(folder, "for-each-ref", "--points-at=HEAD", f"refs/heads/{branch}", f"refs/remotes/*/{branch}")
+    )
 
 
 def check_out(folder: Path, url: str, branch: str) -> str:

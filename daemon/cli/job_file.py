@@ -18,6 +18,7 @@ lazy from click.shell_completion import CompletionItem
 
 from daemon.cli.connection.settings import Settings
 from daemon.cli.framework import option, option_group
+from daemon.cli.project_folder import compose_file_in, note_context, to_option
 from daemon.cli.terminal.console import Console
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.job import Job, JobSource
@@ -39,9 +40,8 @@ FILE_BYTES_MAX = 4 * 1024 * 1024
 #: a job file may have any name, and may contain a Compose file in a template.
 _JOB = re.compile(rb'^\s*job\s+"|\A\s*\{\s*"(Job|job|ID)"', re.MULTILINE)
 _SERVICES = re.compile(rb"^services:", re.MULTILINE)
-_COMPOSE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 #: the parameters of `file_options`, except for the file.
-OPTIONS = ("variables", "var_files", "json_input", "hcl1", "overrides", "name", "env_files", "profiles")
+OPTIONS = ("variables", "var_files", "json_input", "hcl1", "overrides", "to", "name", "env_files", "profiles")
 
 
 class BadJobFile(EncampError):
@@ -96,6 +96,7 @@ def compose_options(function: Callable[..., Any], *, is_required: bool = True) -
 #: those of `compose_options` without the argument FILE.
 project_options = option_group(
     var_option,
+    to_option,
     option(
         "-f",
         "overrides",
@@ -138,7 +139,9 @@ def _main_file(
     if file is None and is_required and not ctx.resilient_parsing:
         raise click.MissingParameter(ctx=ctx, param=param)
     if file and os.path.isdir(file):
-        return next(filter(os.path.isfile, (os.path.join(file, name) for name in _COMPOSE_NAMES)), file)
+        file = compose_file_in(file) or file
+    if file:
+        note_context(ctx, file)
     return file
 
 
@@ -226,7 +229,7 @@ def parse(
         return parse_compose(name, data, variables, look_up, **compose)
     if any(compose.values()):
         raise InvalidInput(
-            f"-f, -name, -env-file, -profile, -discard and -adopt are for Compose files, and {name} is a job file"
+            f"-f, -to, -name, -env-file, -profile, -discard and -adopt are for Compose files, and {name} is a job file"
         )
     return parse_job(
         data,

@@ -48,6 +48,8 @@ class Build:
     #: the project's folder, and the env files that were read with it.
     project_folder: str = ""
     env_files: tuple[str, ...] = ()
+    #: what makes images of the same files differ, each with its name in messages.
+    settings: tuple[tuple[str, str], ...] = field(default=(), repr=False)
 
     @property
     def tag(self) -> str:
@@ -131,9 +133,12 @@ def _build_of(service: Service, built: Mapping[str, Service]) -> Build:
             option if each is True else f"{option}={each}"
             for each in (value if isinstance(value, list) else [value])
         ]
+    path = given.get("dockerfile", "Dockerfile")
+    settings = [("target", given.get("target", "")), ("Dockerfile", given.get("dockerfile_inline") or path)]
     for name, value in given.get("args", {}).items():
         if (text := project.environment.get(name) if value is None else value) is not None:
             words.append(f"--build-arg={name}={text}")
+            settings.append((f"argument {name}", str(text)))
     words += [f"--add-host={each.replace('=', ':', 1)}" for each in given.get("extra_hosts", [])]
     platforms = given.get("platforms") or filter(None, [service.get("platform")])
     for grant in given.get("secrets", []):
@@ -161,5 +166,6 @@ def _build_of(service: Service, built: Mapping[str, Service]) -> Build:
         dockerfile=dockerfile,
         has_local_base=bool(_bases(service)),
         project_folder=project.folder,
+        settings=tuple(settings),
         env_files=tuple(sorted(project.files.env_files)),
     )

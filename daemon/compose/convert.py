@@ -129,6 +129,8 @@ def _empty_plan(
         discards=project.options.discards,
         files=tuple(map(os.path.abspath, project.paths)),
         is_named_by_folder=project.is_named_by_folder,
+        environment=project.target,
+        environments=project.environments,
         place=place,
         backup=_backup(project, cluster),
         homes={} if is_in_place else Homes(project, services, cluster).by_path,

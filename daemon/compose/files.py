@@ -1,7 +1,7 @@
 """The file system as a project sees it: bounded reads, and a record of what was read."""
 
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from daemon.jobspec.diagnostics import DiagnosticError, error
@@ -17,7 +17,9 @@ _DEPTH_MAX = 32
 class Files:
     """The file system. With a `root`, only what lies inside it after links are resolved."""
 
-    def __init__(self, root: str = "") -> None:
+    def __init__(self, root: str = "", is_hidden: Callable[[str], bool] = lambda path: False) -> None:
+        """`is_hidden`: whether a path is a `.env` that the project's environment must not read."""
+        self._is_hidden = is_hidden
         self._root = Path(root).resolve() if root else None
         self._reads = 0
         #: the real paths of the Compose files that others include.
@@ -40,11 +42,16 @@ class Files:
 
     def exists(self, path: str, place: Range | None) -> bool:
         """Whether there is a file or a folder. Raises: DiagnosticError."""
-        return os.path.exists(self._checked(path, place))
+        return os.path.exists(self._checked(path, place)) and not self._is_hidden(path)
 
     def data(self, path: str, place: Range | None) -> bytes:
         """The content of a regular file; more than SIZE_MAX_BYTES if it is too large. Raises: DiagnosticError."""
         real = self._checked(path, place)
+        if self._is_hidden(path):
+            advice = "name it as the environment's `env_file` if you mean it"
+            raise DiagnosticError(
+                error(f"{path} is for development, so no environment reads it", place, suggestion=advice)
+            )
         try:
             if not real.is_file():
                 raise DiagnosticError(error(f"there is no file {path}", place))

@@ -26,6 +26,7 @@ def files_of(project: Project, name: str, data: bytes) -> ProjectFiles:
     contents = {main: data} | others
     return ProjectFiles(
         files=tuple(ProjectFile(path=path, content=content) for path, content in contents.items()),
+        to=project.options.to,
         overrides=tuple(map(stored_path, project.options.overrides)),
         env_files=tuple(map(stored_path, project.options.env_files)),
         profiles=tuple(project.options.profiles),
@@ -34,6 +35,8 @@ def files_of(project: Project, name: str, data: bytes) -> ProjectFiles:
 
 def option_words(named: Options | ProjectFiles, locate: Callable[[str], str] = str) -> Iterator[str]:
     """The options that select the same files and profiles again."""
+    if named.to:
+        yield from ("-to", named.to)
     for path in named.overrides:
         yield from ("-f", locate(path))
     for path in named.env_files:

@@ -209,6 +209,10 @@ _SHARED: dict[str, Form] = {
 }
 _CONTENT = keyed(_SHARED | {"file": f.path} | forms(f.text, "environment content template_driver"))
 _PATHS = each_of(f.path, or_one=True)
+#: an entry of `x-encamp.environments`, which is read before the files are merged.
+ENVIRONMENT = keyed(
+    forms(f.text, "name branch context namespace") | forms(_PATHS, "files env_file") | {"profiles": _TEXTS}
+)
 FILE = keyed(
     {
         **forms(f.text, "name version"),
@@ -234,6 +238,7 @@ FILE = keyed(
                 "in_place": f.flag,
                 "override": f.flag,
                 "backup": _BACKUP,
+                "environments": _unsupported("move it into the main file"),
                 "edition": f.integer,
                 "datacenters": _TEXTS,
             }

@@ -1,9 +1,11 @@
 """ProjectPlan: what the conversion of a project yields besides its job. Pure."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from daemon.compose.build import Build
+from daemon.compose.environments import Environment
 from daemon.compose.facts import ClusterFacts, OwnNode
 from daemon.compose.folders import Home
 from daemon.compose.in_place import InPlace
@@ -22,8 +24,10 @@ class ProjectPlan:
     arguments: tuple[str, ...]
     #: the absolute paths of the Compose files that were merged. The first is the main file.
     files: tuple[str, ...]
-    #: as in `Project`.
+    #: these three are as in `Project`, which calls the second `target`.
     is_named_by_folder: bool
+    environment: Environment | None
+    environments: Mapping[str, Environment]
     builds: list[Build]
     #: for all its own volumes.
     backup: BackupPolicy | None

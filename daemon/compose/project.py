@@ -5,17 +5,26 @@ what it includes, has its `extends` resolved, and is merged into those before it
 among the services of the result, and their env files are read last (`environment`).
 """
 
-import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property
-from os.path import dirname
+from functools import cached_property, partial
+from os import devnull
+from os.path import dirname, exists
 from pathlib import Path
 from typing import Any
 
 from daemon.compose import forms
 from daemon.compose.assembly import Assembly
 from daemon.compose.environment import ServiceEnvironments, chosen_env_files, project_variables
+from daemon.compose.environments import (
+    Environment,
+    choose,
+    is_for_development,
+    read_section,
+    take_section,
+    usable_name,
+    with_own_env_files,
+)
 from daemon.compose.files import Files
 from daemon.compose.merging import entries
 from daemon.compose.overrides import Beside, files_beside
@@ -34,6 +43,8 @@ class Options:
     #: further files, which override it.
     overrides: Sequence[str] = ()
     name: str = ""
+    #: one of its environments.
+    to: str = ""
     #: for a project that has no name of its own; "": that of its folder.
     default_name: str = ""
     profiles: Sequence[str] = ()
@@ -73,13 +84,19 @@ class Project:
     contradicted: Mapping[str, list[str]]
     #: by service, also those that are missing.
     env_files: Mapping[str, list[EnvFile]]
+    #: by their labels, and the one that it is loaded for.
+    environments: Mapping[str, Environment]
+    target: Environment | None
     #: with which it was loaded.
     options: Options
 
     @cached_property
     def settings(self) -> dict[str, Any]:
         """The `x-encamp` at the top level."""
-        return dict(self.whole.plain().get("x-encamp", {}))
+        settings = dict(self.whole.plain().get("x-encamp", {}))
+        if self.target is not None and self.target.namespace:
+            settings["namespace"] = self.target.namespace
+        return settings
 
     @property
     def is_spread(self) -> bool:
@@ -93,35 +110,44 @@ class Project:
 
 def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
     """The project of a file. Raises: DiagnosticError."""
-    files, folder, outer = Files(options.root), dirname(source.name) or ".", options.environment
-    options = replace(options, env_files=options.env_files or chosen_env_files(outer))
+    folder, outer = dirname(source.name) or ".", options.environment
+    documents = read_yaml(source, found)
+    environments = _environments(documents, options, folder)
+    target = choose(environments, options.to, options.name)
+    given = options if target else replace(options, env_files=options.env_files or chosen_env_files(outer))
+    if target is None:
+        files, options = Files(options.root), given
+    else:
+        target = target._replace(env_files=(*target.env_files, *options.env_files))
+        files, options = Files(options.root, partial(is_for_development, target)), _options_for(target, given)
     of_files = project_variables(files, folder, options.env_files, outer, found)
     environment = of_files | dict(outer)
-    documents = read_yaml(source, found)
     beside = files_beside(source.name, environment)
     counts = _override_setting(documents[-1], environment)
     overrides = beside.before(options.overrides) if counts else options.overrides
     documents += [document for path in overrides for document in read_yaml(files.text(path, None), found)]
     own_name, place = _own_name(documents, options, environment, found)
-    name = _usable_name(own_name or options.default_name or Path(folder).resolve().name, place)
+    name = usable_name(own_name or options.default_name or Path(folder).resolve().name, place)
     environment["COMPOSE_PROJECT_NAME"] = name
     whole = Assembly(files, environment, folder, found).project(documents)
+    if target is not None:
+        whole = with_own_env_files(whole, target, folder)
     disabled = _disabled(whole, options, environment)
     services = entries(whole, "services")
     enabled = {label: service for label, service in services.items() if label not in disabled}
     if not enabled:
         advice = "a Compose file has `services:`, and -profile enables those that have profiles"
         raise DiagnosticError(error("the project has no services", source.whole(), suggestion=advice))
-    environments = ServiceEnvironments(
+    of_services = ServiceEnvironments(
         files, environment, folder, of_files if options.env_files else {}, found
     )
     for label in disabled:
-        environments.note_files(services[label])
-    resolved = {label: environments.resolved(label, service) for label, service in enabled.items()}
+        of_services.note_files(services[label])
+    resolved = {label: of_services.resolved(label, service) for label, service in enabled.items()}
     whole.data["services"].data = resolved
     return Project(
         name=name,
-        is_named_by_folder=not own_name,
+        is_named_by_folder=not (own_name if target is None else target.is_named),
         whole=whole,
         environment={name: str(text) for name, text in environment.items()},
         files=files,
@@ -129,9 +155,52 @@ def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
         paths=(source.name, *overrides),
         unsettled=beside if beside.paths and counts is None and not options.overrides else None,
         disabled=disabled,
-        contradicted=environments.contradicted,
-        env_files=environments.env_files,
-        options=options,
+        env_files=of_services.env_files,
+        contradicted=of_services.contradicted,
+        environments=environments,
+        target=target,
+        options=given,
+    )
+
+
+def identify(source: Source, options: Options) -> Environment:
+    """The job of a project, and where it is. This needs none of its other files. Raises: DiagnosticError."""
+    folder, outer = dirname(source.name) or ".", options.environment
+    documents = read_yaml(source, [])
+    target = choose(_environments(documents, options, folder), options.to, options.name)
+    variables = dict(outer)
+    if target is None:
+        variables = project_variables(Files(), folder, chosen_env_files(outer), outer, []) | variables
+        own_name, place = _own_name(documents, options, variables, [])
+        target = Environment(label="", job=usable_name(own_name or Path(folder).resolve().name, place))
+    written = _written(documents[-1], "x-encamp", "namespace")
+    if written is None or target.namespace:
+        return target
+    return target._replace(namespace=forms.text(Variables(variables, []).value(written)))
+
+
+def _environments(documents: Sequence[Document], options: Options, folder: str) -> dict[str, Environment]:
+    """They choose the env files, so only the command's variables count in them. Raises: DiagnosticError."""
+    section = take_section(documents[-1])
+    if section is None:
+        return {}
+    own_name, _ = _own_name(documents, replace(options, name=""), options.environment, [])
+    project = own_name or options.default_name or Path(folder).resolve().name
+    environments = read_section(section, project, folder, options.environment, options.to)
+    return {
+        label: each._replace(is_named=each.is_named or bool(own_name)) for label, each in environments.items()
+    }
+
+
+def _options_for(target: Environment, given: Options) -> Options:
+    """An environment's own env file may be missing, as in a fresh clone, because the cluster has its values."""
+    env_files = [path for path in target.env_files if path in given.env_files or exists(path)]
+    return replace(
+        given,
+        name=target.job,
+        overrides=(*target.files, *given.overrides),
+        env_files=env_files or [devnull],
+        profiles=given.profiles or target.profiles,
     )
 
 
@@ -162,13 +231,6 @@ def _own_name(
         if not name and len(written) > 1:
             forms.refuse(written[-1], "this name is empty", "remove it to keep the earlier one, or use -name")
     return name, place
-
-
-def _usable_name(name: str, place: Range | None) -> str:
-    if usable := re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-"):
-        return usable
-    message = f'"{name}" cannot be the name of a project, in which only a-z, 0-9, - and _ count'
-    raise DiagnosticError(error(message, place, suggestion="give another with `name:` or -name"))
 
 
 def _disabled(whole: Value, options: Options, environment: Mapping[str, str]) -> dict[str, str]:

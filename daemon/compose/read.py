@@ -59,6 +59,7 @@ def read_compose(data: bytes, name: str, options: Options, look_up: LookUp = off
         if not found:
             project, cluster = _load(source, options, look_up, found)
             _require_settled(project)
+            _require_first_values(project, cluster)
             found += _obsolete_settings(project)
             files = files_of(project, name, data)
             if files.is_too_large:
@@ -120,6 +121,17 @@ def _require_settled(project: Project) -> None:
         f"in {project.paths[0]}, set `x-encamp: {{override: false}}` to leave it out, or `true` to read it"
     )
     raise DiagnosticError(error(message, None, suggestion=advice))
+
+
+def _require_first_values(project: Project, cluster: ClusterFacts) -> None:
+    """Only a job that exists has the values of its env file. Raises: DiagnosticError."""
+    if project.target is None or not cluster.is_first:
+        return
+    for path in project.target.env_files:
+        if not os.path.exists(path):
+            message = f"there is no file {path}, and {project.target.label} is deployed for the first time"
+            advice = "create it; or remove `env_file`, and give the values with `encamp env set -new`"
+            raise DiagnosticError(error(message, None, suggestion=advice))
 
 
 def _obsolete_settings(project: Project) -> Iterator[Diagnostic]:

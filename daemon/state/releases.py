@@ -62,7 +62,7 @@ def new_record(
         return record
     model = next((each for each in earlier if each.version == returns_to or returns_to < 0), record)
     subject = model.subject if model.commit == job.commit else note.subject
-    return replace(record, release=model.release, subject=subject)
+    return replace(record, release=model.release, subject=subject, builds=model.builds)
 
 
 def _derived(versions: Sequence[Job]) -> tuple[VersionRecord, ...]:

@@ -10,6 +10,7 @@ from daemon.cli.connection.session import Session
 from daemon.cli.durations import DURATION
 from daemon.cli.following.follow import FOLLOW_S, require_verdicts
 from daemon.cli.framework import command, current_console, current_settings, option, verbose_option
+from daemon.cli.project_folder import any_branch_option
 from daemon.cli.release.choice import release_of
 from daemon.cli.release.colleagues import Colleagues, is_overtaken
 from daemon.cli.release.lost_values import unset_option
@@ -23,8 +24,19 @@ lazy from daemon.cli.views import plan as view
 _JOB_FILES = ("*.nomad.hcl", "*.nomad", "*.hcl")
 
 
-@command("deploy", example="encamp deploy\nencamp deploy -name staging -env-file staging.env ~/shop")
+@command(
+    "deploy",
+    example="encamp deploy\nencamp deploy -to staging ~/shop\nencamp deploy -to production -from staging",
+)
 @job_file.file_options
+@option(
+    "-from",
+    "source",
+    default="",
+    metavar="NAME",
+    help="Take the images and the commit of this environment; build nothing.",
+)
+@any_branch_option
 @job_file.pull_option
 @option("-now", is_flag=True, help="Supersede a release that is under way, instead of waiting for it.")
 @option("-yes", is_flag=True, help="Ask no question, also if a host name or a commit would be lost.")
@@ -68,6 +80,8 @@ def deploy(file: str, dry_run: bool, adopts: bool, **wishes: Any) -> int:
         raise InvalidInput("-adopt must see the job become healthy; leave out -detach")
     options = ReleaseOptions(
         is_deploy=True,
+        source=wishes.pop("source"),
+        any_branch=wishes.pop("any_branch"),
         is_dry=dry_run,
         builds=True,
         pins=True,
@@ -112,7 +126,7 @@ def _release(
     require_verdicts(session)
     with release_of(session, loaded, options) as release:
         release.check()
-        colleagues.look(session, loaded.job, Path(loaded.file).parent)
+        colleagues.look(session, loaded.job, Path(loaded.file).parent, release.tip)
         return release.submit_in_turn(send, colleagues)
 
 

@@ -14,6 +14,7 @@ from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.lookup import complete, resolve
+from daemon.cli.project_folder import job_argument
 from daemon.cli.terminal.console import Console
 from daemon.cli.terminal.text import clean
 from daemon.cli.views import env as view
@@ -76,7 +77,7 @@ def unset(session: Session, /, target: str, names: tuple[str, ...], **wishes: An
 
 
 @command("list", example="encamp env list shop\nencamp env list -values shop/web")
-@_target_argument
+@job_argument("target", "JOB[/GROUP]")
 @option("-values", "with_values", is_flag=True, help="Show the values too.")
 @json_option
 @with_session

@@ -7,6 +7,7 @@ from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.lookup import complete, resolve
+from daemon.cli.project_folder import job_argument
 from daemon.cli.terminal.text import Cell, Report, clean, iso, status, table
 from daemon.model.releases.history import Cause, VersionRecord
 from daemon.model.wording import some_names
@@ -16,7 +17,7 @@ _SUBJECT_CHARS = 50
 
 
 @command("releases", example="encamp releases shop")
-@click.argument("job", shell_complete=complete.jobs)
+@job_argument()
 @json_option
 @with_session
 def releases(session: Session, job: str, as_json: bool) -> None:

@@ -13,6 +13,7 @@ from daemon.cli.connection.with_session import with_session
 from daemon.cli.durations import SINCE
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.lookup import complete, resolve, targets
+from daemon.cli.project_folder import job_argument
 from daemon.cli.terminal.text import Report, Styled, clean
 from daemon.cli.views import usage as view
 from daemon.model.base import NS_PER_S
@@ -40,7 +41,7 @@ def _width() -> int:
 
 
 @command("usage", example="encamp job usage web\nencamp job usage -since 7d -task server web")
-@click.argument("job", metavar="JOB[/GROUP]", shell_complete=complete.jobs)
+@job_argument(metavar="JOB[/GROUP]")
 @_since
 @_until
 @option("-group", default="", help="Show only the tasks of this group.")

@@ -57,6 +57,8 @@ class Settings:
         self.tls: dict[str, str] = {}
         #: the name of the context; "none" or "": there is none.
         self.context = ""
+        #: the one that the project's environment names. Only flags come before it.
+        self.project_context = ""
         #: the address is that of the context.
         self.has_context_address = False
         #: for `region` and `namespace`, unless a flag has set them: the variable or the context that has.
@@ -85,6 +87,8 @@ class Settings:
             self._usual_namespace = self.namespace or "default"
 
     def _merge(self, environment: Mapping[str, str]) -> None:
+        if self.project_context and not (self.context or self.address):
+            self.context = self.repeated["context"] = self.project_context
         self.context = self.context or environment.get("ENCAMP_CONTEXT", "")
         if self.context in ("", "none"):
             self._merge_variables(environment)

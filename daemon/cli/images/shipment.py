@@ -67,6 +67,10 @@ class Shipment:
         self._unpublished = builder.build(builds, always=always)
         return builder.fresh >= {build.image for build in builds}
 
+    def take(self, pins: dict[str, ImagePin]) -> None:
+        """In place of a build: images that the cluster or a registry has, by their names."""
+        self._built |= pins
+
     def pushes(self) -> Iterator[tuple[str, bool]]:
         """The names that `publish` will push, each with whether a node has another engine than the user."""
         for built in self._unpublished:

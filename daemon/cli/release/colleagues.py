@@ -38,8 +38,8 @@ class Colleagues:
         #: as in `ReleaseWish`.
         self.seen_version: int | None = None
 
-    def look(self, session: Session, job: Job, folder: Path) -> None:
-        """Note what runs, and ask if the checkout lacks its commit. Raises: InvalidInput, click.Abort."""
+    def look(self, session: Session, job: Job, folder: Path, tip: str) -> None:
+        """Note what runs, and ask if the history of `tip` lacks its commit. Raises: InvalidInput, click.Abort."""
         try:
             running = session.call(JOB_RELEASES, id=job.id, namespace=job.namespace).versions[0].record
         except NotFound:
@@ -49,9 +49,13 @@ class Colleagues:
             return  # a token may have register-job alone
         self.seen_version = None if self._supersedes else running.version
         commit = running.commit.removesuffix(git.DIRTY)
-        if self._yes or commit in self._given_up or not git.lacks_commit(folder, commit):
+        if (
+            self._yes
+            or commit in self._given_up
+            or not git.lacks_commit(folder, commit, tip.removesuffix(git.DIRTY))
+        ):
             return
-        danger = f"{_described(running)} runs, and your checkout lacks that commit, so this would undo it"
+        danger = f"{_described(running)} runs, and your release lacks that commit, so this would undo it"
         session.console.warn(danger)
         confirm(refusal="nothing was released; merge that commit first, or add -yes to undo it")
         self._given_up.add(commit)

@@ -48,7 +48,7 @@ class DryRun:
             ]
         for key, action in self.writes:
             session.console.note(clean(f"{command} would {action} the {key}."))
-        builds = self._plan.builds if self._plan is not None and options.builds else ()
+        builds = self._plan.builds if self._plan is not None and options.builds and not options.source else ()
         for build in builds:
             session.console.note(
                 clean(f"{command} would build {build.image}; if it is new, its services are replaced.")

@@ -16,6 +16,10 @@ class ReleaseOptions(msgspec.Struct, frozen=True, kw_only=True):
     #: take the project over from Docker Compose.
     adopts: bool = False
     backs_up: bool = False
+    #: the environment whose images it takes, instead of a build.
+    source: str = ""
+    #: ignore the `branch` of its environment.
+    any_branch: bool = False
     #: whose version wins of a mounted file that both have changed: `folder` or `service`.
     prefer: str = ""
     check_index: int | None = None

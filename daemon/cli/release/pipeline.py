@@ -66,6 +66,11 @@ class Release:
     def __exit__(self, *about: object) -> None:
         self._cleanup.close()
 
+    @property
+    def tip(self) -> str:
+        """After `check`: what git calls the commit that is released."""
+        return "HEAD"
+
     def check(self) -> None:
         """Raise what the release would be refused for, and ask what the user must confirm. It changes nothing."""
         self._run_through(self._check)
@@ -108,6 +113,8 @@ class Release:
 
     def _check(self) -> None:
         """The servers check a job file when they get it."""
+        if self._options.source:
+            raise InvalidInput("-from is for the environments of a Compose project")
 
     def _build(self) -> None:
         self._job = upload_folders(self._session, self._job, self._loaded.file)

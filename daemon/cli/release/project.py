@@ -28,6 +28,7 @@ from daemon.model.job import Job
 from daemon.model.networking.mapped_ports import with_undecided_ports
 from daemon.model.releases.projects import has_plain_values
 lazy from daemon.cli.compose.adoption import Adoption
+lazy from daemon.cli.release.environments import Promotion, build_settings, require_branch
 
 
 class ProjectRelease(Release):
@@ -44,6 +45,7 @@ class ProjectRelease(Release):
         self._stored = loaded.plan.cluster.job
         #: the file asks for no other container, so a newer image must not bring one about.
         self._keeps_images = False
+        self._promotion: Promotion | None = None
         if not options.is_rehearsal:
             self._job = with_wish(
                 self._job,
@@ -60,10 +62,15 @@ class ProjectRelease(Release):
     def _adoption(self) -> Adoption | None:
         return Adoption(self._session, self._job, self._plan) if self._options.adopts else None
 
+    @property
+    def tip(self) -> str:
+        return super().tip if self._promotion is None else self._promotion.record.commit
+
     def _check(self) -> None:
         session, job, plan, options = self._session, self._job, self._plan, self._options
         if options.is_rehearsal:
             return
+        self._check_environment()
         self._require_rights()
         # `apply` changes the volumes also of a job that stays as it is
         guards.confirm_end_of_backups(session.console, job, plan, options)
@@ -80,6 +87,14 @@ class ProjectRelease(Release):
         # a plan needs neither the right to ask a node, nor that node
         with suppress(*((PermissionDenied, Unavailable, DeadlineExceeded) if options.is_dry else ())):
             check_edits(session, job, plan, options.prefer)
+
+    def _check_environment(self) -> None:
+        environment, options = self._plan.environment, self._options
+        if options.source:
+            self._promotion = Promotion(self._session, self._job, self._plan, options.source)
+        if environment is not None and not options.any_branch:
+            commit = self._promotion.record.commit if self._promotion is not None else ""
+            require_branch(environment, Path(self._loaded.file).parent, commit)
 
     def _require_rights(self) -> None:
         try:
@@ -113,6 +128,9 @@ class ProjectRelease(Release):
 
     def _build(self) -> None:
         options, builds = self._options, self._plan.builds
+        if self._promotion is not None:
+            self._take_images(self._promotion)
+            return
         is_all_built = not builds
         if builds and not (options.is_unattended or self._keeps_images):
             is_all_built = self._shipment.build(builds, always=options.builds, near=self._near(self._job))
@@ -126,6 +144,15 @@ class ProjectRelease(Release):
             self._job = replace(self._job, commit="")
         elif not options.is_declared:
             self._record_commit()
+            if builds:
+                self._job = with_wish(self._job, builds=build_settings(self._job, builds))
+
+    def _take_images(self, promotion: Promotion) -> None:
+        self._shipment.take(promotion.fetch())
+        record = promotion.record
+        self._job = with_wish(
+            replace(self._job, commit=record.commit), subject=record.subject, builds=record.builds
+        )
 
     def _pin(self) -> None:
         if self._stored is None and self._adoption is None:

@@ -68,9 +68,7 @@ class SizeLimit:
     def _limit_bytes(self) -> int:
         """0: the caller may not know."""
         with suppress(PermissionDenied, NotFound):
-            return max(
-                (usage.limit_bytes for usage in _call(self._session, api.UPLOAD_LIST).usage), default=0
-            )
+            return max((usage.limit_bytes for usage in call(self._session, api.UPLOAD_LIST).usage), default=0)
         return 0
 
 
@@ -80,7 +78,7 @@ def survey(session: Session, blobs: Iterable[Blob]) -> Survey:
     Raises: EncampError, also if the missing ones would not fit.
     """
     asked = tuple(dict.fromkeys(blobs))
-    sizes = _call(session, api.UPLOAD_SURVEY, blobs=asked).present
+    sizes = call(session, api.UPLOAD_SURVEY, blobs=asked).present
     present = {digest: Blob(digest=digest, size=size) for digest, size in sizes.items()}
     return Survey(tuple(blob for blob in asked if blob.digest not in present), present)
 
@@ -102,7 +100,7 @@ def send(session: Session, blob: Blob, file: IO[bytes], progress: Progress = lam
         piece = api.Piece(blob=blob, offset=offset, data=pack(content))
         began_s = time.monotonic()
         try:
-            (stored_bytes,) = _call(session, api.UPLOAD_WRITE, pieces=(piece,)).offsets
+            (stored_bytes,) = call(session, api.UPLOAD_WRITE, pieces=(piece,)).offsets
         except InvalidInput as error:
             # the wrong bytes may be those of an earlier attempt
             if not (error.details.get("reason") == "wrong_digest" and has_skipped and may_start_over):
@@ -125,7 +123,7 @@ def send_small(session: Session, blobs: Iterable[tuple[Blob, bytes]], progress: 
     done_bytes = 0
     for blob, content in blobs:
         if len(pieces) == PIECES_MAX or batch_bytes + blob.size > 2 * SMALL_BYTES:
-            _call(session, api.UPLOAD_WRITE, pieces=tuple(pieces))
+            call(session, api.UPLOAD_WRITE, pieces=tuple(pieces))
             done_bytes += batch_bytes
             progress(done_bytes)
             pieces = []
@@ -133,7 +131,7 @@ def send_small(session: Session, blobs: Iterable[tuple[Blob, bytes]], progress: 
         pieces.append(api.Piece(blob=blob, data=pack(content)))
         batch_bytes += blob.size
     if pieces:
-        _call(session, api.UPLOAD_WRITE, pieces=tuple(pieces))
+        call(session, api.UPLOAD_WRITE, pieces=tuple(pieces))
         progress(done_bytes + batch_bytes)
 
 
@@ -143,7 +141,7 @@ def commit(session: Session, upload: Upload) -> Upload:
     Raises: EncampError. If `lost_digests` names any for it, send those blobs again and repeat this.
     """
     check_upload(upload)
-    return _call(session, api.UPLOAD_PUT, upload=upload).upload
+    return call(session, api.UPLOAD_PUT, upload=upload).upload
 
 
 def lost_digests(error: EncampError) -> Sequence[str]:
@@ -163,7 +161,7 @@ def _next_size(piece_bytes: int, took_s: float) -> int:
     return max(piece_bytes // 2, _PIECE_BYTES_MIN) if took_s > _PIECE_S else piece_bytes
 
 
-def _call[A](session: Session, operation: Operation[Any, A], **fields: Any) -> A:
+def call[A](session: Session, operation: Operation[Any, A], **fields: Any) -> A:
     """Repeat a request through an election, a lost connection, and while the servers copy among themselves."""
     until = None
     copied_bytes = -1

@@ -68,6 +68,8 @@ class VersionRecord(Wire, frozen=True, kw_only=True):
     values: tuple[str, ...] = ()
     #: by volume: the snapshot that `deploy -backup` took just before it.
     backup: dict[str, str] = {}
+    #: by built service: a digest of each argument of its build, and of its target. {}: not known.
+    builds: dict[str, dict[str, str]] = {}
     #: the version that a revert repeats, else -1.
     returns_to: int = -1
     #: by volume: the snapshot to which a rollback has returned the data under this version.
@@ -97,6 +99,7 @@ class ReleaseWish(Wire, frozen=True, kw_only=True):
     #: the job has its name only from its folder, so it may be somebody else's.
     is_named_by_folder: bool = False
     subject: str = ""
+    builds: dict[str, dict[str, str]] = {}
     #: the command has just backed the job's volumes up.
     is_backed_up: bool = False
     #: refuse it while a release is under way, or if one was made after this version; -1: there was no job. None: it
@@ -111,6 +114,7 @@ class ReleaseNote(Wire, frozen=True, kw_only=True):
 
     origin: Origin | None = None
     subject: str = ""
+    builds: dict[str, dict[str, str]] = {}
     seen_version: int | None = None
     backup: dict[str, str] = {}
     returns_to: int = -1

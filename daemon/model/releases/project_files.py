@@ -4,6 +4,7 @@ Theory: they have secrets, so the servers store them together as one encrypted v
 `Job.files_id`. So they share all rules of `encrypted_env.py` about root keys, snapshots and deletion.
 """
 
+from typing import ClassVar
 lazy from pathlib import PurePosixPath
 
 from daemon.model.base import Wire
@@ -42,9 +43,19 @@ class ProjectFiles(Wire, frozen=True, kw_only=True):
     overrides: tuple[str, ...] = ()
     env_files: tuple[str, ...] = ()
     profiles: tuple[str, ...] = ()
+    #: the environment that `-to` has named.
+    to: str = ""
+
+    newer: ClassVar[dict[str, int]] = {"to": 7}
 
     @property
     def is_too_large(self) -> bool:
-        names = (*self.overrides, *self.env_files, *self.profiles, *(file.path for file in self.files))
+        names = (
+            self.to,
+            *self.overrides,
+            *self.env_files,
+            *self.profiles,
+            *(file.path for file in self.files),
+        )
         size = sum(len(file.content) for file in self.files) + sum(len(name) + 1 for name in names)
         return size > FILES_BYTES_MAX or len(self.files) > FILES_MAX

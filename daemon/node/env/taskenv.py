@@ -143,6 +143,8 @@ def _names(source: EnvInput) -> dict[str, str]:
     }
     if job.parent_id:
         names["NOMAD_JOB_PARENT_ID"] = job.parent_id
+    if job.commit and source.task.image_pin is not None and source.task.image_pin.is_built:
+        names["ENCAMP_COMMIT"] = job.commit
     if source.group.inputs:
         names[INPUT_VARIABLE] = alloc.input
     return names

@@ -14,6 +14,7 @@ VARIABLES = {
         "NOMAD_ALLOC_NAME": "The allocation's name, such as `web.api[0]`.",
         "NOMAD_ALLOC_INDEX": "The allocation's number in its group, from 0.",
         "ENCAMP_INPUT": "The one of its group's `inputs` that has this number; set only with `inputs`.",
+        "ENCAMP_COMMIT": "For an image that the release has built: its git commit, with `-dirty` after changes.",
         "NOMAD_TASK_NAME": "The task's name.",
         "NOMAD_GROUP_NAME": "The group's name.",
         "NOMAD_JOB_ID": "The job's id.",

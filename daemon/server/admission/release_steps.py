@@ -14,18 +14,21 @@ from daemon.state.releases import locked
 from daemon.state.state import State
 
 _SUBJECT_CHARS_MAX = 100
-_ORIGIN_BYTES_MAX = 16 * 1024
+_WISH_BYTES_MAX = 256 * 1024
 
 
 def note_of(state: State, job: Job, wish: ReleaseWish | None) -> ReleaseNote | None:
     """What the log entry records of a command's wish. Raises: InvalidInput."""
     if wish is None:
         return None
-    if len(msgspec.msgpack.encode(wish.origin)) > _ORIGIN_BYTES_MAX:
-        raise InvalidInput("the path or the git remote of the job's folder is too long; move the folder")
+    if len(msgspec.msgpack.encode(wish)) > _WISH_BYTES_MAX:
+        raise InvalidInput(
+            "the project's path, git remote and names of build arguments are too long; shorten them"
+        )
     return ReleaseNote(
         origin=wish.origin,
         subject=wish.subject[:_SUBJECT_CHARS_MAX],
+        builds=wish.builds,
         seen_version=wish.seen_version,
         backup=_newest_snapshots(state, job) if wish.is_backed_up else {},
     )

@@ -34,17 +34,15 @@ def record_version(draft: Draft, before: Job | None, job: Job, note: ReleaseNote
 
 def record_submission(draft: Draft, job: Job, note: ReleaseNote) -> None:
     """Add what counts even if the submission has made no version."""
-    if note.origin is None and not note.restored:
+    if note.origin is None and not (note.restored or note.builds):
         return
     stored = history = Releases(draft.tables, job.key).history
     if note.origin is not None:
         origins = tuple(dict.fromkeys((note.origin, *history.origins)))
         history = replace(history, origins=origins[:_ORIGINS_KEPT])
-    if note.restored:
-        newest, *older = history.records
-        history = replace(
-            history, records=(replace(newest, restored=newest.restored | note.restored), *older)
-        )
+    newest, *older = history.records
+    newest = replace(newest, restored=newest.restored | note.restored, builds=note.builds or newest.builds)
+    history = replace(history, records=(newest, *older))
     if history != stored:
         draft.put(draft.tables.release_histories, history)
 

@@ -42,3 +42,15 @@ class Repository:
 @pytest.fixture
 def repository(tmp_path, capfd, regions):
     return Repository(tmp_path / "ops", capfd)
+
+
+def git(folder, *words):
+    identity = ("-c", "user.name=Ada", "-c", "user.email=ada@example.com")
+    subprocess.run(["git", "-C", folder, *identity, *words], check=True, capture_output=True)
+
+
+def commit(folder, message):
+    if not (folder / ".git").exists():
+        git(folder, "init", "--initial-branch=main")
+    git(folder, "add", ".")
+    git(folder, "commit", "--allow-empty", "-m", message)

@@ -105,6 +105,7 @@ Upload.Delete                       register-job                 operator
 Upload.Get                          read-job                     operator reader
 Upload.List                         read-job                     operator reader
 Upload.Put                          register-job                 operator
+Upload.Read                         register-job                 operator
 Upload.Survey                       register-job                 operator
 Upload.Write                        register-job                 operator
 Node.WatchIngress                   -                            node

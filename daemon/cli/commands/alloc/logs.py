@@ -23,6 +23,7 @@ from daemon.cli.logs.options import (
 )
 from daemon.cli.logs.pump import open_source
 from daemon.cli.lookup import alloc_choice, complete, targets
+from daemon.cli.project_folder import defaults_to_folder
 from daemon.cli.terminal.console import write_raw
 from daemon.model.alloc import Allocation
 from daemon.model.errors import InvalidInput, NotFound
@@ -47,6 +48,7 @@ job_option = complete.job_option("Use the newest allocation of this job, prefera
     "alloc", required=False, metavar="[JOB[/GROUP]|ALLOC]", shell_complete=complete.jobs_and_allocs
 )
 @click.argument("task_argument", required=False, metavar="[TASK]")
+@defaults_to_folder("alloc", lambda given: not given["job"])
 @option(
     "-f",
     "follow",

@@ -3,17 +3,16 @@
 import time
 from functools import partial
 
-import click
-
 from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, option, verbose_option
-from daemon.cli.lookup import complete, targets
+from daemon.cli.lookup import targets
+from daemon.cli.project_folder import job_argument
 from daemon.cli.views import jobs as view
 
 
 @command("allocs", example="encamp job allocs web\nencamp job allocs -all web")
-@click.argument("job", metavar="JOB[/GROUP]", shell_complete=complete.jobs)
+@job_argument(metavar="JOB[/GROUP]")
 @option("-all", "all_", is_flag=True, help="Include allocations of earlier jobs with the same id.")
 @verbose_option
 @json_option

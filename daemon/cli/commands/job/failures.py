@@ -2,7 +2,6 @@
 
 import time
 
-import click
 from msgspec.structs import replace
 
 from daemon.api.failures import JOB_FAILURES
@@ -10,14 +9,15 @@ from daemon.cli.commands.usage import memory_curve
 from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option
-from daemon.cli.lookup import complete, resolve, targets
+from daemon.cli.lookup import resolve, targets
+from daemon.cli.project_folder import job_argument
 from daemon.cli.terminal.text import clean, many
 from daemon.cli.views.failures import details
 from daemon.model.errors import NotFound
 
 
 @command("failures", example="encamp job failures web\nencamp job failures -json nightly")
-@click.argument("job", metavar="JOB[/GROUP]", shell_complete=complete.jobs)
+@job_argument(metavar="JOB[/GROUP]")
 @json_option
 @with_session
 def failures(session: Session, job: str, as_json: bool) -> None:

@@ -2,14 +2,13 @@
 
 from typing import Any
 
-import click
-
 from daemon.api.deployments import JOB_DEPLOYMENTS
 from daemon.api.jobs import JOB_COMPARE_SOURCE, JOB_GET, JOB_SOURCE, JOB_VERSIONS
 from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, option
-from daemon.cli.lookup import complete, resolve
+from daemon.cli.lookup import resolve
+from daemon.cli.project_folder import job_argument
 from daemon.cli.terminal.text import Pairs, Styled, clean, iso, pairs
 from daemon.cli.views.releases import images_of
 from daemon.model.enums import DeploymentStatus
@@ -20,7 +19,7 @@ lazy from daemon.jobspec.hidden import hidden_in_diff
 
 
 @command("inspect", example="encamp job inspect -hcl web")
-@click.argument("job", shell_complete=complete.jobs)
+@job_argument()
 @option("-version", type=int, default=None, help="Version to print. Default: the latest.")
 @option("-hcl", "as_source", is_flag=True, help="Print the submitted source text instead of JSON.")
 @option("-json", "as_json", is_flag=True, help="Print JSON. This is the default.")
@@ -62,7 +61,7 @@ def _version(session: Session, at: dict[str, Any], version: int) -> Job:
 
 
 @command("history", example="encamp job history -p web")
-@click.argument("job", shell_complete=complete.jobs)
+@job_argument()
 @option("-p", "with_diff", is_flag=True, help="Show what each version changed.")
 @option("-full", is_flag=True, help="Print the complete jobs as JSON.")
 @option("-version", type=int, default=None, help="Show only this version.")

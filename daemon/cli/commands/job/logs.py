@@ -26,7 +26,8 @@ from daemon.cli.logs.options import (
     split_count,
     timestamps_option,
 )
-from daemon.cli.lookup import alloc_choice, complete
+from daemon.cli.lookup import alloc_choice
+from daemon.cli.project_folder import job_argument
 from daemon.cli.terminal.text import clean, paint
 from daemon.model.alloc import Allocation
 from daemon.model.enums import JobStatus
@@ -53,7 +54,7 @@ LOOK_AGAIN_S = 2.0
     example="encamp job logs -f shop/web\nencamp job logs -n 100 -grep 'ERROR|WARN' web",
     context_settings={"allow_extra_args": True},
 )
-@click.argument("job", metavar="JOB[/GROUP]", shell_complete=complete.jobs)
+@job_argument(metavar="JOB[/GROUP]")
 @option("-f", "follow", is_flag=True, help="Continue to print new output, also of new allocations.")
 @option("-n", "lines", type=LINE_COUNT, default=None, help="Print only the last N lines of each task.")
 @option("-tail", is_flag=True, help="Print only the last 10 lines of each task, or the number set by -n.")

@@ -17,6 +17,7 @@ from daemon.cli.framework import (
     option,
     verbose_option,
 )
+from daemon.cli.project_folder import any_branch_option
 from daemon.cli.release.choice import release_of
 from daemon.cli.release.lost_values import unset_option
 from daemon.cli.release.options import ReleaseOptions
@@ -29,6 +30,7 @@ from daemon.model.errors import InvalidInput
     example="encamp job run -var image=web:2 web.hcl\nencamp job run -wait batch.hcl",
 )
 @job_file.file_options
+@any_branch_option
 @option(
     "-check-index",
     type=click.IntRange(min=0),
@@ -107,6 +109,7 @@ def run(
         return 0
     options = ReleaseOptions(
         builds=build,
+        any_branch=wishes.pop("any_branch"),
         pulls=pull,
         pins=pin or pull,
         adopts=adopts,

@@ -10,6 +10,7 @@ from daemon.cli.connection.session import PAGE, Session
 from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, filter_option, json_option, option, short_option, verbose_option
 from daemon.cli.lookup import complete
+from daemon.cli.project_folder import defaults_to_folder
 from daemon.cli.terminal.result_filters import filtered
 from daemon.cli.views import jobs as view
 from daemon.model.errors import EncampError, InvalidInput, NotFound
@@ -25,6 +26,7 @@ lazy from daemon.cli.commands.job import launches as job_launches
     example="encamp job status\nencamp job status -evals web\nencamp job status -launches -failed encode",
 )
 @click.argument("job", required=False, shell_complete=complete.jobs)
+@defaults_to_folder("job", lambda given: False)
 @option("-evals", "with_evals", is_flag=True, help="Also show the job's evaluations.")
 @option("-all-allocs", is_flag=True, help="Also show terminated allocations of earlier versions.")
 @option(

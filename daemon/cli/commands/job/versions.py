@@ -22,6 +22,7 @@ from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.lookup import complete, resolve
+from daemon.cli.project_folder import job_argument
 from daemon.cli.release.revert import Revert, data_options
 from daemon.cli.terminal.text import boolean, iso, render, table
 from daemon.cli.views import deployments as view
@@ -53,7 +54,7 @@ def promote(
 
 
 @command("deployments", example="encamp job deployments web\nencamp job deployments -latest web")
-@click.argument("job", shell_complete=complete.jobs)
+@job_argument()
 @option("-latest", is_flag=True, help="Show only the newest deployment, with its groups.")
 @option("-all", "all_", is_flag=True, help="Include deployments of earlier jobs with the same id.")
 @verbose_option

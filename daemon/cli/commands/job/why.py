@@ -2,20 +2,20 @@
 
 import time
 
-import click
 from msgspec.structs import replace
 
 from daemon.api.jobs import JOB_WHY
 from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option
-from daemon.cli.lookup import complete, targets
+from daemon.cli.lookup import targets
+from daemon.cli.project_folder import job_argument
 from daemon.cli.views.failures import recent
 from daemon.cli.views.why import why as view
 
 
 @command("why", example="encamp job why web")
-@click.argument("job", metavar="JOB[/GROUP]", shell_complete=complete.jobs)
+@job_argument(metavar="JOB[/GROUP]")
 @json_option
 @with_session
 def why(session: Session, job: str, as_json: bool) -> None:

@@ -1,5 +1,7 @@
 """Job.Releases and Job.Lock."""
 
+from msgspec.structs import replace
+
 from daemon.api import catalog as api
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import InvalidInput, NotFound
@@ -39,11 +41,14 @@ class ReleaseEndpoints(Endpoints):
                 return api.VersionStatus.FAILED
             return api.VersionStatus.STABLE if kept[record.version].stable else api.VersionStatus.UNPROVEN
 
+        def listed(record: VersionRecord) -> api.ListedVersion:
+            # with a digest, a reader could check a guess of a secret argument
+            shown = record if call.rights.has("register-job", key[0]) else replace(record, builds={})
+            return api.ListedVersion(record=shown, status=status_of(record))
+
         return api.JobReleasesResponse(
             index=max(map(state.table_index, _TOPICS)),
-            versions=tuple(
-                api.ListedVersion(record=each, status=status_of(each)) for each in releases.records
-            ),
+            versions=tuple(map(listed, releases.records)),
             lock=releases.history.lock,
         )
 

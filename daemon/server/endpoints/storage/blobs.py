@@ -7,6 +7,7 @@ from daemon.model.storage.upload import Upload, short_id, uploads_of
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import own_alloc
 from daemon.server.endpoints.base import Endpoints
+from daemon.server.queries import namespace_of
 
 
 class BlobEndpoints(Endpoints):
@@ -32,15 +33,20 @@ class BlobEndpoints(Endpoints):
     async def read_for_node(self, request: api.NodeBlobRequest, call: Call) -> api.BlobResponse:
         """One piece, from this server or another."""
         upload = await self._permitted(request)
-        blob = next((blob for blob in upload.blobs if blob.digest == request.digest), None)
+        return await self._piece(upload, request.digest, request.offset, is_suspect=request.is_suspect)
+
+    @handles(api.UPLOAD_READ)
+    async def read_for_client(self, request: api.UploadReadRequest, call: Call) -> api.BlobResponse:
+        """The same for a command that copies an image to another namespace or cluster."""
+        upload = self._context.state.uploads.find(namespace_of(request.namespace), request.id)
+        return await self._piece(upload, request.digest, request.offset, is_suspect=False)
+
+    async def _piece(self, upload: Upload, digest: str, offset: int, *, is_suspect: bool) -> api.BlobResponse:
+        blob = next((blob for blob in upload.blobs if blob.digest == digest), None)
         if blob is None:
-            raise InvalidInput(f"upload {upload.label} has no blob {request.digest[:80]}")
-        asked = api.ServerReadBlobRequest(
-            space=self._context.state.uploads.space(upload.namespace),
-            blob=blob,
-            offset=request.offset,
-            is_suspect=request.is_suspect,
-        )
+            raise InvalidInput(f"upload {upload.label} has no blob {digest[:80]}")
+        space = self._context.state.uploads.space(upload.namespace)
+        asked = api.ServerReadBlobRequest(space=space, blob=blob, offset=offset, is_suspect=is_suspect)
         return api.BlobResponse(data=await self._blobs.service().read_anywhere(asked))
 
     async def _permitted(self, request: api.NodeUploadRequest) -> Upload:

@@ -2,29 +2,17 @@
 
 import json
 import shutil
-import subprocess
 
 import pytest
 
 from daemon.api import catalog as api
 from daemon.model.errors import Conflict
+from tests.support.cli.repository import commit, git
 from tests.support.cli.two_regions import job_text, regions
 
 __all__ = ["regions"]
 
 PROJECT = json.dumps({"services": {"web": {"image": "web:1", "restart": "always"}}})
-
-
-def git(folder, *words):
-    identity = ("-c", "user.name=Ada", "-c", "user.email=ada@example.com")
-    subprocess.run(["git", "-C", folder, *identity, *words], check=True, capture_output=True)
-
-
-def commit(folder, message):
-    if not (folder / ".git").exists():
-        git(folder, "init")
-    git(folder, "add", ".")
-    git(folder, "commit", "--allow-empty", "-m", message)
 
 
 class Shop:

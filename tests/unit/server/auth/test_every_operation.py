@@ -75,7 +75,7 @@ LEAST = {
     "read-job revert-job": "Job.PlanRollback",
     "register-job": """HostVolume.Release Job.Lock Job.Register Rollout.Stage Route.Retry
         Registry.List Registry.Login Registry.Logout Env.Change Env.Reveal Batch.JobFile
-        Image.Hosts Image.Prepare Upload.Delete Upload.Put Upload.Survey Upload.Write""",
+        Image.Hosts Image.Prepare Upload.Delete Upload.Put Upload.Read Upload.Survey Upload.Write""",
     "unblock-deployment": "Deployment.Unblock Rollout.Unblock",
     "deregister-job": "Job.Deregister",
     "revert-job": "Job.PlanDataRevert Job.PlanRevert Job.Revert Job.RevertWithData",
