@@ -28,6 +28,8 @@ class Environment(NamedTuple):
     files: tuple[str, ...] = ()
     env_files: tuple[str, ...] = ()
     profiles: tuple[str, ...] = ()
+    #: for `${...}`, where neither the command nor an env file has them.
+    variables: Mapping[str, str] = frozendict()
     branch: str = ""
     context: str = ""
     namespace: str = ""
@@ -69,6 +71,7 @@ def read_section(
             files=tuple(keys.get("files") or ()),
             env_files=tuple(keys.get("env_file") or ()),
             profiles=tuple(keys.get("profiles") or ()),
+            variables={name: str(text or "") for name, text in (keys.get("variables") or {}).items()},
             branch=keys.get("branch") or "",
             context=keys.get("context") or "",
             namespace=keys.get("namespace") or "",

@@ -121,7 +121,7 @@ def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
         target = target._replace(env_files=(*target.env_files, *options.env_files))
         files, options = Files(options.root, partial(is_for_development, target)), _options_for(target, given)
     of_files = project_variables(files, folder, options.env_files, outer, found)
-    environment = of_files | dict(outer)
+    environment = {**(target.variables if target else {}), **of_files, **outer}
     beside = files_beside(source.name, environment)
     counts = _override_setting(documents[-1], environment)
     overrides = beside.before(options.overrides) if counts else options.overrides

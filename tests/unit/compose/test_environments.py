@@ -16,7 +16,7 @@ FILES = {
 USUAL = {
     "production": {"name": "shop", "files": ["prod.yaml"], "namespace": "live"},
     "staging": {"env_file": "staging.env"},
-    "preview": {"name": "preview-${BRANCH}"},
+    "preview": {"name": "preview-${BRANCH}", "variables": {"TAG": "${BRANCH}"}},
 }
 
 
@@ -47,7 +47,7 @@ def sent(result):
     [
         ("production", ("shop", "live", 3, "web:1")),
         ("staging", ("store-staging", "default", 1, "web:2")),
-        ("preview", ("preview-login", "default", 1, "web:1")),
+        ("preview", ("preview-login", "default", 1, "web:login")),
     ],
 )
 def test_each_has_its_own_job_and_never_the_values_of_development(tmp_path, to, expected):
