@@ -16,8 +16,9 @@ from daemon.model.job import Job, Schedule, Task, TaskGroup
 from daemon.model.networking.route import Route
 from daemon.model.networking.service import Service
 from daemon.model.releases.rehearsal import JobRehearsals, Rehearsal, Result, Stage
+from daemon.model.storage.backup_policy import BackupPolicy
 from daemon.model.storage.snapshots import Snapshot
-from daemon.model.storage.volume import BackupPolicy, DynamicVolume
+from daemon.model.storage.volume import DynamicVolume
 from daemon.model.tasks import TaskState
 
 _HOUR_NS = 3600 * 10**9

@@ -28,14 +28,8 @@ from daemon.model.levels import ATTRIBUTE
 from daemon.model.releases.enclosure import Enclosure
 from daemon.model.releases.encrypted_env import value_problems
 from daemon.model.releases.projects import CONVERTED, ENCRYPTED
-from daemon.model.storage.volume import (
-    MKDIR,
-    SCHEDULED_ANONYMOUS_LEVEL,
-    USUAL_CAPABILITIES,
-    BackupPolicy,
-    DynamicVolume,
-    stored_cron,
-)
+from daemon.model.storage.backup_policy import BackupPolicy, stored_cron
+from daemon.model.storage.volume import MKDIR, SCHEDULED_ANONYMOUS_LEVEL, USUAL_CAPABILITIES, DynamicVolume
 from plugins.image_names import named_registry
 from plugins.images import UPLOAD_SCHEME
 

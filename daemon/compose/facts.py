@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from daemon.model.job import Job, Task
 from daemon.model.levels import LEVEL
-from daemon.model.storage.volume import BackupPolicy
+from daemon.model.storage.backup_policy import BackupPolicy
 
 
 class Registered(NamedTuple):

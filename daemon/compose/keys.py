@@ -211,7 +211,9 @@ _CONTENT = keyed(_SHARED | {"file": f.path} | forms(f.text, "environment content
 _PATHS = each_of(f.path, or_one=True)
 #: an entry of `x-encamp.environments`, which is read before the files are merged.
 ENVIRONMENT = keyed(
-    forms(f.text, "name branch context namespace") | forms(_PATHS, "files env_file") | {"profiles": _TEXTS, "variables": named(f.text)}
+    forms(f.text, "name branch context namespace")
+    | forms(_PATHS, "files env_file")
+    | {"profiles": _TEXTS, "variables": named(f.text)}
 )
 FILE = keyed(
     {

@@ -10,8 +10,8 @@ from daemon.compose.facts import ClusterFacts, OwnNode
 from daemon.compose.folders import Home
 from daemon.compose.in_place import InPlace
 from daemon.model.releases.enclosure import SentFile, TaskValues
+from daemon.model.storage.backup_policy import BackupPolicy
 from daemon.model.storage.mounts import Mount
-from daemon.model.storage.volume import BackupPolicy
 
 
 @dataclass(frozen=True, kw_only=True, repr=False)

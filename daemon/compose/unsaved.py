@@ -7,7 +7,7 @@ import shlex
 from pathlib import PurePath
 
 from daemon.compose.facts import ClusterFacts
-from daemon.model.storage.volume import NEVER, BackupPolicy
+from daemon.model.storage.backup_policy import NEVER, BackupPolicy
 
 
 def backup_advice(path: str, project: str, policy: BackupPolicy, cluster: ClusterFacts) -> str:

@@ -16,16 +16,13 @@ from daemon.jobspec.schema.job_builder import comparison
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.schema.tables import CONSTRAINT
 from daemon.jobspec.support import Support
+from daemon.model.storage.backup_policy import NO_BACKUP, BackupPolicy, backup_after, stored_cron
 from daemon.model.storage.volume import (
     ACCESS_MODES,
     ATTACHMENT_MODES,
     MKDIR,
-    NO_BACKUP,
     USUAL_CAPABILITIES,
-    BackupPolicy,
     DynamicVolume,
-    backup_after,
-    stored_cron,
 )
 from plugins.sizes import bytes_of
 

@@ -6,13 +6,13 @@ from msgspec.structs import replace
 
 from daemon.api.volumes import ClaimStub
 from daemon.model.base import Wire
+from daemon.model.storage.backup_policy import stored_cron
 from daemon.model.storage.volume import (
     ACCESS_MODES,
     ATTACHMENT_MODES,
     MKDIR,
     USUAL_CAPABILITIES,
     DynamicVolume,
-    stored_cron,
 )
 from daemon.nomad_json.read import from_nomad, member
 from daemon.nomad_json.shapes import shape

@@ -3,7 +3,8 @@
 from daemon.api import catalog as api
 from daemon.model.job import Job, Task, TaskGroup, VolumeMount, VolumeRequest
 from daemon.model.storage.backup import BackupTarget
-from daemon.model.storage.volume import USUAL_CAPABILITIES, BackupPolicy, DynamicVolume
+from daemon.model.storage.backup_policy import BackupPolicy
+from daemon.model.storage.volume import USUAL_CAPABILITIES, DynamicVolume
 from tests.sim.guarantees.observer import Observer
 from tests.sim.guarantees.writes import WriteChecker
 from tests.sim.tasks import VOLUMES_DIRECTORY

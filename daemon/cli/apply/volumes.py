@@ -14,7 +14,8 @@ from daemon.cli.commands.volume import csi as csi_command
 from daemon.cli.commands.volume import lifecycle as volume_command
 from daemon.cli.connection.session import Session
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
-from daemon.model.storage.volume import MKDIR, DynamicVolume, backup_after, node_changes
+from daemon.model.storage.backup_policy import backup_after
+from daemon.model.storage.volume import MKDIR, DynamicVolume, node_changes
 lazy from daemon.cli.compose.mount_data import archive_of
 lazy from daemon.cli.volumes.archives import upload
 

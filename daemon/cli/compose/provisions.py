@@ -19,17 +19,11 @@ from daemon.compose.folders import Filling
 from daemon.compose.plan import ProjectPlan
 from daemon.model.errors import PermissionDenied
 from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.storage.backup_policy import BackupPolicy
 from daemon.model.storage.local_data import anonymous_paths, leaves_anonymous_volume_unused
 from daemon.model.storage.seeds import writable_copies
 from daemon.model.storage.shared_volumes import HAS_DOCKER, circle_of, volume_constraints, without_volumes
-from daemon.model.storage.volume import (
-    MKDIR,
-    USUAL_CAPABILITIES,
-    BackupPolicy,
-    DynamicVolume,
-    VolumeKind,
-    anonymous_name,
-)
+from daemon.model.storage.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume, VolumeKind, anonymous_name
 
 
 def project_volume(job: Job, name: str) -> DynamicVolume:

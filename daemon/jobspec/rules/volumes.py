@@ -6,7 +6,8 @@ import re
 from daemon.jobspec.rules.constraints import check_constraints
 from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Problem, Report
-from daemon.model.storage.volume import ACCESS_MODES, ATTACHMENT_MODES, MKDIR, BackupPolicy, DynamicVolume
+from daemon.model.storage.backup_policy import BackupPolicy
+from daemon.model.storage.volume import ACCESS_MODES, ATTACHMENT_MODES, MKDIR, DynamicVolume
 lazy from daemon.jobspec import cron
 lazy from daemon.model.storage.backup import KEEP_KEYS
 

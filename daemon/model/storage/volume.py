@@ -23,6 +23,7 @@ from msgspec.structs import replace
 from daemon.model.base import Wire
 from daemon.model.job import Job, TaskGroup, VolumeRequest
 from daemon.model.policies import Constraint
+from daemon.model.storage.backup_policy import BackupPolicy
 from daemon.model.storage.host_paths import stays_with_local_paths
 from daemon.model.storage.local_data import may_have_anonymous_volume
 
@@ -182,57 +183,6 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
     previous: OperationResult | None = None
     #: when the current step began, or the operation ended.
     modify_time_ns: int = 0
-
-
-class BackupPolicy(Wire, frozen=True, kw_only=True):
-    """The `backup` block of a volume."""
-
-    newer: ClassVar[dict[str, int]] = {"project": 7}
-
-    target: str = ""
-    #: "": only on request.
-    cron: str = ""
-    time_zone: str = ""
-    #: {}: all snapshots are kept.
-    keep: dict[str, int] = {}
-    #: an action of a job that uses the volume.
-    before: str = ""
-    stop_tasks: bool = False
-    #: when the jobs that write to the volume are rehearsed, as a cron expression; "": only on request.
-    rehearse: str = ""
-    #: the Compose project whose file has set it; "": a volume file has, or that is not known.
-    project: str = ""
-
-    @property
-    def schedule(self) -> tuple[str, str]:
-        return self.cron, self.time_zone
-
-    @property
-    def capabilities(self) -> list[str]:
-        """What a caller needs to set it, or to take such a backup."""
-        needed = []
-        if self.before:
-            needed.append("alloc-exec")
-        if self.stop_tasks:
-            needed.append("alloc-lifecycle")
-        return needed
-
-
-#: the `cron` of a file that wants backups only on request.
-NEVER = "never"
-_DAILY = "0 3 * * *"
-#: stands for `backup { enabled = false }` in a volume that was read from a file. No request has it.
-NO_BACKUP = BackupPolicy(cron=NEVER)
-
-
-def stored_cron(written: str | None) -> str:
-    """The `cron` of a backup policy, from that of a file. Whoever asks for a backup gets one every day."""
-    return "" if written == NEVER else written or _DAILY
-
-
-def backup_after(stored: BackupPolicy | None, written: BackupPolicy | None) -> BackupPolicy | None:
-    """A volume's policy once a file is applied. A file without the block ends no backups."""
-    return None if written == NO_BACKUP else written or stored
 
 
 class DynamicVolume(Wire, frozen=True, kw_only=True):

@@ -52,7 +52,9 @@ def refuse_other_origin(submission: Submission) -> None:
     origins = state.releases(*job.key).history.origins
     if not origins or not all(map(wish.origin.differs_from, origins)):
         return
-    if submission.current is None and not (state.volumes.bindings(*job.key) or job.key in state.table("waiting_env")):
+    if submission.current is None and not (
+        state.volumes.bindings(*job.key) or job.key in state.table("waiting_env")
+    ):
         return
     raise Conflict(
         f'nothing was released: the name "{job.id}", which this project has from its folder, belongs to the project '

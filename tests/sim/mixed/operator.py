@@ -9,7 +9,8 @@ from dataclasses import replace
 from daemon.api import catalog as api
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.storage.backup import BackupTarget
-from daemon.model.storage.volume import USUAL_CAPABILITIES, BackupPolicy, DynamicVolume, Step
+from daemon.model.storage.backup_policy import BackupPolicy
+from daemon.model.storage.volume import USUAL_CAPABILITIES, DynamicVolume, Step
 from daemon.rpc.write_ids import WriteIds
 from tests.sim.mixed.applications import service_job
 from tests.sim.rpc import sim_client

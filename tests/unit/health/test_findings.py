@@ -11,7 +11,8 @@ from daemon.model.networking.private_network import PairState, PairStatus
 from daemon.model.node import DriverInfo
 from daemon.model.server import ServerHealth
 from daemon.model.storage.backup import BackupRepository, BackupTarget
-from daemon.model.storage.volume import BackupPolicy, DynamicVolume
+from daemon.model.storage.backup_policy import BackupPolicy
+from daemon.model.storage.volume import DynamicVolume
 
 DAY = 86400 * 10**9
 NOW = 20_000 * DAY

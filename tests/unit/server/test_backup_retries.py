@@ -2,7 +2,8 @@
 
 import pytest
 
-from daemon.model.storage.volume import BACKUP, BackupPolicy, DynamicVolume, VolumeOperation
+from daemon.model.storage.backup_policy import BackupPolicy
+from daemon.model.storage.volume import BACKUP, DynamicVolume, VolumeOperation
 from daemon.server.controllers.volumes.rules import backup_due_ns
 
 MINUTE = 60 * 10**9

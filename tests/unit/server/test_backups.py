@@ -16,7 +16,8 @@ from daemon.model.base import decode, encode
 from daemon.model.errors import EncampError, InvalidInput, Unavailable
 from daemon.model.monitoring.alert import Alert, Notifier, Reported
 from daemon.model.storage.backup import BackupTarget
-from daemon.model.storage.volume import BackupPolicy, DynamicVolume
+from daemon.model.storage.backup_policy import BackupPolicy
+from daemon.model.storage.volume import DynamicVolume
 from daemon.server.backups import due_in_s, name_of, newest_index, superfluous
 from daemon.server.variables.sealing import KEY_BYTES, WrappingKeys
 from daemon.state.commands import AlertsReport, IngressApprove, NotifierPut, VolumesPut

@@ -21,7 +21,8 @@ from daemon.model.runs.one_off import Schedule
 from daemon.model.scheduling.disruption import Disruption
 from daemon.model.scheduling.scaling import ScalingPolicy, ScalingTarget
 from daemon.model.storage.backup import BackupTarget
-from daemon.model.storage.volume import BackupPolicy, DynamicVolume
+from daemon.model.storage.backup_policy import BackupPolicy
+from daemon.model.storage.volume import DynamicVolume
 from daemon.rpc.dispatch import handles
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.deployments import controller as deployments

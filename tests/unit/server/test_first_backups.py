@@ -8,7 +8,8 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.policies import UpdateStrategy
-from daemon.model.storage.volume import USUAL_CAPABILITIES, BackupPolicy, DynamicVolume, Step
+from daemon.model.storage.backup_policy import BackupPolicy
+from daemon.model.storage.volume import USUAL_CAPABILITIES, DynamicVolume, Step
 from daemon.state.commands import VolumesPut
 from tests.unit.server.endpoints.storage.test_volume_data import using
 from tests.unit.server.test_spread_projects import empty  # noqa: F401

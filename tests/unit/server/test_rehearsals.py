@@ -21,8 +21,9 @@ from daemon.model.resources import DeviceRequest, Network, Port, Resources
 from daemon.model.runs.one_off import Schedule
 from daemon.model.scheduling.scheduler_config import PreemptionConfig, SchedulerConfig
 from daemon.model.storage.backup import BackupTarget
+from daemon.model.storage.backup_policy import BackupPolicy
 from daemon.model.storage.snapshots import Snapshot
-from daemon.model.storage.volume import BackupPolicy, Step
+from daemon.model.storage.volume import Step
 from daemon.server.controllers.rehearsals.obstacles import obstacles
 from daemon.server.controllers.rehearsals.plan import Wish, plan_rehearsal
 from daemon.state.commands import BackupRepositoryUpdate

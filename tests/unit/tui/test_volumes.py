@@ -9,8 +9,9 @@ from daemon.api import catalog as api
 from daemon.api.operation import Kind
 from daemon.model.errors import Conflict
 from daemon.model.storage.backup import BackupRepository
+from daemon.model.storage.backup_policy import BackupPolicy
 from daemon.model.storage.snapshots import BackupWriter, Snapshot
-from daemon.model.storage.volume import BackupPolicy, DynamicVolume, Step, VolumeOperation
+from daemon.model.storage.volume import DynamicVolume, Step, VolumeOperation
 from tests.support.tuikit import seen, stage
 from tui.actions import possible
 from tui.targets import target_of

@@ -30,7 +30,8 @@ from daemon.model.errors import (
     NotFound,
     PermissionDenied,
 )
-from daemon.model.storage.volume import READY, UNFILLED, DynamicVolume, Role, backup_after
+from daemon.model.storage.backup_policy import backup_after
+from daemon.model.storage.volume import READY, UNFILLED, DynamicVolume, Role
 lazy from daemon.cli.job_file import read_file
 lazy from daemon.cli.volumes import archives as volume_archives
 lazy from daemon.cli.volumes.superseded import delete_superseded

@@ -7,8 +7,9 @@ from daemon.api import catalog as api
 from daemon.api.private_network import NETWORK_STATUS, NetworkNodeStatus, NetworkStatusResponse
 from daemon.model.errors import NotFound
 from daemon.model.networking.private_network import PairState, PairStatus
+from daemon.model.storage.backup_policy import BackupPolicy
 from daemon.model.storage.snapshots import BackupWriter
-from daemon.model.storage.volume import RESTORE, BackupPolicy, DynamicVolume, VolumeOperation
+from daemon.model.storage.volume import RESTORE, DynamicVolume, VolumeOperation
 
 VOLUME = DynamicVolume(id="a" * 36, name="pg", node_id="n", backup=BackupPolicy(target="offsite"))
 LOST = api.VolumeSummary(volume=VOLUME, node_name="m1", is_lost=True)

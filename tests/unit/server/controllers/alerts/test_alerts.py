@@ -19,7 +19,8 @@ from daemon.model.policies import PeriodicConfig, ReschedulePolicy, UpdateStrate
 from daemon.model.scopes import Namespace
 from daemon.model.security.acl import Token
 from daemon.model.storage.backup import BackupRepository
-from daemon.model.storage.volume import BackupPolicy, DynamicVolume
+from daemon.model.storage.backup_policy import BackupPolicy
+from daemon.model.storage.volume import DynamicVolume
 from daemon.model.tasks import STDERR, EventType, TaskEvent
 from daemon.model.write import WriteId
 from daemon.notify.outcome import Fate, Outcome

@@ -4,7 +4,8 @@ import pytest
 
 from daemon.model.monitoring.alert import QUEUE_MAX, Alert, Message, Notifier, Silence, StoredNotifier
 from daemon.model.storage.backup import BackupRepository, BackupTarget
-from daemon.model.storage.volume import BackupPolicy, DynamicVolume
+from daemon.model.storage.backup_policy import BackupPolicy
+from daemon.model.storage.volume import DynamicVolume
 from daemon.server.controllers.alerts.cluster_conditions import of_schedules
 from daemon.server.controllers.alerts.messages import own_ui_url
 from daemon.server.controllers.alerts.rules import Grouping, Tracker

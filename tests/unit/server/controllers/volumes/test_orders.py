@@ -6,8 +6,9 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.releases.pins import ImagePin
+from daemon.model.storage.backup_policy import BackupPolicy
 from daemon.model.storage.snapshots import Snapshot
-from daemon.model.storage.volume import BackupPolicy, Step
+from daemon.model.storage.volume import Step
 from tests.unit.server.endpoints.storage.test_volume_data import ATTRIBUTES, NIGHTLY, using
 
 WHILE_RUNNING = BackupPolicy(target="offsite")

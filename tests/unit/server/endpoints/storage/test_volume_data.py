@@ -17,13 +17,13 @@ from daemon.model.job import VolumeRequest
 from daemon.model.levels import ATTRIBUTE
 from daemon.model.policies import Constraint, ParameterizedConfig, PeriodicConfig
 from daemon.model.storage.backup import RESTIC_ATTRIBUTE, BackupTarget
+from daemon.model.storage.backup_policy import BackupPolicy
 from daemon.model.storage.snapshots import Snapshot
 from daemon.model.storage.volume import (
     BACKUP,
     MOVE,
     USUAL_CAPABILITIES,
     Adoption,
-    BackupPolicy,
     DynamicVolume,
     Step,
     VolumeOperation,
