@@ -18,6 +18,8 @@ def apply_begin(draft: Draft, command: FullPurgeBegin) -> None:
     """Stop the job, if there is one, and record the purge."""
     purge, rows = command.purge, draft.tables.full_purges
     job = draft.tables.jobs.get(purge.key)
+    if job is None and command.enforce_index and purge.key in rows:
+        return  # an earlier request has just done it
     if conflict := index_conflict(purge.job_id, command.enforce_index, job.job_modify_index if job else 0):
         draft.changes.result = conflict
         return

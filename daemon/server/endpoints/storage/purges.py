@@ -33,6 +33,8 @@ class PurgeEndpoints(Endpoints):
         _require_rights(call, namespace)
         plan = plan_of(context.state, namespace, require(request.id, "a job id"))
         if plan.id != require(request.plan_id, "the id of the purge's plan"):
+            if plan.is_begun:
+                return Empty(index=plan.index)  # an earlier request has come further meanwhile
             raise Conflict(
                 f'nothing was deleted, because job "{request.id}", its values or its volumes have changed since '
                 "they were listed; try again"

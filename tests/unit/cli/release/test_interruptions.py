@@ -1,0 +1,84 @@
+"""A command that is killed after any of its requests leaves the old state or the new one, and can be repeated."""
+
+import json
+import time
+from itertools import count
+
+import pytest
+
+from tests.support.cli.two_regions import job_text, regions
+
+__all__ = ["regions"]
+
+#: the command, then the job's code and value after it, its exit code, and the versions that it adds.
+CHANGES = {
+    "a release": (("deploy", "three.hcl"), ("three", "old"), 0, 1),
+    "a release that fails": (("deploy", "crash.hcl"), ("two", "old"), 1, 2),
+    "a value": (("env", "set", "{job}", "KEY=new"), ("two", "new"), 0, 1),
+    "a rollback": (("rollback", "{job}"), ("one", "old"), 0, 1),
+    "a revert": (("job", "revert", "{job}", "1"), ("one", "old"), 0, 1),
+    "a purge": (("job", "stop", "-purge", "-volumes", "-yes", "{job}"), None, 0, 0),
+}
+
+
+class Killed(BaseException):
+    pass
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("change", CHANGES)
+def test_the_same_command_then_ends_with_the_true_verdict(encamp, regions, tmp_path, monkeypatch, change):
+    words, expected, exit_code, added = CHANGES[change]
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(time, "sleep", regions.sleep)
+    call = regions.call
+
+    def prepare(job):
+        for code in ("one", "two", "three", "crash"):
+            top = f'meta {{ code = "{code}" }}\nupdate {{ auto_revert = true }}'
+            (tmp_path / f"{code}.hcl").write_text(job_text(job, top, end="failed" * (code == "crash")))
+        for step in (("deploy", "one.hcl"), ("env", "set", job, "KEY=old"), ("deploy", "two.hcl")):
+            encamp(*step, "-detach")
+            regions.sleep(2)
+
+    def state(job):
+        listed = encamp("env", "list", "-values", "-json", job)
+        if listed.code:
+            return None
+        return regions.job(job).meta["code"], json.loads(listed.out)[0]["Value"]
+
+    def run_killed(command, after):
+        """Returns whether it was killed."""
+        requests = count(1)
+
+        def dying(*request, **options):
+            try:
+                return call(*request, **options)
+            finally:
+                if next(requests) >= after:
+                    raise Killed
+
+        with monkeypatch.context() as patch:
+            patch.setattr(regions, "call", dying)
+            try:
+                encamp(*command)
+            except Killed:
+                return True
+        return False
+
+    for number in count(1):
+        job = f"shop{number:02}"
+        command = [word.format(job=job) for word in words]
+        prepare(job)
+        if not run_killed(command, after=number):
+            break
+        # the failed release runs until it is reverted, and a second attempt after that is a new one
+        assert state(job) in (("two", "old"), expected, ("crash", "old")), number
+        is_reverted = regions.job(job) is not None and regions.job(job).version == 4
+        again = encamp(*command)
+        regions.sleep(2)
+        assert (again.code, state(job)) == (exit_code, expected), (number, again)
+        if expected is not None:
+            assert regions.job(job).version == 2 + added * (1 + is_reverted), number
+        encamp("job", "stop", "-detach", "-purge", job)
+    assert number > 3
