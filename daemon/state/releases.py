@@ -165,7 +165,12 @@ class Releases:
 
 
 def _goes_on(deployment: Deployment) -> bool:
-    return deployment.status is DeploymentStatus.RUNNING and not deployment.needs_promotion
+    promotes_itself = all(
+        group.auto_promote for group in deployment.task_groups.values() if group.desired_canaries
+    )
+    return deployment.status is DeploymentStatus.RUNNING and (
+        promotes_itself or not deployment.needs_promotion
+    )
 
 
 def _is_deployment(record: VersionRecord) -> bool:

@@ -187,12 +187,18 @@ class ProjectRelease(Release):
             self._write_needed()
 
     def _write_needed(self, node_id: str = "", *, is_pinned_later: bool = False) -> None:
-        session = self._session
-        for resource in needed(self._job, self._plan, node_id=node_id, is_pinned_later=is_pinned_later):
-            action = resource.compare(session).action
+        """Create the new volumes. The `backup` block of the others changes with the job."""
+        session, options = self._session, self._options
+        policies = {}
+        for volume in needed(self._job, self._plan, node_id=node_id, is_pinned_later=is_pinned_later):
+            action = volume.compare(session).action
+            # the backup of -backup needs its block first, and an adoption sends a job of its own
+            if action == CREATE or (action and (options.backs_up or options.adopts)):
+                volume.write(session)
             # `apply` has made the other changes, in which a volume file wins
-            if action == CREATE or (action and not self._options.is_declared):
-                resource.write(session)
+            elif action and not options.is_declared and volume.spec and volume.spec.backup:
+                policies[volume.spec.name] = volume.spec.backup
+        self._job = with_wish(self._job, backup_policies=policies)
 
     def _send(self, send: Send) -> int:
         if self._adoption is None:

@@ -8,6 +8,7 @@ outlast their versions. They are no part of a job, because nodes do not need the
 from enum import StrEnum
 
 from daemon.model.base import Wire
+from daemon.model.storage.backup_policy import BackupPolicy
 
 
 class Cause(StrEnum):
@@ -100,6 +101,8 @@ class ReleaseWish(Wire, frozen=True, kw_only=True):
     is_named_by_folder: bool = False
     subject: str = ""
     builds: dict[str, dict[str, str]] = {}
+    #: by the name of a volume that exists: the `backup` block that it gets with the job.
+    backup_policies: dict[str, BackupPolicy] = {}
     #: the command has just backed the job's volumes up.
     is_backed_up: bool = False
     #: refuse it while a release is under way, or if one was made after this version; -1: there was no job. None: it

@@ -43,6 +43,7 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
         or _taken_routes(draft, command.job, command.replaces)
         or _outdated_overrides(draft, stored, command)
         or _lost_values(draft, command)
+        or _changed_volume(draft, command)
     )
     if refused is not None:
         draft.changes.result = refused
@@ -54,6 +55,8 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
     if changed and (refused := Releases(draft.tables, spec.key).refusal(spec, note)) is not None:
         draft.changes.result = refused
         return
+    for volume in command.volumes:
+        draft.put_volume(volume)
     if command.job.multiregion is None:
         _cancel_rollout(draft, command.job.key, "the job was submitted for this region alone")
     if stored is not None and not changed:
@@ -300,6 +303,14 @@ def _lost_values(draft: Draft, command: JobRegister) -> EncampError | None:
     if all(key in draft.tables.encrypted_values for key in older_keys):
         return None
     return Conflict(f"job {command.job.id!r} has changed meanwhile, and lost an encrypted value; try again")
+
+
+def _changed_volume(draft: Draft, command: JobRegister) -> Conflict | None:
+    for volume in command.volumes:
+        stored = draft.tables.volumes.get(volume.key)
+        if stored is None or stored.modify_index != volume.modify_index:
+            return Conflict(f'nothing was released: volume "{volume.name}" has changed meanwhile; try again')
+    return None
 
 
 def changed_kind(stored: Job, job: Job) -> InvalidInput | None:

@@ -7,6 +7,7 @@ from daemon.model.releases.encrypted_env import EncryptedValue
 from daemon.model.releases.history import ReleaseLock, ReleaseNote
 from daemon.model.releases.purges import FullPurge
 from daemon.model.scheduling.evaluation import Evaluation
+from daemon.model.storage.volume import DynamicVolume
 from daemon.state.commands.base import Command
 
 
@@ -28,8 +29,10 @@ class JobRegister(Command, frozen=True, kw_only=True):
     #: for a periodic job: when it is first due, by the leader's clock and time zones.
     next_launch_ns: int = 0
     note: ReleaseNote | None = None
+    #: they change with the job, or not at all.
+    volumes: tuple[DynamicVolume, ...] = ()
 
-    newer: ClassVar[dict[str, int]] = {"note": 7}
+    newer: ClassVar[dict[str, int]] = {"note": 7, "volumes": 7}
 
 
 class JobLock(Command, frozen=True, kw_only=True):

@@ -73,7 +73,7 @@ def test_one_that_names_the_file_of_development_gets_it(tmp_path):
         (project({"a": {"name": "x", "context": "eu"}, "b": {"name": "x"}}), {"to": "a"}, "would both be"),
         (project({"a": {"brunch": "main"}}), {"to": "a"}, "brunch"),
         (
-            project(web={"image": "web:1", "secrets": ["all"]}, secrets={"all": {"file": ".env"}}),
+            project(web={"image": "web:1", "configs": ["all"]}, configs={"all": {"file": ".env"}}),
             {"to": "staging"},
             ".env",
         ),

@@ -23,6 +23,7 @@ from daemon.server.auth.plain_values import is_hidden, visible_diff
 from daemon.server.controllers.ingress.admission import replaced_jobs
 from daemon.server.controllers.ingress.status import Status
 from daemon.server.controllers.launches.periodic import next_ns
+from daemon.server.controllers.volumes.policies import with_policies
 from daemon.server.endpoints.base import Endpoints, Parts
 from daemon.server.endpoints.jobs.dry_run import DryRunner
 from daemon.server.endpoints.jobs.project_files import with_files
@@ -82,6 +83,7 @@ class JobEndpoints(Endpoints):
             if is_parent(job)
             else self._context.evaluation(job, Trigger.JOB_REGISTER, priority=request.eval_priority)
         )
+        policies = enclosure.release.backup_policies if enclosure.release is not None else {}
         changes = await self._context.propose(
             JobRegister(
                 time_ns=self._context.clock.now_ns(),
@@ -93,6 +95,7 @@ class JobEndpoints(Endpoints):
                 next_launch_ns=next_ns(job, None, self._context.clock.wall_ns()),
                 replaces=replaced_jobs(request),
                 note=note_of(self._context.state, job, enclosure.release),
+                volumes=with_policies(self._context, job.namespace, policies, call),
             )
         )
         return register_response(changes, warnings)

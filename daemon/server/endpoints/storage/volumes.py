@@ -8,8 +8,6 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.base import Empty, IdQuery, Query
-from daemon.jobspec.rules.volumes import check_volume
-from daemon.jobspec.validate import errors
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound, NotLeader
 from daemon.model.node import VOLUME_PROBLEM, Node
@@ -36,7 +34,8 @@ from daemon.server.controllers.volumes.placement import (
     placed,
     require_new_name,
 )
-from daemon.server.controllers.volumes.repositories import find_target, stored_repository
+from daemon.server.controllers.volumes.policies import require_valid
+from daemon.server.controllers.volumes.repositories import stored_repository
 from daemon.server.endpoints.base import Endpoints, Parts, blocks_on
 from daemon.server.nodes import evals
 from daemon.server.places import limited_volume
@@ -71,19 +70,12 @@ class VolumeEndpoints(Endpoints):
         wanted = self._requested_volume(request)
         if wanted.host_path or not wanted.plugin_id:
             call.require("host-volume-register", wanted.namespace)
-        if problems := errors(check_volume(wanted)):
-            raise InvalidInput(f'volume "{wanted.name}" is not valid: {"; ".join(map(str, problems))}')
         space = state.scopes.namespace(wanted.namespace)
         if space is None:
             raise InvalidInput(f"there is no namespace {wanted.namespace!r}")
         if wanted.kind is VolumeKind.FOLDER and wanted.host_path:
             _check_may_mount(space, call)
-        if wanted.backup is not None:
-            find_target(state, wanted.backup.target)
-            for capability in wanted.backup.capabilities:
-                call.require(capability, wanted.namespace)
-            if wanted.backup.rehearse:
-                call.require("host-volume-restore", wanted.namespace)
+        require_valid(state, wanted, call)
         stored = None if request.is_new else find_volume(state, wanted.namespace, wanted.id)
         if stored is not None and stored.directory:
             # the volume may have moved, so ignore the node and the pool that its specification file still names

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.enums import ClientStatus
-from daemon.model.errors import Conflict, NotFound, PermissionDenied
+from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.policies import UpdateStrategy
 from daemon.model.releases.enclosure import Enclosure
@@ -150,6 +150,25 @@ async def test_only_its_id_chooses_a_snapshot_that_a_rollback_has_given_up(shop)
     assert await restored() == "00000001"
     assert await restored(snapshot="00000002") == "00000002"
     assert await restored() == "00000002"
+
+
+async def test_a_backup_block_changes_with_its_release_or_not_at_all(shop):
+    async def release(**fields):
+        wish = ReleaseWish(backup_policies={"pg": replace(NIGHTLY, **fields)})
+        await shop.kit.run(replace(using("pg"), enclosure=Enclosure(release=wish)))
+
+    async def schedule():
+        return (await shop.call(api.VOLUME_GET, id="pg")).volume.backup.cron
+
+    await shop.call(api.JOB_LOCK, job_id="db", message="incident")
+    with pytest.raises(Conflict, match="incident"):
+        await release(cron="0 5 * * *")
+    await shop.call(api.JOB_LOCK, job_id="db", unlock=True)
+    with pytest.raises(InvalidInput, match="elsewhere"):
+        await release(cron="0 5 * * *", target="elsewhere")
+    assert (await schedule(), shop.releases()) == (NIGHTLY.cron, ["good"])
+    await release(cron="0 5 * * *")
+    assert await schedule() == "0 5 * * *"
 
 
 async def test_a_volume_that_the_job_lacks_is_refused(shop):
