@@ -70,11 +70,11 @@ def read_section(
             is_named=bool(keys.get("name")),
             files=tuple(keys.get("files") or ()),
             env_files=tuple(keys.get("env_file") or ()),
-            profiles=tuple(keys.get("profiles") or ()),
+            profiles=tuple(map(str, keys.get("profiles") or ())),
             variables={name: str(text or "") for name, text in (keys.get("variables") or {}).items()},
-            branch=keys.get("branch") or "",
-            context=keys.get("context") or "",
-            namespace=keys.get("namespace") or "",
+            branch=str(keys.get("branch") or ""),
+            context=str(keys.get("context") or ""),
+            namespace=str(keys.get("namespace") or ""),
         )
     _require_own_jobs(environments, section.range)
     return environments

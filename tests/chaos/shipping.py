@@ -79,7 +79,6 @@ class Alice:
         self._differences |= {
             "manage.py createsuperuser": "manage.py createsuperuser --noinput --username alice --email a@example.com",
             "-purge -volumes guestbook": "-purge -volumes -yes guestbook",
-            " POSTGRES_PASSWORD\n": " POSTGRES_PASSWORD <../password\n",
             "-policy ci\n": f"-policy ci -url {URL}\n",
             "-namespace previews\n": f"-namespace previews -url {URL}\n",
         }
@@ -93,18 +92,22 @@ class Alice:
         self.follow(nightly)
 
     def run_pipelines(self) -> None:
-        self.shell("sed -n s/^POSTGRES_PASSWORD=//p .env >../password")
         page = read_page("pipelines.md", self._differences)
-        secrets, invitation, pipeline = blocks_in(section(page, "Deploy from CI"))
-        # the page leaves it to the reader which machine has a file
-        env_file = {"ci.env": invitation[0].files.pop("ci.env")}
+        introduction = section(page, "CI, staging and previews")
+        environments = re.search(r"(?s)```yaml\n(.*?)```", introduction)[1]
+        plain = self.shell("cat compose.yaml")
+        [staging] = blocks_in(introduction)
+        staging[0].files = {"compose.yaml": f"{plain}\n{environments}"}
+        invitation, pipeline = blocks_in(section(page, "Deploy from CI"))
         lines = [command.line.replace("$ENCAMP_INVITATION", "encamp-invite-...") for command in pipeline]
-        in_ci = [Command("laptop", line, files=env_file) for line in ("mv .env ..", *lines, "mv ../.env .")]
-        self._reader.follow(secrets, invitation, in_ci, [Command("laptop", "encamp context use encamp")])
+        in_ci = [Command("laptop", line) for line in ("mv .env ..", *lines, "mv ../.env .")]
+        self._reader.follow(staging, invitation, in_ci, [Command("laptop", "encamp context use encamp")])
         self.require_greeting("Hello")
-        for heading in ("A staging copy", "Preview a branch"):
-            self._reader.follow(*blocks_in(section(page, heading)))
+        namespaces = read_page("namespaces.md", self._differences)
+        self._reader.follow(*blocks_in(section(namespaces, "A namespace for previews")))
+        self._reader.follow(*blocks_in(section(page, "Preview a branch")))
         self.shell(f"encamp context use encamp && encamp job stop -purge -volumes -yes {JOB}-staging")
+        self.laptop.write(f"{JOB}/compose.yaml", plain)
 
     def add_replica(self) -> None:
         self.shell("sed -i 's/^    x-encamp:/    deploy: {replicas: 2}\\n&/' compose.yaml && encamp deploy")

@@ -1,6 +1,6 @@
 x-app: &app
   build: .
-  env_file: ${ENV_FILE:-.env}
+  environment: [DOMAIN, SECRET_KEY, POSTGRES_PASSWORD]
 
 services:
   db:

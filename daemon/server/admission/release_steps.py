@@ -2,46 +2,11 @@
 
 import shlex
 
-import msgspec
-
-from daemon.model.errors import Conflict, InvalidInput
-from daemon.model.job import Job
+from daemon.model.errors import Conflict
 from daemon.model.releases.history import ReleaseNote, ReleaseWish
-from daemon.server.controllers.volumes.repositories import stored_repository
 from daemon.server.submission import Submission
 from daemon.state.job_versions import same_spec
 from daemon.state.releases import locked
-from daemon.state.state import State
-
-_SUBJECT_CHARS_MAX = 100
-_WISH_BYTES_MAX = 256 * 1024
-
-
-def note_of(state: State, job: Job, wish: ReleaseWish | None) -> ReleaseNote | None:
-    """What the log entry records of a command's wish. Raises: InvalidInput."""
-    if wish is None:
-        return None
-    if len(msgspec.msgpack.encode(wish)) > _WISH_BYTES_MAX:
-        raise InvalidInput(
-            "the project's path, git remote and names of build arguments are too long; shorten them"
-        )
-    return ReleaseNote(
-        origin=wish.origin,
-        subject=wish.subject[:_SUBJECT_CHARS_MAX],
-        builds=wish.builds,
-        seen_version=wish.seen_version,
-        backup=_newest_snapshots(state, job) if wish.is_backed_up else {},
-    )
-
-
-def _newest_snapshots(state: State, job: Job) -> dict[str, str]:
-    snapshots = {}
-    for volume in state.volumes.all():
-        is_own = volume.namespace == job.namespace and job.id in state.volumes.bound_jobs(volume)
-        row = stored_repository(state, volume) if is_own else None
-        if row is not None and row.listed:
-            snapshots[volume.name] = row.listed[-1].id
-    return snapshots
 
 
 def refuse_other_origin(submission: Submission) -> None:

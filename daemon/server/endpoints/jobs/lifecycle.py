@@ -18,7 +18,6 @@ from daemon.model.releases.env_overrides import WaitingEnv
 from daemon.model.runs.job_kinds import is_parent
 from daemon.model.scheduling.rebalance import REPAIR_ADVICE
 from daemon.rpc.dispatch import Call, handles, require
-from daemon.server.admission.release_steps import note_of
 from daemon.server.auth.plain_values import is_hidden, visible_diff
 from daemon.server.controllers.ingress.admission import replaced_jobs
 from daemon.server.controllers.ingress.status import Status
@@ -27,6 +26,7 @@ from daemon.server.controllers.volumes.policies import with_policies
 from daemon.server.endpoints.base import Endpoints, Parts
 from daemon.server.endpoints.jobs.dry_run import DryRunner
 from daemon.server.endpoints.jobs.project_files import with_files
+from daemon.server.endpoints.jobs.releases import note_of
 from daemon.server.endpoints.jobs.rollouts import RolloutEndpoints
 from daemon.server.places import require_priority
 from daemon.server.queries import namespace_of

@@ -1,19 +1,51 @@
-"""Job.Releases and Job.Lock."""
+"""Job.Releases and Job.Lock, and what a submission adds to a job's history."""
 
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.model.base import encode
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job
-from daemon.model.releases.history import ReleaseLock, VersionRecord
+from daemon.model.releases.history import ReleaseLock, ReleaseNote, ReleaseWish, VersionRecord
 from daemon.rpc.dispatch import Call, handles
+from daemon.server.controllers.volumes.repositories import stored_repository
 from daemon.server.endpoints.base import Endpoints, blocks_on
 from daemon.state.commands import JobLock
+from daemon.state.state import State
 
 _MESSAGE_CHARS_MAX = 300
+_SUBJECT_CHARS_MAX = 100
+_WISH_BYTES_MAX = 256 * 1024
 #: all that the status of a version depends on.
 _TOPICS = ("jobs", "deployments", "evals")
+
+
+def note_of(state: State, job: Job, wish: ReleaseWish | None) -> ReleaseNote | None:
+    """What the log entry records of a command's wish. Raises: InvalidInput."""
+    if wish is None:
+        return None
+    if len(encode(wish)) > _WISH_BYTES_MAX:
+        raise InvalidInput(
+            "the project's path, git remote and names of build arguments are too long; shorten them"
+        )
+    return ReleaseNote(
+        origin=wish.origin,
+        subject=wish.subject[:_SUBJECT_CHARS_MAX],
+        builds=wish.builds,
+        seen_version=wish.seen_version,
+        backup=_newest_snapshots(state, job) if wish.is_backed_up else {},
+    )
+
+
+def _newest_snapshots(state: State, job: Job) -> dict[str, str]:
+    snapshots = {}
+    for volume in state.volumes.all():
+        is_own = volume.namespace == job.namespace and job.id in state.volumes.bound_jobs(volume)
+        row = stored_repository(state, volume) if is_own else None
+        if row is not None and row.listed:
+            snapshots[volume.name] = row.listed[-1].id
+    return snapshots
 
 
 class ReleaseEndpoints(Endpoints):
