@@ -4,8 +4,8 @@ import os
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import wraps
-from pathlib import Path
 from typing import Any
+lazy from pathlib import Path
 
 import click
 

@@ -18,6 +18,7 @@ REGISTERING = ["@applies", "@command", "@function", "@handles", "@hookimpl", "@h
 USED_ELSEWHERE = {
     "Python": [
         "daemon/folders/parts.py:readinto",
+        "daemon/cli/images/relay.py:readinto",
         *(f"daemon/{name}.py:__call__" for name in ("checkup", "aio/faults", "model/monitoring/fault")),
     ],
     "click": ["daemon/cli/framework.py:format_*", "daemon/cli/framework.py:get_help_option"],

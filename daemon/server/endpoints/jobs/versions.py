@@ -20,7 +20,6 @@ from daemon.server.endpoints.jobs.admission import JobAdmission
 from daemon.server.endpoints.jobs.lifecycle import register_response
 from daemon.server.endpoints.jobs.rollbacks import rollback_target
 from daemon.server.submission import Purpose, RevertWithValues
-from daemon.state import since
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobRegister, JobStable, JobTag
 from daemon.state.job_versions import same_spec, with_current_counts
@@ -104,7 +103,7 @@ def revert_entry(
         enforce_index=job.job_modify_index,
         next_launch_ns=next_ns(again, None, context.clock.wall_ns()),
         note=ReleaseNote(returns_to=version.version)
-        if state.feature_level >= since.RELEASE_RECORDS
+        if state.feature_level >= JobRegister.newer["note"]
         else None,
     )
     return entry, revert
