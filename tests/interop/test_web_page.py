@@ -369,6 +369,12 @@ def test_variables_are_created_changed_and_deleted(agent, page):
     press(page, "Save")
     shows(page, "changed meanwhile")
     page.reload()
+    press(page, "Delete")
+    admin(agent, "var", "put", "-namespace", "shop", "-force", "db/main", "colleague=1")
+    shows(page, "colleague")
+    page.get_by_role("dialog").get_by_role("button", name="Delete").click()
+    shows(page, "changed meanwhile", "dialog")
+    page.reload()
     confirm(page, "Delete")
     shows(page, "There are no variables")
 

@@ -9,6 +9,7 @@ from daemon.api import catalog as api
 from daemon.model.enums import JobType
 from daemon.model.errors import Conflict
 from daemon.model.policies import ParameterizedConfig
+from tests.support.httpkit import HttpKit
 from tests.unit.server.endpoints.storage.test_volume_data import using
 
 
@@ -77,6 +78,15 @@ async def test_what_a_plain_purge_has_left_is_deleted_later(db):
     await begin(db)
     assert await outcome(db) == ("", ())
     assert not db.volumes() and not len(db.state.table("encrypted_values"))
+
+
+async def test_it_works_over_http(db):
+    http = HttpKit(db.kit)
+    plan = await http.get("/v1/encamp/job/db/purge-plan")
+    await http.put("/v1/encamp/job/db/purge", {"PlanID": plan["PlanID"]})
+    assert (await http.get("/v1/encamp/job/db/purge"))["WaitsFor"]
+    await outcome(db)
+    assert not (await http.get("/v1/encamp/job/db/purge"))["WaitsFor"] and not db.volumes()
 
 
 async def test_launches_end_before_their_volume_goes(site):
