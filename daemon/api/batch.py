@@ -1,5 +1,7 @@
 """Messages about batch work: the job for a command and its inputs, its progress, its results, and retries. Pure."""
 
+from typing import ClassVar
+
 from daemon.api.access import InNamespace, OwnNode, Target
 from daemon.api.base import Answer, IdQuery, Query, Write
 from daemon.api.operation import Kind, Operation
@@ -21,6 +23,8 @@ class BatchJobRequest(Query, frozen=True, kw_only=True):
     #: "": the node builds the folder's Python environment.
     image: str = ""
     env: dict[str, str] = {}
+    #: the names of further variables, whose values come with the job's submission.
+    encrypted_env: tuple[str, ...] = ()
     node_pool: str = ""
     #: 0 means the default for each of these.
     max_running: int = 0
@@ -29,6 +33,8 @@ class BatchJobRequest(Query, frozen=True, kw_only=True):
     gpus: int = 0
     timeout_ns: int = 0
     retries: int = 0
+
+    newer: ClassVar[dict[str, int]] = {"encrypted_env": 7}
 
 
 class BatchJobResponse(Answer, frozen=True, kw_only=True):

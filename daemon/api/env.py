@@ -34,6 +34,8 @@ class EnvChangeResponse(JobRegisterResponse, frozen=True, kw_only=True):
     #: an earlier request has made the same change, and that has not succeeded so far. Follow `version`.
     is_unproven: bool = False
     job_exists: bool = True
+    #: the job is periodic or parameterized, so nothing restarts.
+    is_for_launches: bool = False
     #: the groups whose environment has changed.
     groups: tuple[str, ...] = ()
 

@@ -548,6 +548,8 @@ class Job(Wire, frozen=True, kw_only=True):
     plain_versions: dict[str, tuple[int, ...]] | None = None
     #: likewise for encrypted files; see daemon/model/releases/encrypted_files.py.
     plain_files: dict[str, tuple[int, ...]] = {}
+    #: set by the servers, in a launch that has encrypted values: the job to which they belong. Nodes do not need it.
+    values_of: str = ""
     #: not in Nomad, and only in a request.
     enclosure: Enclosure | None = None
     create_index: int = 0
@@ -597,8 +599,13 @@ class Job(Wire, frozen=True, kw_only=True):
 
     @property
     def owner_id(self) -> str:
-        """The job whose names and encrypted values it uses: for a run its parent, else itself."""
+        """The job whose names it uses: for a run its parent, else itself."""
         return self.id if self.run is None else self.parent_id
+
+    @property
+    def value_owner_id(self) -> str:
+        """The job whose encrypted values it uses."""
+        return self.values_of or self.owner_id
 
     @property
     def principal_id(self) -> str:

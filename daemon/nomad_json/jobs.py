@@ -107,7 +107,8 @@ def _texts(keys: str) -> dict[str, str]:
 
 # fmt: off
 shape(Job, finish=_job, hidden=("enclosure", "env_overrides", "env_file_tasks", "is_undone_on_failure",
-                                "excused_groups", "mounts", "files_id", "plain_versions", "plain_files", "rehearsal"),
+                                "excused_groups", "mounts", "files_id", "plain_versions", "plain_files",
+                                "values_of", "rehearsal"),
       constants=_texts("ConsulNamespace VaultNamespace NomadTokenID"))
 shape(TaskGroup, null_if_unset=("shutdown_delay_ns", "max_run_duration_ns"), finish=_group,
       constants=nulls("Consul MaxClientDisconnect StopAfterClientDisconnect") | {"PreventRescheduleOnLost": False})

@@ -7,11 +7,13 @@ have to skip them. When their parent is gone, they move to the main list, becaus
 
 import heapq
 from bisect import bisect_left
+from collections import Counter
 from collections.abc import Iterator
 
 from daemon.model.enums import JobStatus, JobType
 from daemon.model.job import Job
 from daemon.model.networking.route import Claim
+from daemon.model.releases.encrypted_env import value_keys
 
 JobKey = tuple[str, str]
 
@@ -91,6 +93,8 @@ class JobIndex:
         self.hosts: dict[str, set[JobKey]] = {}
         #: the jobs with a group in the private network.
         self.private: set[JobKey] = set()
+        #: by the key of an encrypted value, the number of launches that use it.
+        self.launch_values: Counter[str] = Counter()
 
     def changed(self, before: Job | None, after: Job | None) -> None:
         """A job was created (no `before`), replaced, or removed (no `after`). Its parent never changes."""
@@ -99,6 +103,7 @@ class JobIndex:
             before is None or after is None or before.task_groups is not after.task_groups
         ):
             self._set_claims(job.key, after.claims if after is not None else [])
+            self._count_values(before, after)
             self.private.discard(job.key)
             if after is not None and after.uses_private_network:
                 self.private.add(job.key)
@@ -123,6 +128,12 @@ class JobIndex:
             self._orphans.discard(job.key)
         if job.parent_id:
             self._count(job, before, after)
+
+    def _count_values(self, before: Job | None, after: Job | None) -> None:
+        if after is not None and after.values_of:
+            self.launch_values.update(value_keys([after]))
+        if before is not None and before.values_of:
+            self.launch_values -= Counter(value_keys([before]))
 
     def _run_changed(self, run: Job, *, is_new: bool, is_removed: bool) -> None:
         parent = (run.namespace, run.parent_id)

@@ -59,6 +59,7 @@ def as_launched(stored: Job | None, spec: Job) -> Job:
     return replace(
         spec,
         parent_id=stored.parent_id,
+        values_of=stored.values_of,
         run=stored.run,
         dispatched=stored.dispatched,
         dispatch_idempotency_token=stored.dispatch_idempotency_token,
@@ -140,7 +141,12 @@ def repeated(version: Job, submit_time_ns: int, submitted_by: str = "") -> Job:
 
 def same_code(one: Job, other: Job) -> bool:
     """True when both are the same release: they differ at most in counts and in the values that a rollback keeps."""
-    return same_release(*(without_overrides(job).with_tasks(_without_values) for job in (one, other)))
+    return same_release(without_values(one), without_values(other))
+
+
+def without_values(job: Job) -> Job:
+    """The job without those values."""
+    return without_overrides(job).with_tasks(_without_values)
 
 
 def _without_values(group: TaskGroup, task: Task) -> Task:

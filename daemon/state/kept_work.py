@@ -1,7 +1,8 @@
 """Finished work stays finished: which allocations of a batch job count for its next version. Pure.
 
 Theory: an allocation belongs to one version, and only those of the newest version count. So a completed allocation is
-moved to the new version, unless that asks for other work. Everything else then treats it as it did before.
+moved to the new version, unless that asks for other work. Everything else then treats it as it did before. Other
+encrypted values are no other work, and a job that is started after a stop goes on where it was.
 """
 
 from collections.abc import Iterable
@@ -14,6 +15,7 @@ from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.runs.completion import did_its_work
 from daemon.state import since
+from daemon.state.job_versions import without_values
 
 
 def _unchanged_counts(old: Job, new: Job) -> dict[str, int]:
@@ -45,6 +47,8 @@ def completed(job: Job, allocs: Iterable[Allocation]) -> list[Allocation]:
 
 def kept(old: Job, new: Job, allocs: Iterable[Allocation], feature_level: int) -> list[Allocation]:
     """The completed allocations of `old` that need not run again for `new`."""
+    if feature_level >= since.RESUMED_WORK and new.type is JobType.BATCH:
+        old, new = without_values(old), without_values(new)
     counts = _unchanged_counts(old, new) if feature_level >= since.KEPT_WORK else {}
     if not counts:
         return []

@@ -115,6 +115,9 @@ class Client:
         top = Path(folder).resolve()
         output = PurePath(os.path.relpath(top / output, top)).as_posix() if output else ""
         listed = _inputs(top, each, inputs, output)
+        values = dict(zip(_texts("env", variables), _texts("env", variables.values()), strict=True))
+        # a node puts the Python environment into PATH
+        plain = {"PATH": values.pop("PATH")} if "PATH" in values else {}
         wishes = {
             "Command": _texts("command", command),
             "Inputs": listed,
@@ -123,7 +126,8 @@ class Client:
             "Include": _texts("include", [include] if isinstance(include, (str, PurePath)) else include),
             "Output": output,
             "Image": image,
-            "Env": dict(zip(_texts("env", variables), _texts("env", variables.values()), strict=True)),
+            "Env": plain,
+            "EncryptedEnv": sorted(values),
             "NodePool": node_pool,
             "MaxRunning": max_running,
             "MemoryMB": memory,
@@ -133,19 +137,25 @@ class Client:
             "Retries": retries,
         }
         described = self._connection.request("PUT", "/v1/encamp/batch/job-file", self._scope, json=wishes)
-        return self._submit(described.json()["Text"], "", top)
+        return self._submit(described.json()["Text"], "", top, values=values)
 
-    def _submit(self, text: str, variables: str, folder: Path, file: str = "") -> Job:
-        """Without a file, the job is a new one of `batch`."""
+    def _submit(
+        self, text: str, variables: str, folder: Path, file: str = "", values: Mapping[str, str] | None = None
+    ) -> Job:
+        """Without a file, the job is a new one of `batch`. `values`: for its `encrypted_env`."""
         is_new = not file
         source = {"JobHCL": text, "Variables": variables}
         spec = self._connection.request("PUT", "/v1/jobs/parse", self._scope, json=source).json()
+        if values and not spec["TaskGroups"][0]["Tasks"][0].get("EncryptedEnv"):
+            raise EncampError(
+                "nothing was submitted: an agent of encamp 0.6 would leave `env` out; upgrade it"
+            )
         namespace = self._chosen.namespace or spec["Namespace"] or "default"
         region = self._chosen.region or spec["Region"] or ""
         job = Job(spec["ID"], namespace, _output_of(spec, folder), region)
         self._upload_folders(job, spec, folder, file)
         submission = {"Source": text, "Format": "hcl2", "Variables": variables}
-        body = {"Job": spec, "Submission": submission, "EnforceIndex": is_new}
+        body = {"Job": spec, "Submission": submission, "EnforceIndex": is_new, "EncryptedEnv": values}
         answer = self._ask("PUT", "/v1/jobs", job, json=body, may_repeat=not is_new)
         if answer["Warnings"]:
             warnings.warn(answer["Warnings"], stacklevel=3)

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from daemon.api.batch import BATCH_JOB, BATCH_STATUS, JOB_RETRY
 from daemon.api.job_list import JOB_LIST
-from daemon.api.jobs import JOB_DEREGISTER, JOB_GET, JOB_REGISTER
+from daemon.api.jobs import JOB_DEREGISTER, JOB_GET, JOB_PLAN, JOB_REGISTER
 from daemon.cli.batch.follow import BatchFollower
 from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
@@ -26,8 +26,9 @@ from daemon.cli.views import batch as views
 from daemon.folders import FolderError
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobStatus
-from daemon.model.errors import InvalidInput
+from daemon.model.errors import Conflict, InvalidInput, PermissionDenied
 from daemon.model.job import Job
+from daemon.model.releases.encrypted_env import with_enclosed
 from daemon.model.runs.batch import FOLDER_META, folder_label
 from daemon.model.wording import many
 lazy from daemon.cli.job_file import placed_by_flags
@@ -35,6 +36,7 @@ lazy from daemon.cli.uploads.folder_upload import FolderUpload
 lazy from daemon.cli.uploads.folders import upload_folders
 lazy from daemon.folders.env_files import is_private
 lazy from daemon.folders.selection import DECLARING, ignored_files, lines_of, matching_files, project_files
+lazy from daemon.jobspec.hidden import changed_values
 lazy from daemon.jobspec.parse import parse_job
 lazy from daemon.node.workspaces.python_project import source_of
 
@@ -132,6 +134,9 @@ def run(
     _check_words(words, pattern)
     output = _relative(output)
     inputs = _inputs(pattern, list_file, output)
+    values = variables_of(env)
+    # a printed job must stand alone, and a node puts the Python environment into PATH
+    plain = {name: value for name, value in values.items() if only_print or name == "PATH"}
     described = session.call(
         BATCH_JOB,
         timeout_s=_SUBMIT_S,
@@ -139,7 +144,8 @@ def run(
         inputs=tuple(inputs),
         folder_name=_folder_name(),
         output=output,
-        env=variables_of(env),
+        env=plain,
+        encrypted_env=tuple(sorted(values.keys() - plain.keys())),
         timeout_ns=int((timeout_s or 0) * NS_PER_S),
         **{name: value for name, value in wishes.items() if value is not None},
     )
@@ -147,7 +153,7 @@ def run(
         session.console.write_bytes(described.text.encode())
         return 0
     _name_ignored_files(session, inputs, output, wishes["include"])
-    _submit(session, described.text, is_named=bool(wishes["name"]))
+    _submit(session, described.text, values, is_named=bool(wishes["name"]))
     if not wishes["image"]:
         _name_environment(session)
     session.console.note(
@@ -234,13 +240,13 @@ def _name_environment(session: Session) -> None:
         )
 
 
-def _submit(session: Session, text: str, *, is_named: bool) -> None:
+def _submit(session: Session, text: str, values: dict[str, str], *, is_named: bool) -> None:
     """Raises: EncampError."""
     parsed = parse_job(text, filename="the job of `batch run -print`", allow_files=False)
     if parsed.job is None:
         raise InvalidInput("\n".join(map(str, parsed.errors)))
     placed = replace(placed_by_flags(parsed.job, session.settings), node_pool=parsed.node_pool)
-    job = upload_folders(session, placed, "")
+    job = with_enclosed(upload_folders(session, placed, ""), values)
     if not is_named:
         _refuse_twin(session, job)
     answer = session.call(
@@ -255,14 +261,14 @@ def _refuse_twin(session: Session, job: Job) -> None:
 
     def work_of(each: Job) -> list[object]:
         inputs = [group.inputs for group in each.task_groups]
-        return [inputs, [(task.workspace, task.config, task.env) for task in each.tasks]]
+        return [inputs, [(task.workspace, task.config, task.env, task.encrypted_env) for task in each.tasks]]
 
     if not any(group.inputs for group in job.task_groups):
         return
     pages = session.pages(JOB_LIST, prefix=job.id.rpartition("-")[0], namespace=job.namespace)
     for stub in (stub for page in pages for stub in page.jobs if stub.status is not JobStatus.DEAD):
         other = session.call(JOB_GET, id=stub.id, namespace=job.namespace).job
-        if other.stop or work_of(other) != work_of(job):
+        if other.stop or work_of(other) != work_of(job) or not _has_same_values(session, job, other):
             continue
         # its status follows a moment after its last result
         if not session.call(BATCH_STATUS, id=other.id, namespace=job.namespace).is_over:
@@ -270,6 +276,19 @@ def _refuse_twin(session: Session, job: Job) -> None:
                 f'job "{other.id}" is still doing this very work; `encamp batch results {shlex.quote(other.id)}` '
                 "follows it, and -name starts another run beside it"
             )
+
+
+def _has_same_values(session: Session, job: Job, other: Job) -> bool:
+    """Only the servers can compare them."""
+    if job.enclosure is None:
+        return True
+    try:
+        diff = session.call(
+            JOB_PLAN, job=replace(job, id=other.id), only_diff=True, namespace=job.namespace
+        ).diff
+    except PermissionDenied, Conflict:
+        return False
+    return diff is None or not any(changed_values(diff).values())
 
 
 @command("status", example="encamp batch status photos-3f9a1c")

@@ -135,6 +135,9 @@ def _change(
     if not answer.is_changed:
         console.line("The job has these values already.")
         return _follow(session, job_id, answer, verbose=verbose) if answer.is_unproven and not detach else 0
+    if answer.is_for_launches:
+        console.line(clean(f'{_sentence(what)} for the next launches of "{job_id}".'))
+        return 0
     effect = f" for {some_names(answer.groups)}" if answer.groups else "; no service has to restart"
     console.progress([clean(f"==> {_sentence(what)}{effect}")])
     if not answer.eval_id:

@@ -14,6 +14,7 @@ from daemon.http.route import route
 from daemon.http.routes.jobs import registered
 from daemon.jobspec.parse import parse_job
 from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.releases.encrypted_env import with_enclosed
 from daemon.nomad_json.job_input import knows_own_fields, read_job
 from daemon.nomad_json.parsed_job import parsed_json
 from daemon.nomad_json.read import member
@@ -84,10 +85,11 @@ async def plan(exchange: Exchange) -> dict[str, Any]:
 @route(api.JOB_REGISTER)
 @route(api.JOB_REGISTER, "PUT /v1/job/{job.id}")
 async def register(exchange: Exchange) -> dict[str, Any]:
-    """Create or change a job."""
+    """Create or change a job. `EncryptedEnv` has values for the names in its tasks' `encrypted_env`."""
     with _as_nomad():
         fields = await _submitted(exchange, exchange.path.get("job.id", ""), "Job ID does not match name")
-        answer = await exchange.ask(api.JOB_REGISTER, **exchange.given("Job") | fields)
+        fields["job"] = with_enclosed(fields["job"], exchange.member("EncryptedEnv", dict[str, str]) or {})
+        answer = await exchange.ask(api.JOB_REGISTER, **exchange.given("Job", "EncryptedEnv") | fields)
     return registered(answer) | {"Warnings": _listed([*exchange.warnings, *answer.warnings], "warning")}
 
 

@@ -4,16 +4,16 @@ Theory: a task lists their names in `encrypted_env`, and the servers record the 
 id is random, so it tells nothing about its value. A value never changes: another value gets another id, which makes a
 new version of the job, and replaces the task. So each version has its own values for as long as it is kept, and an
 automatic revert brings them back. A value belongs to one job, and the ids in a submitted job are ignored. A run
-uses the values of its parent, and keeps them until it has ended.
+uses the values of its parent, and keeps them until it has ended. So does a launch, until it is removed.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
 from daemon.model.base import Wire
 from daemon.model.job import COMPOSE_META, Job, Task, TaskGroup
-from daemon.model.releases.enclosure import Enclosure
+from daemon.model.releases.enclosure import Enclosure, TaskValues
 from daemon.model.releases.encrypted_files import secret_ids
 from daemon.model.releases.projects import PLAIN, encrypts_values
 from daemon.model.releases.recipes import (
@@ -36,6 +36,8 @@ from daemon.model.security.acl import Sealed
 VALUE_BYTES_MAX = 64 * 1024
 VERSION_BYTES_MAX = 1024 * 1024
 VALUES_MAX = 10_000
+#: the feature level of `Job.values_of`.
+LAUNCH_VALUES_SINCE = 7
 
 
 class EncryptedValue(Wire, frozen=True, kw_only=True):
@@ -59,7 +61,9 @@ def value_key(namespace: str, job_id: str, value_id: str) -> str:
 def value_keys(versions: Iterable[Job]) -> set[str]:
     """The keys of all values that these versions need."""
     return {
-        value_key(job.namespace, job.owner_id, value_id) for job in versions for value_id in _value_ids(job)
+        value_key(job.namespace, job.value_owner_id, value_id)
+        for job in versions
+        for value_id in _value_ids(job)
     }
 
 
@@ -81,6 +85,17 @@ def value_names(job: Job) -> set[str]:
 
 def has_encrypted_env(job: Job) -> bool:
     return any(task.encrypted_env or task.encrypted_ids for task in job.tasks)
+
+
+def with_enclosed(job: Job, values: Mapping[str, str]) -> Job:
+    """The job with these values for all tasks that list their names."""
+    tasks = tuple(
+        TaskValues(group=group.name, task=task.name, values=own)
+        for group in job.task_groups
+        for task in group.tasks
+        if (own := {name: values[name] for name in task.encrypted_env if name in values})
+    )
+    return replace(job, enclosure=Enclosure(tasks=tasks)) if tasks else job
 
 
 def value_problems(enclosure: Enclosure) -> Iterator[str]:

@@ -10,11 +10,11 @@ none of their containers for that.
 Pure.
 """
 
-import base64
-import json
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
+lazy import base64
+lazy import json
 
 from msgspec.structs import replace
 
@@ -154,6 +154,24 @@ def with_secrets_of(earlier: Job, present: Job) -> Job:
         return replace(task, templates=tuple(templates))
 
     return earlier.with_tasks(updated) if shared or secret_ids(earlier) else earlier
+
+
+def lost_secrets(before: Job, after: Job, read: Callable[[str], str]) -> Iterator[str]:
+    """The secrets of the services that stay which `after` would remove or empty. `read`: a stored value, by its id."""
+
+    def is_blank(file: Template) -> bool:
+        # `echo "$UNSET" > file` writes a newline
+        return not base64.b64decode(read(file.value_id)).strip()
+
+    later = {secret_name(each): each for task in after.tasks for each in task.templates}
+    for group in before.task_groups:
+        for task in (task for task in group.tasks if after.task(group.name, task.name) is not None):
+            for old in as_if_files_encrypted(before, group.name, task, after).templates:
+                name = secret_name(old)
+                new = later.get(name)
+                is_gone = old.encrypted if new is None else bool(new.secret) and is_blank(new)
+                if name and is_gone and not (old.encrypted and is_blank(old)):
+                    yield name
 
 
 def without_secret_ids(task: Task) -> Task:

@@ -7,6 +7,7 @@ takes its values along, which its plan shows.
 from collections.abc import Collection, Iterator
 
 from daemon.model.job import Job, Task
+from daemon.model.releases.encrypted_files import lost_secrets
 from daemon.model.releases.projects import encrypts_values, has_plain_values
 from daemon.model.releases.recipes import Read, Values, has_recipe, needed, needed_by, shown_name
 
@@ -18,7 +19,7 @@ def lost_names(before: Job, after: Job, read: Read, *, knows_variables: bool) ->
     """`knows_variables`: not so for a command of 0.6, which fills all variables in itself."""
     in_use = {name for task in after.tasks for name in needed(task)}
     may_be_private = has_plain_values(before) and encrypts_values(after)
-    names: set[str] = set()
+    names = set(lost_secrets(before, after, read))
     for group in before.task_groups:
         for old in group.tasks:
             if (new := after.task(group.name, old.name)) is not None:

@@ -52,9 +52,8 @@ async def python_environment(context: TaskContext, start: Start, folder: Path) -
     script = build_script(files)
     if not script:
         return await cache.get(key_of("python"), placed.alloc.id, lambda path: in_thread(_link_python, path))
-    settings = [
-        f"{name}={value}" for name, value in sorted(context.task.env.items()) if name.startswith("UV_")
-    ]
+    env = context.task.env | start.delivered.env
+    settings = [f"{name}={value}" for name, value in sorted(env.items()) if name.startswith("UV_")]
     contents = [part for name, content in files.items() for part in (name, content)]
     key = key_of(placed.alloc.namespace, system_python, script, *settings, *contents)
     key_with_folder = key_of(key, str(folder))

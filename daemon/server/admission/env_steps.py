@@ -10,7 +10,13 @@ from daemon.api.rights import needed
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, NotFound, Unavailable
 from daemon.model.job import Job, Task
-from daemon.model.releases.encrypted_env import has_encrypted_env, value_keys, value_problems, with_values_of
+from daemon.model.releases.encrypted_env import (
+    LAUNCH_VALUES_SINCE,
+    has_encrypted_env,
+    value_keys,
+    value_problems,
+    with_values_of,
+)
 from daemon.model.releases.encrypted_files import with_secrets_of
 from daemon.model.releases.env_overrides import (
     has_strangers,
@@ -178,8 +184,10 @@ def check_values(submission: Submission) -> Iterator[str]:
     job, enclosure = submission.job, submission.enclosure
     if not (enclosure.tasks or has_encrypted_env(job)):
         return
-    if is_parent(job) or job.multiregion is not None:
-        yield "encrypted_env: a periodic, parameterized or multiregion job cannot have it; use a `secret` block"
+    if job.multiregion is not None and enclosure.tasks:
+        yield "encrypted_env: a multiregion job gets its values from `encamp env set`, in each region"
+    if is_parent(job) and submission.state.feature_level < LAUNCH_VALUES_SINCE:
+        yield "encrypted_env: a periodic or parameterized job cannot have it until all servers are upgraded"
     yield from value_problems(enclosure)
     tasks = {(group.name, task.name): task for group in job.task_groups for task in group.tasks}
     for task in tasks.values():

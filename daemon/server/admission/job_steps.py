@@ -61,6 +61,7 @@ def clear_parent(submission: Submission) -> Job:
     return replace(
         submission.job,
         parent_id="",
+        values_of=submission.current.values_of if submission.current is not None else "",
         dispatched=False,
         dispatch_idempotency_token="",
         run=None,

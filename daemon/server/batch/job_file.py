@@ -149,7 +149,9 @@ def _write_task(out: Writer, request: BatchJobRequest, driver: str, core_mhz: in
     env = {"PYTHONUNBUFFERED": "1"}
     if driver == "exec":
         env |= {"HOME": "/tmp", "PYTHONPATH": f"{WORK_DIR}:{WORK_DIR}/src"}
-    out.mapping("env", env | {name: _as_text(value) for name, value in request.env.items()})
+    env |= {name: _as_text(value) for name, value in request.env.items()}
+    out.set(encrypted_env=sorted(request.encrypted_env) or None)
+    out.mapping("env", {name: value for name, value in env.items() if name not in request.encrypted_env})
     with out.block("resources"):
         out.set(cpu=max(1, int((request.cpus or CPUS) * core_mhz)), memory=request.memory_mb or MEMORY_MB)
         if request.gpus:

@@ -10,6 +10,7 @@ from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobStatus, JobType
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.releases.env_overrides import with_overrides
 from daemon.model.runs.completion import counted_version, did_its_work
 from daemon.model.runs.job_kinds import is_parent
 from daemon.state.state import State
@@ -105,6 +106,14 @@ def changed(state: State, job: Job, request: JobRetryRequest) -> Job:
             task, workspace=task.workspace and replace(task.workspace, upload=request.upload)
         )
     )
+
+
+def with_values_of_parent(state: State, job: Job) -> Job:
+    """A launch may have failed for a value that `env set` has given its parent since."""
+    parent = state.job(job.namespace, job.values_of or job.parent_id) if job.run is None else None
+    if parent is None or parent.env_overrides == job.env_overrides:
+        return job
+    return replace(with_overrides(job, parent.env_overrides), values_of=parent.value_owner_id)
 
 
 def _with_limits(state: State, job: Job, request: JobRetryRequest) -> Job:

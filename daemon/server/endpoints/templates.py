@@ -97,7 +97,7 @@ class TemplateEndpoints(Endpoints):
         alloc = await self._alloc_of(request)
         state = self._context.state
         task = task_of(state, alloc, request.task)
-        owner_id = find_job(state, alloc.namespace, alloc.job_id).owner_id
+        owner_id = find_job(state, alloc.namespace, alloc.job_id).value_owner_id
         values = self._values.of_task(alloc.namespace, owner_id, task)
         file_ids = (template.value_id for template in task.templates if template.encrypted)
         files = {value_id: self._values.content(alloc.namespace, owner_id, value_id) for value_id in file_ids}

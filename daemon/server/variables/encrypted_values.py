@@ -32,12 +32,14 @@ class EncryptedValues:
     def reader(self, job: Job, enclosure: Enclosure) -> Read:
         """Of the values that the job has, and of those that an admitted version of it encloses."""
         stored = self._state.table(_TABLE)
-        enclosed = dict(_enclosed_values(job, enclosure))
+        enclosed = _enclosed(job, enclosure)
 
         @cache
         def read(value_id: str) -> str:
-            is_new = value_id in enclosed and value_key(job.namespace, job.owner_id, value_id) not in stored
-            return enclosed[value_id] if is_new else self.open(job.namespace, job.owner_id, value_id)
+            is_new = (
+                value_id in enclosed and value_key(job.namespace, job.value_owner_id, value_id) not in stored
+            )
+            return enclosed[value_id] if is_new else self.open(job.namespace, job.value_owner_id, value_id)
 
         return read
 
@@ -50,15 +52,11 @@ class EncryptedValues:
     def sealed(self, job: Job, enclosure: Enclosure) -> tuple[EncryptedValue, ...]:
         """The values that an admitted job needs and the state lacks. Raises: Unavailable."""
         stored = self._state.table(_TABLE)
-        rows = [
-            self.seal(job.namespace, job.owner_id, value_id, value)
-            for value_id, value in dict(_enclosed_values(job, enclosure)).items()
-            if value_key(job.namespace, job.owner_id, value_id) not in stored
-        ]
-        for value_id, content in dict(_enclosed_files(job, enclosure)).items():
-            if value_key(job.namespace, job.owner_id, value_id) not in stored:
-                rows.append(self.seal(job.namespace, job.owner_id, value_id, _text(content)))
-        return tuple(rows)
+        return tuple(
+            self.seal(job.namespace, job.value_owner_id, value_id, value)
+            for value_id, value in _enclosed(job, enclosure).items()
+            if value_key(job.namespace, job.value_owner_id, value_id) not in stored
+        )
 
     def content(self, namespace: str, job_id: str, value_id: str) -> bytes:
         """That of an encrypted file. Raises: NotFound, Unavailable."""
@@ -104,6 +102,12 @@ def _enclosed_values(job: Job, enclosure: Enclosure) -> Iterator[tuple[str, str]
         if (task := plain.task(given.group, given.task)) is not None:
             for ids, values in ((task.encrypted_ids, given.values), (task.variables.ids, given.variables)):
                 yield from ((ids[name], value) for name, value in values.items() if name in ids)
+
+
+def _enclosed(job: Job, enclosure: Enclosure) -> dict[str, str]:
+    """By id, all that came with an admitted job, as it is stored."""
+    files = {value_id: _text(content) for value_id, content in _enclosed_files(job, enclosure)}
+    return dict(_enclosed_values(job, enclosure)) | files
 
 
 def _text(content: bytes) -> str:

@@ -370,16 +370,16 @@ class Draft(PlainDraft):
                 tables.sources.put(key, {number: text for number, text in sources.items() if number in live})
 
     def forget_values(self, job: Job, versions: Collection[Job]) -> None:
-        """Remove the encrypted values of these versions, unless a kept version, a live run or a purged job has them."""
+        """Remove the encrypted values of these versions, unless a version, run, launch or purged job needs them."""
         tables = self.tables
         if not len(tables.encrypted_values) or not (keys := value_keys(versions)):
             return
-        owner = (job.namespace, job.owner_id)
+        owner = (job.namespace, job.value_owner_id)
         users = [tables.jobs.get(owner), *(tables.old_versions.get(owner) or ())]
         users += [run for run in tables.runs_of(owner) if run.status is not JobStatus.DEAD]
         if (waiting := tables.waiting_env.get(owner)) is not None:
             keys -= waiting.value_keys
-        for key in sorted(keys - value_keys(filter(None, users))):
+        for key in sorted(keys - value_keys(filter(None, users)) - tables.job_index.launch_values.keys()):
             self.remove(tables.encrypted_values, key)
 
     def _write_eval(self, before: Evaluation | None, after: Evaluation) -> None:

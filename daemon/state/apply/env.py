@@ -28,12 +28,10 @@ def apply_put(draft: Draft, command: WaitingEnvPut) -> None:
 
 def keep_values(draft: Draft, job: Job) -> None:
     """Let the values of a job that is about to be purged wait for its next deployment, as its volumes do."""
-    is_passing = job.parent_id or job.rehearsal is not None or job.has_workspace
-    if (
-        draft.tables.feature_level < since.KEPT_VALUES
-        or is_passing
-        or not (job.env_overrides or value_names(job))
-    ):
+    is_derived = job.parent_id or job.rehearsal is not None
+    # each `batch run` brings its own
+    has_values = job.env_overrides or (value_names(job) and not job.has_workspace)
+    if draft.tables.feature_level < since.KEPT_VALUES or is_derived or not has_values:
         return
 
     def emptied(_: TaskGroup, task: Task) -> Task:
@@ -83,7 +81,8 @@ def _replace_row(draft: Draft, row: WaitingEnv) -> None:
     tables = draft.tables
     before = tables.waiting_env.get(row.key)
     if before is not None:
-        for key in sorted(before.value_keys - row.value_keys - value_keys(tables.versions(row.key))):
+        used = value_keys(tables.versions(row.key)) | tables.job_index.launch_values.keys()
+        for key in sorted(before.value_keys - row.value_keys - used):
             draft.remove(tables.encrypted_values, key)
     if row.overrides or row.purged is not None:
         draft.put(tables.waiting_env, row)

@@ -127,7 +127,7 @@ def add_version(
     _new_version(draft, stored, job, note)
     draft.remove(draft.tables.full_purges, job.key)
     if stored is not None:
-        keep_completed(draft, stored, job)
+        keep_completed(draft, stored, job, is_revert=note.returns_to >= 0)
     plan_launches(draft, stored, job, next_launch_ns)
     draft.summary_groups(job.key, [group.name for group in job.task_groups])
     if source is not None:

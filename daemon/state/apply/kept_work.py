@@ -6,13 +6,22 @@ from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job
-from daemon.state import kept_work
+from daemon.model.runs.completion import counted_version
+from daemon.state import kept_work, since
 from daemon.state.apply.draft import Draft
 
 
-def keep_completed(draft: Draft, stored: Job, job: Job) -> None:
-    """`job` has just replaced `stored`."""
+def keep_completed(draft: Draft, stored: Job, job: Job, *, is_revert: bool) -> None:
+    """`job` has just replaced `stored`. A start is a revert; a submission after a stop asks for all the work."""
     tables = draft.tables
+    if stored.stop and (job.stop or is_revert) and tables.feature_level >= since.RESUMED_WORK:
+        for version in tables.versions(job.key):
+            if version.version == counted_version(stored):
+                old, new = replace(version, stop=False), replace(job, stop=False)
+                done = kept_work.kept(old, new, tables.allocs.by_job(job.key), tables.feature_level)
+                # of a stopped job, those of the version before count
+                move(draft, stored if job.stop else job, done)
+        return
     move(draft, job, kept_work.kept(stored, job, tables.allocs.by_job(job.key), tables.feature_level))
 
 

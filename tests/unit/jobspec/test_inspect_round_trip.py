@@ -23,7 +23,7 @@ from tests.support.casekit import case_files, parse_case, stem
 NOT_IN_FILES = {
     "Job": "payload dispatched parent_id dispatch_idempotency_token stop stable version version_tag reverts_to status "
     "status_description status_time_ns submit_time_ns submitted_by commit create_index modify_index job_modify_index "
-    "mounts files_id plain_versions plain_files rehearsal "
+    "mounts files_id plain_versions plain_files values_of rehearsal "
     "denied_host_volumes restricted run enclosure env_overrides env_file_tasks is_undone_on_failure excused_groups",
     "Resources": "secrets_mb",
     "Network": "mbits",

@@ -175,6 +175,33 @@ async def test_a_change_of_scheduling_keeps_the_completed_indexes(kit, nodes, ch
     assert await nodes.work() == rest
 
 
+@pytest.mark.parametrize(
+    ("steps", "rest"),
+    [
+        ("set", "g2 g3"),
+        ("stop start", "g2 g3"),
+        ("stop set set start", "g2 g3"),
+        ("stop set retry", "g2 g3"),
+        ("stop submit", "g0 g1 g2 g3"),
+    ],
+)
+async def test_a_new_value_and_a_start_repeat_no_finished_input(kit, nodes, steps, rest):
+    job = with_inputs(4, max_running=2)
+    await kit.run(job)
+    await nodes.work(rounds=1)
+    for number, step in enumerate(steps.split()):
+        if step == "set":
+            await kit.call(api.ENV_CHANGE, api.EnvChangeRequest(job_id="work", values={"KEY": str(number)}))
+        elif step == "stop":
+            await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="work"))
+        elif step == "start":
+            await HttpKit(kit).put("/v1/encamp/job/work/start")
+        else:
+            await (retry(kit) if step == "retry" else kit.run(job))
+        await nodes.settle()
+    assert await nodes.work() == rest.split()
+
+
 async def test_other_work_runs_again_and_the_plan_says_so(kit, nodes):
     job = work(max_running=2)
     await kit.run(job)

@@ -9,7 +9,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job
 from daemon.model.runs.payload import PAYLOAD_BYTES_MAX, pack_payload
-from daemon.server.controllers.launches.periodic import fresh
+from daemon.server.controllers.launches.periodic import launch_of
 
 PRIORITY_MAX = 100
 _PREFIX = re.compile(r"[A-Za-z0-9._-]{1,64}")
@@ -69,7 +69,7 @@ def dispatched_child(
     """
     prefix = f"{request.id_prefix_template}-" if request.id_prefix_template else ""
     id_ = f"{parent.id}/dispatch-{prefix}{day_ns // NS_PER_S}-{suffix}"
-    child = fresh(parent, id_, now_ns)
+    child = launch_of(parent, id_, now_ns)
     # optional meta that is not given is empty; otherwise a program that reads it would get the text of the variable
     optional = dict.fromkeys(parent.parameterized_job.meta_optional, "") if parent.parameterized_job else {}
     return msgspec.structs.replace(

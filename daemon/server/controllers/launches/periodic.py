@@ -15,6 +15,7 @@ from daemon.jobspec.cron import next_launch_ns
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobStatus
 from daemon.model.job import Job
+from daemon.model.releases.encrypted_env import value_keys
 from daemon.model.runs.launch import Launches
 
 #: a launch this late is still on time: servers restart, loops stall.
@@ -103,7 +104,13 @@ def _many(count: int) -> str:
 def periodic_child(parent: Job, launch_ns: int, now_ns: int) -> Job:
     """The job that one launch registers. Launches of the same second are the same child."""
     id_ = f"{parent.id}/periodic-{launch_ns // NS_PER_S}"
-    return msgspec.structs.replace(fresh(parent, id_, now_ns), periodic=None, max_running=0)
+    return msgspec.structs.replace(launch_of(parent, id_, now_ns), periodic=None, max_running=0)
+
+
+def launch_of(parent: Job, id_: str, now_ns: int) -> Job:
+    """A periodic or dispatched child, which uses the encrypted values of its parent."""
+    values_of = parent.value_owner_id if value_keys([parent]) else ""
+    return msgspec.structs.replace(fresh(parent, id_, now_ns), values_of=values_of)
 
 
 def fresh(parent: Job, id_: str, now_ns: int) -> Job:

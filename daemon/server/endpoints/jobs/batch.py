@@ -95,6 +95,7 @@ class BatchEndpoints(Endpoints):
         if spec is not job and (problems := errors(validate_job(as_submitted, check_config=None))):
             raise InvalidInput(f'job "{job.id}" was not retried: {problems[0].message}')
         again = self._admission.admit(Purpose.REVERT, JobRequest(job=spec), call).job
+        again = retries.with_values_of_parent(self._context.state, again)
         return JobRetry(
             time_ns=self._context.clock.now_ns(),
             job=again,

@@ -14,7 +14,7 @@ from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import EnvOverride, Job
 from daemon.model.releases.enclosure import Enclosure, TaskValues
-from daemon.model.releases.encrypted_env import EncryptedValue, value_problems
+from daemon.model.releases.encrypted_env import LAUNCH_VALUES_SINCE, EncryptedValue, value_problems
 from daemon.model.releases.env_overrides import (
     AUTHORS_SINCE,
     OVERRIDES_MAX,
@@ -171,7 +171,7 @@ class EnvEndpoints(Endpoints):
             warnings += (
                 f"a changed service depends on {some_names(needed)}, which must recover for this rollout to succeed",
             )
-        evaluation = None if job.stop else context.evaluation(changed, Trigger.JOB_REGISTER)
+        evaluation = None if job.stop or is_parent(job) else context.evaluation(changed, Trigger.JOB_REGISTER)
         changes = await context.propose(
             JobRegister(
                 time_ns=changed.submit_time_ns,
@@ -192,6 +192,7 @@ class EnvEndpoints(Endpoints):
             version=registered.version,
             groups=changed_groups(job, changed),
             warnings=warnings,
+            is_for_launches=is_parent(job) and not job.stop,
         )
 
     @handles(api.ENV_LIST)
@@ -217,22 +218,21 @@ class EnvEndpoints(Endpoints):
         state = self._context.state
         namespace = namespace_of(request.namespace)
         key = (namespace, request.job_id)
-        call.require("read-variables", variable_name(namespace, f"{JOBS}/{request.job_id}"))
+        job = state.job(*key)
+        owner_id = job.value_owner_id if job is not None else request.job_id
+        call.require("read-variables", variable_name(namespace, f"{JOBS}/{owner_id}"))
+        read = partial(self._values.open, namespace, owner_id)
         entries = []
         for entry, value_of in entries_of(state, key, request.group):
             if entry.group:
-                call.require(
-                    "read-variables", variable_name(namespace, f"{JOBS}/{request.job_id}/{entry.group}")
-                )
-            entries.append(replace(entry, value=value_of(partial(self._values.open, *key))))
-        return api.EnvListResponse(
-            index=state.index, entries=tuple(entries), job_exists=state.job(*key) is not None
-        )
+                call.require("read-variables", variable_name(namespace, f"{JOBS}/{owner_id}/{entry.group}"))
+            entries.append(replace(entry, value=value_of(read)))
+        return api.EnvListResponse(index=state.index, entries=tuple(entries), job_exists=job is not None)
 
 
 def _unproven_names(state: State, job: Job | None) -> set[str]:
     """The names whose values have changed since the job's last stable version."""
-    if job is None or job.stop:
+    if job is None or job.stop or is_parent(job):
         return set()
     stable = max((each.version for each in state.job_versions(*job.key) if each.stable), default=-1)
     records = state.releases(*job.key).records
@@ -292,12 +292,15 @@ def _require_changeable(state: State, job: Job, request: api.EnvChangeRequest) -
     quoted = shlex.quote(job.id)
     if job.rehearsal is not None:
         raise InvalidInput(f'job "{job.id}" is the copy of a rehearsal, and cannot be changed')
-    if is_parent(job) or job.parent_id or job.multiregion is not None:
+    if job.parent_id:
         raise InvalidInput(
-            "`env` is not for periodic, parameterized or multiregion jobs and their launches; give the job a "
-            "`secret` block, and use `encamp var put`"
+            f'job "{job.id}" is a launch, and has the values of its job; set them for that one'
         )
-    if job.key in state.table("purges"):
+    if is_parent(job) and state.feature_level < LAUNCH_VALUES_SINCE:
+        raise Conflict("a periodic or parameterized job cannot have values until all servers are upgraded")
+    if (rollout := state.table("rollouts").get(job.key)) is not None and rollout.is_open:
+        raise Conflict(f'job "{job.id}" is being deployed in its regions; try again when that has ended')
+    if job.key in state.table("purges") or job.key in state.table("full_purges"):
         raise Conflict(f'job "{job.id}" is being purged; try again when it is gone')
     if not request.values:
         return

@@ -12,6 +12,7 @@ from daemon.cli import outage
 from daemon.cli.batch import follow
 from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.errors import InvalidInput, PermissionDenied
+from daemon.model.levels import LEVEL
 from daemon.model.monitoring.condition import Cause, Condition, Phase
 from daemon.model.node import DriverInfo
 from daemon.model.scopes import Namespace
@@ -87,7 +88,7 @@ def result_files(servers):
 
 
 def test_results_outlast_the_leader_and_go_with_their_job(servers, encamp, project, tmp_path):
-    worker = Worker(servers.start(3), tmp_path)
+    worker = Worker(servers.start(3, level=LEVEL), tmp_path)
     assert encamp(*RUN, "-detach", "true").out == "work\n"
     first, second = worker.allocs()
     worker.complete(first, noise(3 << 20))
@@ -102,7 +103,8 @@ def test_results_outlast_the_leader_and_go_with_their_job(servers, encamp, proje
     leader.is_cut = False
     servers.until("copies on all servers", lambda: len(result_files(servers)) == 6)
     assert "delete its results" in encamp("job", "stop", "-purge", "-volumes", "-dry-run", "work").out
-    assert encamp("job", "stop", "-purge", "-yes", "work").code == 0
+    for _ in range(2):
+        assert "is deleted" in encamp("job", "stop", "-purge", "-volumes", "-yes", "work").out
     servers.until("their removal", lambda: not result_files(servers), 3 * DAY_S)
 
 
@@ -202,7 +204,7 @@ def test_a_node_whose_disk_is_nearly_full_leaves_its_inputs_to_others(servers, e
 
 
 def test_an_edit_of_the_job_file_in_the_folder_keeps_finished_inputs(servers, encamp, project, tmp_path):
-    worker = Worker(servers.start(), tmp_path)
+    worker = Worker(servers.start(level=LEVEL), tmp_path)
     text = encamp(*RUN, "-max-running", "1", "-print", "true").out
     (project / "work.hcl").write_text(text)
     encamp("job", "run", "-detach", "work.hcl")
@@ -284,7 +286,7 @@ def test_bad_input_fails_at_the_start_and_leaves_no_job(servers, encamp, project
 
 @pytest.mark.parametrize("is_restricted", [False, True])
 def test_the_printed_job_runs_as_a_job_file(servers, encamp, project, tmp_path, is_restricted):
-    Worker(servers.start(), tmp_path)
+    Worker(servers.start(level=LEVEL), tmp_path)
     servers.session().call(api.NAMESPACE_PUT, spec=Namespace(name="data", restricted=is_restricted))
     (project / "inputs" / '${x} %{y} "\\\n').write_text("")
     (project / "work.hcl").write_text(encamp(*RUN, "-namespace", "data", "-print", "echo", "${HOME}").out)
@@ -302,6 +304,19 @@ def test_a_run_that_goes_on_is_not_started_again(servers, encamp, project, tmp_p
     assert f"`encamp batch results {name}` follows" in encamp(*words, "true").err
     assert f"`encamp batch results {name}` follows" in encamp(*words, "-name", name, "true").err
     assert encamp(*words, "false").code == encamp(*words, "-name", "again", "true").code == 0
+
+
+def test_the_values_of_env_reach_only_the_node_and_tell_runs_apart(servers, encamp, project, tmp_path):
+    worker = Worker(servers.start(level=LEVEL), tmp_path)
+    words = ("batch", "run", "-each", "inputs/*", "-detach", "-env")
+    name = encamp(*words, "HOME=${hunter2}", "true").out.strip()
+    assert "hunter2" not in encamp("job", "inspect", name).out + encamp("job", "inspect", "-hcl", name).out
+    query = api.TaskQuery(alloc_id=worker.allocs()[0].id, task="main", **worker.own)
+    assert servers.run(worker.call(api.NODE_ENCRYPTED_ENV, query, timeout_s=5)).values == {
+        "HOME": "${hunter2}"
+    }
+    assert "this very work" in encamp(*words, "HOME=${hunter2}", "true").err
+    assert encamp(*words, "HOME=other", "true").code == 0
 
 
 def test_a_failed_run_is_an_alert_until_somebody_has_seen_it(servers, encamp, project, tmp_path):

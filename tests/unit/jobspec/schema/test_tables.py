@@ -20,7 +20,7 @@ WITHOUT_KEY = {
     "job": """payload dispatched parent_id dispatch_idempotency_token stop stable version version_tag reverts_to status
         status_description status_time_ns submit_time_ns submitted_by commit denied_host_volumes restricted run
         env_overrides env_file_tasks is_undone_on_failure excused_groups enclosure mounts files_id rehearsal
-        plain_versions plain_files
+        plain_versions plain_files values_of
         create_index modify_index job_modify_index""",
     "update": "stagger_ns",
     "network": "mbits",

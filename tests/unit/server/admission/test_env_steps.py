@@ -9,7 +9,7 @@ from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, InvalidInput, PermissionDenied
 from daemon.model.job import COMPOSE_META
 from daemon.model.levels import ATTRIBUTE, LEVEL
-from daemon.model.policies import PeriodicConfig, UpdateStrategy
+from daemon.model.policies import UpdateStrategy
 from daemon.model.releases.enclosure import Enclosure, TaskValues
 from daemon.model.releases.encrypted_env import VALUE_BYTES_MAX
 from daemon.nomad_json.job_input import read_job
@@ -273,7 +273,6 @@ async def test_values_stay_readable_when_their_root_key_is_replaced(cluster, kit
         (project({f"V{number}": "hunter2" * 9000 for number in range(20)}), "1024 KB in all"),
         (project({"A=": "hunter2"}), "not a valid name"),
         (project({"A": "hunter2"}, env={"A": "1"}), "in `env` too"),
-        (project({"A": "hunter2"}, type="batch", periodic=PeriodicConfig(specs=("@daily",))), "periodic"),
         (replace(project({}), enclosure=project({"A": "hunter2"}).enclosure), "does not list"),
     ],
 )

@@ -100,6 +100,22 @@ async def test_a_machine_without_the_secret_deploys_with_that_of_the_cluster(clu
     assert await files(cluster) == (b"config-1", b"key-1")
 
 
+@pytest.mark.parametrize("key", [b"", b"\n", "removed"])
+async def test_a_secret_is_emptied_or_removed_only_if_it_is_named(cluster, kit, key):
+    await cluster.release(sending())
+    job = project({}) if key == "removed" else sending(key=key)
+    with pytest.raises(Conflict, match="-unset key"):
+        await kit.run(job)
+    await kit.run(replace(job, enclosure=replace(job.enclosure, unset=("key",))))
+    await kit.run(job)
+
+
+async def test_the_secret_of_a_project_of_0_6_is_not_emptied_either(cluster, kit):
+    await release_as_0_6(cluster)
+    with pytest.raises(Conflict, match="-unset key"):
+        await kit.run(sending(key=b""))
+
+
 @pytest.mark.parametrize("changes", [{"config": b"x" * 600_000}, {"key": b"x" * 600_000}], ids=list)
 async def test_too_much_is_refused(cluster, kit, changes):
     with pytest.raises(InvalidInput, match="512 KB"):

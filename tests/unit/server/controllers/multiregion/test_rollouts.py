@@ -314,3 +314,18 @@ def test_a_count_that_the_regions_give_is_not_compared_with_max_parallel():
     assert not [
         each for each in validate_job(canonicalize(Regions((None,) * 3).job())) if "max_parallel" in str(each)
     ]
+
+
+async def test_each_region_has_its_own_values_and_keeps_them_through_a_deployment(regions):
+    change = api.EnvChangeRequest(job_id="web", values={"KEY": "of b"})
+    await regions.deploy()
+    await regions.b.call(api.ENV_CHANGE, change)
+    await regions.run(mark="2")
+    with pytest.raises(Conflict, match="being deployed in its regions"):
+        await regions.c.call(api.ENV_CHANGE, change)
+    for name in NAMES:
+        await regions.judge(name)
+    await regions.reach("successful successful successful")
+    reveal = api.EnvRevealRequest(job_id="web")
+    entries = [(await host.call(api.ENV_REVEAL, reveal)).entries for host in regions.hosts.values()]
+    assert [[entry.value for entry in each] for each in entries] == [[], ["of b"], []]
