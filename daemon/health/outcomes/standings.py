@@ -164,7 +164,12 @@ class Tally:
     def _trouble(self) -> str:
         """Of an instance that this attempt has started, or that it keeps."""
         attempt = self._attempt
-        for alloc in self._own:
+        restarted = attempt.state.restarted(attempt.job.key)
+        # deriving a condition is slow
+        telling = (
+            alloc for alloc in self._own if alloc.condition or alloc.is_unhealthy or alloc.id in restarted
+        )
+        for alloc in telling:
             if alloc.terminal and alloc.create_index < attempt.first_index:
                 continue
             condition = condition_of(attempt.state, alloc, self.group)

@@ -167,6 +167,31 @@ def test_a_failure_during_a_deployment_is_reported_once_with_the_deadline(agent,
     assert "until 2026-01-02T03:04:05Z (progress_deadline)" in out
 
 
+def test_deploy_follows_the_revert_of_a_failed_release_and_ends_with_the_way_to_its_data(
+    agent, encamp, job_file
+):
+    revert = Outcome(verdict=Verdict.HEALTHY, headline="up again", version=1, returns_to=0)
+    failure = api.JobOutcomeResponse(
+        outcome=Outcome(verdict=Verdict.FAILED, headline="it failed"),
+        revert=revert,
+        data_warning="half migrated",
+    )
+    serve_run(agent)
+    agent.on(
+        api.JOB_OUTCOME,
+        lambda query: api.JobOutcomeResponse(outcome=revert) if query.version == 1 else failure,
+    )
+    agent.on(api.IMAGE_HOSTS, api.ImageHostsResponse())
+    result = encamp("deploy", str(job_file))
+    assert result.code == 1 and result.out.splitlines()[-5:] == [
+        "==> it failed",
+        "==> Rolling back to version 0",
+        "==> up again",
+        "==> The release has failed, and the previous one is back. Fix it, and deploy again.",
+        "==> half migrated",
+    ]
+
+
 @pytest.mark.parametrize(
     "command", ["job run FILE", "deploy FILE", "env set web A=1", "rollback web", "job retry web"]
 )
