@@ -54,7 +54,7 @@ def test_servers_of_the_last_release_get_no_release_from_the_new_command(
         )
     run_released(released, agent, "job", "run", "-detach", "-var", "A=hunter2", "-name", "old", file)
     assert [job["ID"] for job in agent.json("job", "status", "-json")] == ["old"]
-    agent.run("job", "stop", "-token", token, "old")
+    agent.run("job", "stop", "old")
 
 
 @pytest.mark.root

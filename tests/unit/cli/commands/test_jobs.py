@@ -13,6 +13,7 @@ from daemon.api.outcomes import AilingAllocation, Outcome, Stage, Standing, Verd
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, InvalidInput, Unavailable
 from daemon.model.job import JobSource, Task
+from daemon.model.levels import LEVEL
 from daemon.model.policies import PeriodicConfig
 from daemon.model.releases.deployment import Deployment, GroupDeployment
 from daemon.model.runs.launch import Launches, Run
@@ -182,6 +183,7 @@ def test_deploy_follows_the_revert_of_a_failed_release_and_ends_with_the_way_to_
         lambda query: api.JobOutcomeResponse(outcome=revert) if query.version == 1 else failure,
     )
     agent.on(api.IMAGE_HOSTS, api.ImageHostsResponse())
+    agent.on(api.SERVER_MEMBERS, api.MembersResponse(feature_level=LEVEL))
     result = encamp("deploy", str(job_file))
     assert result.code == 1 and result.out.splitlines()[-5:] == [
         "==> it failed",

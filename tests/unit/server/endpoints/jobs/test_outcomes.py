@@ -8,8 +8,11 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.outcomes import Action, Stage, Verdict
+from daemon.health.deadlines import Deadlines
+from daemon.health.outcomes.aftermath import job_outcome
 from daemon.model.enums import ClientStatus, JobType, TaskStateName
 from daemon.model.errors import NotFound
+from daemon.model.networking.route import Route
 from daemon.model.policies import SECOND, ReschedulePolicy, UpdateStrategy
 from daemon.model.tasks import STDERR, EventType, TaskEvent, TaskState
 from tests.support.aclkit import ask, token_for
@@ -284,6 +287,29 @@ async def test_a_service_that_crashes_is_not_called_unchanged(site):
     outcome = (await site.ask(since_index=since_index)).outcome
     assert (outcome.verdict, outcome.groups[0].text) == (Verdict.UNDER_WAY, "0 of 1 healthy")
     assert "Exit Code: 3" in outcome.groups[0].trouble
+
+
+@pytest.mark.parametrize(
+    ("status", "needs_operator", "first", "last"),
+    [
+        ("ready", False, Verdict.HEALTHY, Verdict.HEALTHY),
+        ("pending", False, Verdict.UNDER_WAY, Verdict.HEALTHY),
+        ("unavailable", True, Verdict.UNREACHABLE, Verdict.UNREACHABLE),
+    ],
+)
+async def test_success_waits_briefly_for_routes(site, status, needs_operator, first, last):
+    await site.release(service())
+    context = site.kit.server.context
+    route = api.RouteStatus(
+        id="a.test", url="", status=status, route=Route(host="a.test"), needs_operator=needs_operator
+    )
+    for verdict in (first, last):
+        job, deadlines = context.state.job("default", "web"), Deadlines(context.clock.now_ns())
+        query = api.JobOutcomeQuery(id="web")
+        outcome = job_outcome(context.state, job, query, deadlines, quotes=False, routes=[route]).outcome
+        assert outcome.verdict is verdict
+        await asyncio.sleep(20)
+    assert ("not ready yet" in str(outcome.warnings)) is (status == "pending")
 
 
 # ---- values ----
