@@ -11,6 +11,7 @@ from daemon.model.alloc import AllocHealth
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import COMPOSE_META, Action, VolumeRequest
+from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.monitoring.condition import Cause, Condition, Phase
 from daemon.model.networking.route import Route
 from daemon.model.networking.service import Service
@@ -24,6 +25,7 @@ from daemon.model.storage.backup import BackupTarget
 from daemon.model.storage.backup_policy import BackupPolicy
 from daemon.model.storage.snapshots import Snapshot
 from daemon.model.storage.volume import Step
+from daemon.model.template import Template
 from daemon.server.controllers.rehearsals.obstacles import obstacles
 from daemon.server.controllers.rehearsals.plan import Wish, plan_rehearsal
 from daemon.state.commands import BackupRepositoryUpdate
@@ -48,7 +50,7 @@ class Theatre(Site):
         networks = (*resources.networks, NodeNetwork(device="encamp", ip="172.26.64.1", mode="bridge"))
         self.nodes["a"] = await self.kit.node(
             "a",
-            attributes=ATTRIBUTES,
+            attributes=ATTRIBUTES | {ATTRIBUTE: str(LEVEL)},
             drivers={"docker": DriverInfo(detected=True, healthy=True)},
             node_resources=replace(resources, networks=networks),
             host_volumes={"static": HostVolume(name="static", path="/static")},
@@ -120,8 +122,10 @@ async def theatre(kit):
 
 
 def with_secret(value):
-    job = shop(task={"encrypted_env": ("A",)}, meta={COMPOSE_META: "3"})
-    return replace(job, enclosure=Enclosure(tasks=(TaskValues(group="g", task="t", values={"A": value}),)))
+    file = Template(destination="secrets/0-secret", encrypted=True, secret="key")
+    job = shop(task={"encrypted_env": ("A",), "templates": (file,)}, meta={COMPOSE_META: "3"})
+    tasks = (TaskValues(group="g", task="t", values={"A": value}),)
+    return replace(job, enclosure=Enclosure(tasks=tasks, secrets={"key": value.encode()}))
 
 
 @pytest.mark.parametrize(("upgrade", "value"), [(None, "real"), (with_secret("new"), "new")])
@@ -139,7 +143,7 @@ async def test_a_copy_gets_its_values_passes_and_leaves_nothing(theatre, kit, up
     await theatre.play(Stage.SETTLING)
     [alloc] = kit.live(theatre.copy.id)
     answer = await theatre.as_node(alloc.node_id, api.NODE_ENCRYPTED_ENV, alloc_id=alloc.id, task="t")
-    assert answer.values == {"A": value}
+    assert (answer.values, list(answer.files.values())) == ({"A": value}, [value.encode()])
     rehearsal = await theatre.play()
     assert (rehearsal.result, rehearsal.volumes[0].snapshot) == (Result.PASSED, SNAPSHOT)
     assert before == (
