@@ -3,6 +3,7 @@
 from .client import Client
 from .errors import EncampError, InvalidInput, JobFailed, NotFound, PermissionDenied, Unavailable, WaitTimeout
 from .model import Failure, Job, Status
+from .outcomes import Outcome
 
 __all__ = [
     "Client",
@@ -12,6 +13,7 @@ __all__ = [
     "Job",
     "JobFailed",
     "NotFound",
+    "Outcome",
     "PermissionDenied",
     "Status",
     "Unavailable",

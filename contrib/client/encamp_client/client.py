@@ -24,6 +24,7 @@ from ._folders.text import NotText, read_text
 from .connection import PATIENCE_S, Connection, Scope
 from .errors import EncampError, InvalidInput, JobFailed, NotFound, WaitTimeout
 from .model import Job, Status
+from .outcomes import Outcome
 from .results import Receiver
 from .settings import Settings
 from .transfers import upload
@@ -31,6 +32,8 @@ from .transfers import upload
 _POLL_S = 0.25
 #: how long the cluster may be out of reach during a wait.
 _WAIT_PATIENCE_S = 900.0
+#: of one blocking query.
+_BLOCK_S = 30.0
 _NS_PER_S = 1_000_000_000
 _LOSSES_SHOWN = 10
 #: where the text of JSON is no HCL: it lacks two escapes, and has templates.
@@ -81,7 +84,7 @@ class Client:
         # with a token, a request whose answer was lost can be repeated
         query = {"idempotency_token": str(uuid.uuid4())}
         answer = self._ask("PUT", "/v1/job/{}/dispatch", job, query=query, json=body)
-        return dataclasses.replace(job, id=answer["DispatchedJobID"])
+        return dataclasses.replace(job, id=answer["DispatchedJobID"], version=None)
 
     def batch(
         self,
@@ -159,7 +162,7 @@ class Client:
         answer = self._ask("PUT", "/v1/jobs", job, json=body, may_repeat=not is_new)
         if answer["Warnings"]:
             warnings.warn(answer["Warnings"], stacklevel=3)
-        return job
+        return dataclasses.replace(job, version=answer["Version"])
 
     def _upload_folders(self, job: Job, spec: Mapping[str, Any], folder: Path, file: str) -> None:
         """Writes the ids of the uploads into `spec`."""
@@ -196,6 +199,24 @@ class Client:
     def _upload(self, job: Job, name: str, folder: Path, files: Iterable[File]) -> str:
         with _local_errors(f"the folder {folder} cannot be uploaded: "):
             return upload(self._connection, _scope_of(job), job.id, name, files)
+
+    def outcome(self, job: Job | str, *, version: int | None = None, timeout: float | None = None) -> Outcome:
+        """Whether a version has worked: by default the one that `run` has submitted, or else the current one.
+
+        It waits while that version or its automatic revert is under way, for `timeout` seconds at most.
+        """
+        job = self._job(job)
+        version = job.version if version is None else version
+        query: dict[str, Any] = {} if version is None else {"version": version}
+        until = time.monotonic() + (timeout if timeout is not None else float("inf"))
+        while True:
+            patience_s = min(_WAIT_PATIENCE_S, until - time.monotonic())
+            answer = self._ask("GET", "/v1/encamp/job/{}/outcome", job, query=query, patience_s=patience_s)
+            outcome, left_s = Outcome.from_json(answer), until - time.monotonic()
+            if "under-way" not in (outcome.verdict, outcome.revert) or left_s <= 0:
+                return outcome
+            query.setdefault("version", outcome.version)
+            query |= {"index": answer["Index"], "wait": f"{math.ceil(1000 * min(left_s, _BLOCK_S))}ms"}
 
     def status(self, job: Job | str) -> Status:
         """How far a batch job has got."""
@@ -285,7 +306,7 @@ class Client:
                 )
             body["Upload"] = self._upload_workspace(job, Path(folder), *workspaces[0])
         self._ask("PUT", "/v1/encamp/job/{}/retry", job, json=body, may_repeat=False)
-        return job
+        return dataclasses.replace(job, version=None)
 
     def stop(self, job: Job | str) -> None:
         """Stop a job. The results of a batch job stay, and `retry` continues it."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +20,8 @@ class Job:
     output: Path | None = None
     #: "": that of the server.
     region: str = ""
+    #: the one that `Client.run` has submitted; None: not known.
+    version: int | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True)

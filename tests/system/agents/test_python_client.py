@@ -191,6 +191,15 @@ def test_a_job_without_an_end_cannot_be_waited_for(client, cluster, name, option
     assert cluster.agent.json("job", "inspect", name)["Job"]["Stop"]
 
 
+def test_a_service_has_the_outcome_of_the_version_that_was_submitted(client):
+    job = client.run(job_file("served", "exec sleep 600", type_="service", group=""))
+    assert client.outcome(job, timeout=0).verdict in ("under-way", "healthy")
+    outcome = client.outcome(job)
+    assert outcome.ok and outcome.services == {"g": "1 of 1 healthy"} and "is up" in str(outcome)
+    client.stop(job)
+    assert (client.outcome(job).verdict, client.outcome("served").verdict) == ("healthy", "stopped")
+
+
 def test_the_folders_of_a_job_file_are_uploaded(client):
     blocks = 'artifact {\n source = "./site"\n destination = "local/site"\n}\nworkspace { output = "out" }'
     script = "cat /local/site/page /work/note > /work/out/both"
