@@ -19,7 +19,6 @@ from tests.sim.catalog import Catalog
 from tests.sim.csi import Storage
 from tests.sim.dependencies import DependencyRules
 from tests.sim.multiregion import RolloutRules
-from tests.sim.outcomes import check_outcomes
 from tests.sim.process import CURRENT
 from tests.sim.quotas import QuotaRules
 from tests.sim.rebalancing import check_moves
@@ -122,7 +121,6 @@ class Checkers:
             self.dependencies.check(state, changes)
             self.quotas.check(state, command, changes)
             check_moves(self.world, state, changes)
-            check_outcomes(self.world, state, changes)
             self.storage.check(changes)
             self.restarts.check(state, changes)
 

@@ -10,7 +10,8 @@ from daemon.cli.apply.record import SUBMITTED, Entry
 from daemon.cli.apply.resources import Key
 from daemon.cli.connection.session import Session
 from daemon.cli.following import rollout
-from daemon.cli.following.follow import POLL_S, Follower
+from daemon.cli.following.changes import ChangeFollower
+from daemon.cli.following.follow import POLL_S
 from daemon.cli.release.submission import follow_failure
 from daemon.cli.terminal.text import clean, many, span
 from daemon.model.enums import JobHealth
@@ -100,7 +101,7 @@ def _explanation(session: Session, key: Key, version: int | None) -> list[str]:
 
 def _follow_revert(session: Session, key: Key, version: int, limit_s: float) -> None:
     if (answer := _ask(session, key, version)) is not None:
-        follower = Follower(session.within(key.namespace, key.region), key.namespace, is_brief=True)
+        follower = ChangeFollower(session.within(key.namespace, key.region), key.namespace, is_brief=True)
         follow_failure(follower, key.name, version, answer, limit_s)
 
 

@@ -18,7 +18,8 @@ from daemon.api.operation import Operation
 from daemon.api.outcomes import Verdict
 from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
-from daemon.cli.following.follow import Follower, exit_code, require_verdicts
+from daemon.cli.following.changes import ChangeFollower
+from daemon.cli.following.follow import exit_code, require_verdicts
 from daemon.cli.framework import command, filter_option, json_option, option, verbose_option
 from daemon.cli.lookup import complete, resolve
 from daemon.cli.registry import Entry
@@ -141,7 +142,7 @@ def promoted(
 
 def _follow(session: Session, row: Deployment, verbose: bool) -> int:
     """To its end, also past canaries that wait for a person."""
-    follower = Follower(session, row.namespace, verbose=verbose)
+    follower = ChangeFollower(session, row.namespace, verbose=verbose)
     result = follower.change(
         row.job_id, passes=(Verdict.PROMOTABLE,), deployment_id=row.id, skips_routes=True
     )

@@ -23,7 +23,8 @@ from daemon.model.releases.encrypted_env import VERSION_BYTES_MAX
 from daemon.model.releases.env_overrides import check_name
 from daemon.model.text import text_of
 from daemon.model.wording import some_names
-lazy from daemon.cli.following.follow import FOLLOW_S, Follower, exit_code, require_verdicts
+lazy from daemon.cli.following.changes import ChangeFollower
+lazy from daemon.cli.following.follow import FOLLOW_S, exit_code, require_verdicts
 lazy from daemon.cli.release.submission import REGISTER_S, follow_version, noting_interruption
 lazy from daemon.compose.variables import read_env_file
 lazy from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, DiagnosticKind
@@ -150,7 +151,7 @@ def _change(
 
 
 def _follow(session: Session, job_id: str, answer: api.EnvChangeResponse, *, verbose: bool) -> int:
-    follower = Follower(session, session.namespace, verbose=verbose, is_brief=True)
+    follower = ChangeFollower(session, session.namespace, verbose=verbose, is_brief=True)
     with noting_interruption(session, job_id):
         result = follow_version(follower, job_id, answer, skips_completion=True, skips_routes=True)
         values = follower.revert(job_id, answer.version, result, FOLLOW_S).values

@@ -3,19 +3,16 @@
 import time
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from daemon.api.allocs import ALLOC_CHECKS
 from daemon.api.jobs import JOB_GET
 from daemon.api.outcomes import Outcome, Stage, Standing, Verdict
 from daemon.cli.following.checks import CheckWatch
+from daemon.cli.following.follow import Follower
 from daemon.cli.following.watch import Line
 from daemon.cli.terminal.meter import Meter
 from daemon.cli.terminal.text import clean, iso, short
 from daemon.model.errors import EncampError
-
-if TYPE_CHECKING:
-    from daemon.cli.following.follow import Follower
 
 #: after so long without progress, the servers are asked why.
 _STALL_S = 30.0

@@ -16,7 +16,8 @@ from daemon.api.deployments import (
 from daemon.api.job_list import JobStub
 from daemon.api.jobs import JOB_GET, JobRegisterResponse
 from daemon.cli.connection.session import Session
-from daemon.cli.following.follow import Follower, exit_code, require_verdicts
+from daemon.cli.following.changes import ChangeFollower
+from daemon.cli.following.follow import exit_code, require_verdicts
 from daemon.cli.framework import option, option_group
 from daemon.cli.release.submission import follow_version
 from daemon.cli.terminal.confirm import confirm
@@ -136,7 +137,9 @@ class Revert:
         return self._follow_version(answer)
 
     def _follow_version(self, answer: JobRegisterResponse) -> int:
-        follower = Follower(self.session, self.stub.namespace, verbose=self.verbose, is_brief=self.is_brief)
+        follower = ChangeFollower(
+            self.session, self.stub.namespace, verbose=self.verbose, is_brief=self.is_brief
+        )
         result = follow_version(follower, self.stub.id, answer, skips_completion=True, skips_routes=True)
         return exit_code(result.outcome)
 

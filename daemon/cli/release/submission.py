@@ -9,7 +9,8 @@ lazy import shlex
 from daemon.api.jobs import JOB_GET, JOB_REGISTER, JobRegisterResponse
 from daemon.api.outcomes import JobOutcomeResponse, Outcome, Verdict
 from daemon.cli.connection.session import Session
-from daemon.cli.following.follow import Follower, exit_code
+from daemon.cli.following.changes import ChangeFollower
+from daemon.cli.following.follow import exit_code
 from daemon.cli.terminal.text import clean
 from daemon.model.enums import JobType
 from daemon.model.errors import DeadlineExceeded, EncampError, NotLeader, Unavailable
@@ -58,7 +59,7 @@ def submit(
     )
     for warning in answer.warnings:
         session.console.warn(warning)
-    follower = Follower(session, job.namespace, verbose=verbose, is_brief=is_brief)
+    follower = ChangeFollower(session, job.namespace, verbose=verbose, is_brief=is_brief)
     if answer.rollout_id and not detach:
         outcome = rollout.follow(session, job, answer.rollout_id, timeout_s)
         if job.claims and outcome.is_good:
@@ -138,9 +139,9 @@ def _next(session: Session, job: Job, answer: JobRegisterResponse) -> list[str]:
 
 
 def follow_version(
-    follower: Follower, job_id: str, answer: JobRegisterResponse, **options: Any
+    follower: ChangeFollower, job_id: str, answer: JobRegisterResponse, **options: Any
 ) -> JobOutcomeResponse:
-    """Follow what a write has registered. `options`: as for `Follower.change`."""
+    """Follow what a write has registered. `options`: as for `ChangeFollower.change`."""
     return follower.change(
         job_id,
         eval_id=answer.eval_id,
@@ -151,7 +152,7 @@ def follow_version(
 
 
 def follow_failure(
-    follower: Follower, job_id: str, version: int, result: JobOutcomeResponse, limit_s: float
+    follower: ChangeFollower, job_id: str, version: int, result: JobOutcomeResponse, limit_s: float
 ) -> None:
     """Follow the revert of a failed release, if there is one, and say how it has ended."""
     result = follower.revert(job_id, version, result, limit_s)

@@ -10,6 +10,7 @@ from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
 from daemon.cli.durations import duration_option
 from daemon.cli.following import follow
+from daemon.cli.following.changes import ChangeFollower
 from daemon.cli.framework import command, json_option, meta_of, option, verbose_option
 from daemon.cli.lookup import complete, resolve, targets
 from daemon.model.errors import InvalidInput
@@ -84,7 +85,7 @@ def dispatch(
     session.show(answer, report, as_json=as_json)
     if detach or not answer.eval_id or (answer.existing and not wait):
         return 0
-    follower = follow.Follower(session, stub.namespace, verbose=verbose)
+    follower = ChangeFollower(session, stub.namespace, verbose=verbose)
     in_turns = bool(follower.fetch(JOB_GET, id=stub.id).job.max_running)
     if wait:
         ended = follower.change(
@@ -131,7 +132,7 @@ def force(session: Session, job: str, detach: bool, wait: bool, verbose: bool, a
         return (
             follow.evaluation(session, answer.eval_id, stub.namespace, verbose=verbose) if is_followed else 0
         )
-    follower = follow.Follower(session, stub.namespace, verbose=verbose)
+    follower = ChangeFollower(session, stub.namespace, verbose=verbose)
     # with max_running, it may have to wait for its turn
     outcome = follower.change(
         answer.job_id, eval_id=answer.eval_id, eval_limit_s=follow.FOLLOW_S, goal="complete"

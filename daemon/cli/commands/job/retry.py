@@ -10,7 +10,8 @@ from daemon.api.jobs import JOB_GET, JOB_REGISTER
 from daemon.api.outcomes import JOB_OUTCOME, Action, Verdict
 from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
-from daemon.cli.following.follow import Follower, require_verdicts
+from daemon.cli.following.changes import ChangeFollower
+from daemon.cli.following.follow import require_verdicts
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.lookup import complete, resolve
 from daemon.cli.megabytes import MEGABYTES
@@ -59,7 +60,7 @@ def retry(session: Session, job: str, memory_mb: int | None, wait: bool, verbose
     session.show(answer, lines, as_json=as_json)
     if not wait:
         return 0
-    follower = Follower(session, stub.namespace, verbose=verbose)
+    follower = ChangeFollower(session, stub.namespace, verbose=verbose)
     # the launches may have to take turns in the room that there is
     results = [
         follower.change(retried.job_id, version=retried.version, passes=(Verdict.BLOCKED,), goal="complete")
@@ -85,5 +86,5 @@ def _deploy_again(session: Session, stub: JobStub, *, wait: bool, verbose: bool,
     )
     if not wait:
         return 0
-    follower = Follower(session, stub.namespace, verbose=verbose)
+    follower = ChangeFollower(session, stub.namespace, verbose=verbose)
     return 0 if follow_version(follower, job.id, answer, skips_routes=True).outcome.is_good else 2
