@@ -51,6 +51,16 @@ def note_context(ctx: click.Context, file: str) -> None:
             settings_of(ctx).project_context = _identify(file, ctx.params["to"]).context
 
 
+def _note_environment(ctx: click.Context, param: click.Parameter, label: str) -> None:
+    ctx.meta["to"] = label
+
+
+#: no parameter of the command, which the terminal UI calls without its decorators.
+_instead_option = option(
+    "-to", default="", metavar="NAME", expose_value=False, callback=_note_environment, help=_INSTEAD_HELP
+)
+
+
 def _job_of_folder(label: str) -> str:
     """The job of the current folder, whose context and namespace the command then uses. Raises: InvalidInput."""
     file = compose_file_in(".")
@@ -87,8 +97,8 @@ def defaults_to_folder(
 
     def decorate(function: Callable[..., Any]) -> Callable[..., Any]:
         @wraps(function)
-        def with_job(to: str, **given: Any) -> Any:
-            typed = given[parameter] or ""
+        def with_job(**given: Any) -> Any:
+            typed, to = given[parameter] or "", click.get_current_context().meta["to"]
             if _is_line_count(typed, given):
                 typed, given["lines"] = "", int(typed)
             if typed and not typed.startswith("/"):
@@ -100,7 +110,7 @@ def defaults_to_folder(
                 given[parameter] = _job_of_folder(to) + typed
             return function(**given)
 
-        return option("-to", default="", metavar="NAME", help=_INSTEAD_HELP)(with_job)
+        return _instead_option(with_job)
 
     return decorate
 

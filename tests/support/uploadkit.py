@@ -116,7 +116,7 @@ class Servers:
     def start(
         self,
         count: int = 1,
-        level: int = 6,
+        level: int = LEVEL,
         limit_mb: int = 10240,
         result_limit_mb: int = 10240,
         **options: Any,

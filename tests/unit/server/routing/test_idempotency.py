@@ -213,6 +213,9 @@ async def requests(kit: Kit) -> dict[str, api.Write]:
         "Rebalance.Cancel": api.Write(),
         "Rebalance.SetAuto": api.RebalanceAutoRequest(moves_per_hour=0),
         "Job.Stable": api.JobStableRequest(job_id="other", job_version=0),
+        "HostVolume.Purge": api.PurgeRequest(
+            id="gone", plan_id=(await kit.call(api.VOLUME_PLAN_PURGE, api.IdQuery(id="gone"))).id
+        ),
         "Job.Lock": api.JobLockRequest(job_id="other", unlock=True),
         "Job.TagVersion": api.JobTagRequest(job_id="other", name="good"),
         "Alloc.Stop": api.AllocStopRequest(id=alloc.id),

@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.model.levels import LEVEL
 from daemon.model.storage.backup import BackupRepository
 from daemon.model.storage.volume import DynamicVolume
 from tests.support.cli.records import make_job, running
@@ -76,6 +77,7 @@ def test_the_first_volume_of_a_running_project_is_created_on_its_node(agent, enc
     agent.on(api.ACL_CHECK, api.CheckResponse())
     agent.on(api.JOB_VALIDATE, api.JobValidateResponse())
     agent.on(api.FEATURES, api.Features())
+    agent.on(api.SERVER_MEMBERS, api.MembersResponse(region="global", feature_level=LEVEL))
     agent.on(api.JOB_GET, api.JobResponse(job=make_job(meta={"compose_edition": "3"})))
     agent.on(api.JOB_PLAN, api.JobPlanResponse())
     agent.on(api.JOB_REGISTER, api.JobRegisterResponse())
