@@ -255,7 +255,7 @@ def test_a_failed_release_says_what_has_failed_and_what_still_runs(make_site):
     assert failure.count("| no such table") == 1 and "previous version still runs in: web" in failure
     assert "keeps running" not in failure and "Evaluation" not in failure
     assert "the previous one is back" in failure
-    assert "was rolled back already" in site.run("rollback", "shop", code=1)
+    assert "is rolled back already" in site.run("rollback", "shop")
     site.run("job", "stop", "shop")
     site.run("job", "start", "shop")
     assert site.contents() == {"web": "true"}
