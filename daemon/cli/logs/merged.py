@@ -1,4 +1,8 @@
-"""Reads several logs at once, and prints their lines in the order in which they were written."""
+"""Reads several logs at once, and prints their lines in the order in which they were written, or their raw bytes.
+
+Theory: each frame names the place after it, from which a node continues a stream that was closed or has broken.
+The servers' search (`searched.py`) handles each line by itself, which is many times slower for a whole log.
+"""
 
 import re
 import time
@@ -11,7 +15,6 @@ from daemon.api.alloc_files import FS_LOGS, FileFrame
 from daemon.api.log_archive import ARCHIVE_READ
 from daemon.cli.connection.node_stream import NodeStream
 from daemon.cli.connection.session import Session
-from daemon.cli.logs.pump import BURST
 from daemon.cli.logs.timeline import DELAY_S, Log, due
 from daemon.cli.terminal.tail import Lines
 from daemon.cli.terminal.text import paint
@@ -22,14 +25,14 @@ from daemon.model.errors import EncampError
 TASK_COLORS = ("cyan", "green", "magenta", "blue")
 #: a followed log whose node has not answered for this long does not hold the others back.
 _SILENT_S = 2.0
-#: how far a node's clock may be behind, for a log that is resumed before any of its lines has told the time.
-_SKEW_NS = 600 * 10**9
+#: frames of one log in one turn, so that a task that writes without pause does not block the others.
+_BURST = 16
 #: the latest state of a progress bar is shown when nothing has followed it for this long.
 _BAR_S = 1.0
 
 
 class Output:
-    """One log of one task."""
+    """One log of one task. Without a label, timestamps or `since_ns`, its bytes are written as they arrive."""
 
     def __init__(
         self,
@@ -45,7 +48,9 @@ class Output:
         """`label`: put before each line. `paused`: wait for `resume`. `request`: fields of a LogsRequest."""
         self._session = session
         self.write = write
-        self.request = request
+        is_timed = bool(label or timestamps or request.get("since_ns"))
+        #: for the part that has not been read.
+        self.request: dict[str, Any] = request | {"framed": True, "timed": is_timed}
         self.log = Log(self)
         self._label = f"{label} ".encode() if label else b""
         self._lines = Lines(prefix=self._label, pattern=pattern, ends_at_return=bool(label))
@@ -54,11 +59,10 @@ class Output:
         self._is_marked = request["type"] == "stderr" and session.console.color
         self._time_ns = 0
         self._heard_s = self._written_s = time.monotonic()
-        #: the number of the file and the offset up to which the log was read.
-        self._place: tuple[int, int] | None = None
-        #: a stream has been opened again, and has not said yet where it begins.
-        self._is_resuming = False
-        self._began_ns = time.time_ns()
+        #: the number of the file that is being read; -1: the log has none yet.
+        self._file_number: int | None = None
+        #: reading has begun after the first file, or has missed one.
+        self.lacks_files = False
         #: None while it is paused.
         self.stream: NodeStream | None = None
         self.log.is_idle = paused
@@ -67,17 +71,9 @@ class Output:
 
     def resume(self) -> None:
         """Open the stream. It continues where it was paused."""
-        request = self.request
-        wants_history = bool(request.get("reports_gap") or request.get("since_ns"))
-        request["reports_gap"] = wants_history and self._place is None
-        if self._place is not None:
-            # the times are approximate, so it begins earlier and skips what it knows
-            since_ns = max(1, self._time_ns - 10**9) if self._time_ns else self._began_ns - _SKEW_NS
-            self._is_resuming = bool(self._time_ns)
-            request = request | {"lines": None, "origin": "start", "offset": 0, "since_ns": since_ns}
         self._heard_s, self.log.is_idle = time.monotonic(), False
-        operation = ARCHIVE_READ if "node_id" in request else FS_LOGS
-        self.stream = NodeStream(self._session, operation, framed=True, timed=True, **request)
+        operation = ARCHIVE_READ if "node_id" in self.request else FS_LOGS
+        self.stream = NodeStream(self._session, operation, **self.request)
 
     def pause(self) -> None:
         """Close the stream, and let the other logs go on without this one."""
@@ -88,16 +84,11 @@ class Output:
     @property
     def can_resume(self) -> bool:
         """Whether a pause would lose nothing."""
-        return self._place is not None
-
-    @property
-    def unread_since_ns(self) -> int:
-        """The time from which another reader would go on."""
-        return self._time_ns + 1 if self._time_ns else self._began_ns
+        return self._file_number is not None
 
     def read(self) -> bool:
         """Take what has arrived, up to a limit. Returns whether anything has. Raises: EncampError."""
-        for count in range(BURST):
+        for count in range(_BURST):
             if self.stream is None or self.log.is_full:
                 return count > 0
             try:
@@ -117,17 +108,17 @@ class Output:
         return True
 
     def _take(self, frame: FileFrame) -> None:
-        if frame.file_event and frame.times:
-            self._session.console.warn(
-                f"gap: {self.request['id'][:8]}/{self.request['task']} has no {self.request['type']} from before "
-                f"{timestamp(frame.times[0][1])}, because its older files were rotated out"
-            )
+        if frame.file_event:
+            self._warn_of_gap(before_ns=frame.times[0][1] if frame.times else 0)
+            self._file_number = None
+            return
+        self._note_place(frame)
+        if not self.request["timed"]:
+            self.write(frame.data)
             return
         self.log.is_idle = not frame.data
-        self._warn_of_skipped_files(frame)
-        known = self._known_bytes(frame)
-        for (start, time_ns), (end, _) in pairwise((*(frame.times or [(0, 0)]), (len(frame.data), 0))):
-            begin, self._time_ns = max(start, known), time_ns or self._time_ns
+        for (begin, time_ns), (end, _) in pairwise((*(frame.times or [(0, 0)]), (len(frame.data), 0))):
+            self._time_ns = time_ns or self._time_ns
             if begin < end and not 0 < self._time_ns < self.request.get("since_ns", 0):
                 if self._timestamps:
                     stamp = paint(timestamp(self._time_ns), "yellow", self._is_marked)
@@ -135,28 +126,29 @@ class Output:
                 self._written_s = self._heard_s
                 self.log.add(self._time_ns, self._lines.feed(frame.data[begin:end]), self._heard_s)
 
-    def _warn_of_skipped_files(self, frame: FileFrame) -> None:
+    def _note_place(self, frame: FileFrame) -> None:
         """A task may rotate its files faster than they are read."""
-        if not frame.file or self._place is None:
-            return
-        # a resumed stream begins in the last file that was read, unless that is gone
-        expected = self._place[0] if self._is_resuming else self._place[0] + 1
-        self._is_resuming = False
-        if _file_number(frame) > expected:
-            self._session.console.warn(
-                f"gap: {self.request['id'][:8]}/{self.request['task']} has lost {self.request['type']} after "
-                f"{timestamp(self._time_ns)}, because its files were rotated out before they were read"
-            )
+        number = int(frame.file.rpartition(".")[2])
+        if self._file_number is None:
+            self.lacks_files |= number > 0
+        elif number > self._file_number + 1:
+            self._warn_of_gap()
+        self._file_number = number
+        file = frame.file if number >= 0 else ""
+        self.request |= {"file": file, "offset": frame.offset, "lines": None, "reports_gap": False}
 
-    def _known_bytes(self, frame: FileFrame) -> int:
-        """How much of a frame was read before a pause. Notes the new place."""
-        if not frame.file:
-            return 0
-        before, place = self._place, (_file_number(frame), frame.offset)
-        self._place = max(place, before or place)
-        if before is None or before[0] < place[0]:
-            return 0
-        return len(frame.data) - (frame.offset - before[1] if place > before else 0)
+    def _warn_of_gap(self, before_ns: int = 0) -> None:
+        """`before_ns`: the log's beginning is gone up to this time. 0: the part after what was read is."""
+        self.lacks_files = True
+        kind = self.request["type"]
+        if before_ns:
+            loss = (
+                f"has no {kind} from before {timestamp(before_ns)}, because its older files were rotated out"
+            )
+        else:
+            after = f" after {timestamp(self._time_ns)}" if self._time_ns else ""
+            loss = f"has lost {kind}{after}, because its files were rotated out before they were read"
+        self._session.console.warn(f"gap: {self.request['id'][:8]}/{self.request['task']} {loss}")
 
     def end(self) -> None:
         """Close the stream, and show its last line even if that is not complete. Idempotent."""
@@ -165,10 +157,6 @@ class Output:
             self.log.add(last_ns, self._lines.end(), time.monotonic())
             self.log.has_ended = True
             self.pause()
-
-
-def _file_number(frame: FileFrame) -> int:
-    return int(frame.file.rpartition(".")[2])
 
 
 def timestamp(time_ns: int) -> str:
@@ -185,7 +173,7 @@ def merge(
 ) -> None:
     """Print until all have ended, or until a monotonic time. Removes the ended ones from the list.
 
-    Raises: the error of a stream, unless `on_error` takes it, which must end or pause the output.
+    An output whose stream breaks is paused. Raises: its error, unless `on_error` takes it.
     """
     while outputs and (until_s is None or time.monotonic() < until_s):
         came = False
@@ -193,6 +181,7 @@ def merge(
             try:
                 came |= output.read()
             except EncampError as error:
+                output.pause()
                 if on_error is None:
                     raise
                 on_error(output, error)

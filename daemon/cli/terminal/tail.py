@@ -7,8 +7,6 @@ from msgspec import Struct, field
 
 #: a longer line is shown in pieces as it arrives, and only its beginning is compared with the pattern.
 LINE_BYTES_MAX = 1024 * 1024
-#: bytes to fetch first when looking for the last lines; four times as many in each further attempt.
-WINDOW_BYTES = 64 * 1024
 
 
 def last_lines(data: bytes, count: int) -> bytes:
@@ -21,11 +19,6 @@ def last_lines(data: bytes, count: int) -> bytes:
         if at < 0:
             return data
     return data[at + 1 :]
-
-
-def enough_lines(data: bytes, count: int, window: int) -> bool:
-    """Whether the last `window` bytes of a text contain its last `count` lines, or the whole text."""
-    return len(data) < window or data.count(b"\n", 0, len(data) - 1) >= count
 
 
 class Lines(Struct):

@@ -173,7 +173,7 @@ def test_ctrl_c_while_following_is_clean(agent: ScriptedAgent) -> None:
     serve_alloc(agent)
 
     async def forever(request: Any, stream: Stream) -> None:
-        await stream.send(b"begun\n")
+        await stream.send(encode(api.FileFrame(data=b"begun\n", file="t.stdout.0")))
         await asyncio.Event().wait()
 
     agent.on_stream(api.FS_LOGS, forever)
@@ -211,7 +211,7 @@ def test_a_reader_that_leaves_is_no_error(agent: ScriptedAgent) -> None:
 
     async def endless(request: Any, stream: Stream) -> None:
         while True:
-            await stream.send(b"line\n" * 1000)
+            await stream.send(encode(api.FileFrame(data=b"line\n" * 1000, file="t.stdout.0")))
 
     agent.on_stream(api.FS_LOGS, endless)
     command = " ".join([*COMMAND, "logs", "8a1f"])

@@ -105,7 +105,7 @@ def serve_logs(agent, is_connected):
     async def logs(request, stream):
         if not is_connected(request):
             raise Unavailable("the node is not connected", retry_after_s=3)
-        await stream.send(encode(api.FileFrame(data=b"hello\n")))
+        await stream.send(encode(api.FileFrame(data=b"hello\n", file="t.stdout.0")))
 
     serve_job(agent, make_job(), (running(), running(id=ALLOC_3)))
     agent.on_stream(api.FS_LOGS, logs)

@@ -7,14 +7,18 @@ import click
 
 from daemon.api.alloc_files import FS_LIST, FS_STAT, FS_STREAM, FileInfo
 from daemon.cli.commands.alloc.logs import bytes_option, job_option, lines_option, tail_option
+from daemon.cli.connection.node_stream import NodeStream
 from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.logs.options import TAIL_LINES
-from daemon.cli.logs.pump import open_source, pump, read_tail
 from daemon.cli.lookup import alloc_choice, complete
+from daemon.cli.terminal.tail import last_lines
 from daemon.cli.terminal.text import Report, iso, size, table
 from daemon.model.errors import InvalidInput
+
+#: the ends of a file that are fetched in turn, until one has the wanted lines: 64 KiB to 64 MiB.
+_TAIL_BYTES = tuple(64 * 1024 * 4**step for step in range(6))
 
 
 @command("fs", example="encamp alloc fs 8a1f\nencamp alloc fs -f 8a1f alloc/logs/server.stdout.0")
@@ -57,7 +61,14 @@ def fs(
         return
     if tail and lines is None and count_bytes is None:
         lines = TAIL_LINES
-    _content(session, at, follow, lines, count_bytes)
+    if lines is not None:
+        at["offset"] = _print_tail(session, at, lines, found[0].size)
+    elif count_bytes is not None:
+        at |= {"offset": count_bytes, "origin": "end"}
+    if follow or lines is None:
+        with NodeStream(session, FS_STREAM, follow=follow, **at) as stream:
+            for data in iter(stream.recv, None):
+                session.console.write_bytes(data)
 
 
 def file_table(files: tuple[FileInfo, ...], *, human: bool = False) -> Report:
@@ -74,13 +85,14 @@ def file_table(files: tuple[FileInfo, ...], *, human: bool = False) -> Report:
     return table(("Mode", "Size", "Modified Time", "Name"), rows) if rows else ["(empty)"]
 
 
-def _content(
-    session: Session, at: dict[str, Any], follow: bool, lines: int | None, count_bytes: int | None
-) -> None:
-    show = session.console.write_bytes
-    if lines is not None and not follow:
-        show(read_tail(session, FS_STREAM, lines, **at))
-        return
-    source = open_source(session, FS_STREAM, show, lines, count_bytes, follow=follow, **at)
-    with source.stream:
-        pump([source])
+def _print_tail(session: Session, at: dict[str, Any], lines: int, size_bytes: int) -> int:
+    """Print the last lines of a file. Returns the offset after them."""
+    for tail_bytes in _TAIL_BYTES:
+        begin = max(0, size_bytes - tail_bytes)
+        with NodeStream(session, FS_STREAM, offset=begin, **at) as stream:
+            data = b"".join(iter(stream.recv, None))
+        shown = last_lines(data, lines)
+        if not begin or len(shown) < len(data):
+            break
+    session.console.write_bytes(shown)
+    return begin + len(data)

@@ -1,14 +1,11 @@
 """`encamp alloc logs`: the output of one task. For a job, it passes on to `job logs`."""
 
 import sys
-from collections.abc import Callable
 from functools import partial
 from typing import Any
 
 import click
 
-from daemon.api.alloc_files import FS_LOGS
-from daemon.cli.connection.node_stream import NodeStream
 from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, option
@@ -21,7 +18,6 @@ from daemon.cli.logs.options import (
     split_count,
     timestamps_option,
 )
-from daemon.cli.logs.pump import open_source
 from daemon.cli.lookup import alloc_choice, complete, targets
 from daemon.cli.project_folder import defaults_to_folder
 from daemon.cli.terminal.console import write_raw
@@ -30,7 +26,6 @@ from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job
 lazy from daemon.cli.commands.job import logs as job_logs
 lazy from daemon.cli.logs.merged import Output, merge
-lazy from daemon.cli.logs.pump import Source, pump, read_all, read_tail
 
 tail_option = option(
     "-tail", is_flag=True, help="Print only the end: the last 10 lines, or the amount set by -n or -c."
@@ -139,64 +134,23 @@ def _of_allocation(
     chosen: Allocation,
     spec: Job | None,
     *,
-    follow: bool,
     stdout: bool,
     stderr: bool,
-    lines: int | None,
     count_bytes: int | None,
     task: str,
-    timestamps: bool,
-    since_ns: int,
-    **of_jobs: Any,
+    group: str,
+    grep: str,
+    everything: bool,
+    **wishes: Any,
 ) -> None:
-    if of_jobs["grep"] or of_jobs["everything"]:
+    if grep or everything:
         raise InvalidInput("-grep and -all are for JOB or JOB/GROUP, and not for one allocation")
     name = alloc_choice.choose_task(chosen, spec, task)
-    at = {"id": chosen.id, "namespace": chosen.namespace, "task": name}
-    kinds = ["stderr"] if stderr else ["stdout", "stderr"] if follow and not stdout else ["stdout"]
-    if timestamps or since_ns:
-        wishes: dict[str, Any] = {
-            "timestamps": timestamps,
-            "since_ns": since_ns,
-            "lines": lines,
-            "follow": follow,
-            **at,
-        }
-        merge([Output(session, _writer(kind, kinds), type=kind, **wishes) for kind in kinds])
-        return
-    if follow:
-        _follow(session, at, kinds, lines, count_bytes)
-        return
-    for kind in kinds:
-        _print(session, {**at, "type": kind}, lines, count_bytes)
-
-
-def _writer(kind: str, kinds: list[str]) -> Callable[[bytes], None]:
-    return partial(write_raw, sys.stderr if kind == "stderr" and len(kinds) > 1 else sys.stdout)
-
-
-def _print(session: Session, at: dict[str, str], lines: int | None, count_bytes: int | None) -> None:
-    if lines is not None:
-        session.console.write_bytes(read_tail(session, FS_LOGS, lines, **at))
-    elif count_bytes is not None:
-        session.console.write_bytes(read_all(session, FS_LOGS, offset=count_bytes, origin="end", **at))
-    else:
-        with NodeStream(session, FS_LOGS, **at) as stream:
-            while (data := stream.recv()) is not None:
-                session.console.write_bytes(data)
-
-
-def _follow(
-    session: Session, at: dict[str, str], kinds: list[str], lines: int | None, count_bytes: int | None
-) -> None:
-    sources: list[Source] = []
-    try:
-        for kind in kinds:
-            show = _writer(kind, kinds)
-            sources.append(
-                open_source(session, FS_LOGS, show, lines, count_bytes, follow=True, type=kind, **at)
-            )
-        pump(sources)
-    finally:
-        for source in sources:
-            source.stream.__exit__(None, None, None)
+    wishes |= {"id": chosen.id, "namespace": chosen.namespace, "task": name}
+    wishes["reports_gap"] = bool(wishes["since_ns"])
+    if count_bytes is not None:
+        wishes |= {"offset": count_bytes, "origin": "end"}
+    files = {"stderr" if stderr else "stdout": sys.stdout}
+    if wishes["follow"] and not (stdout or stderr):
+        files["stderr"] = sys.stderr
+    merge([Output(session, partial(write_raw, file), type=kind, **wishes) for kind, file in files.items()])

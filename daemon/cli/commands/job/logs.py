@@ -2,7 +2,6 @@
 
 import re
 import shlex
-import sys
 import time
 from collections.abc import Sequence
 from contextlib import suppress
@@ -123,7 +122,7 @@ class _Logs:
             "lines": lines,
             "timestamps": timestamps,
             "since_ns": since_ns,
-            "reports_gap": everything,
+            "reports_gap": everything or bool(since_ns),
         }
         self._kinds = ["stdout"] * (stdout or not stderr) + ["stderr"] * (stderr or not stdout)
         self._group, self._task, self._everything = group, task, everything
@@ -150,8 +149,8 @@ class _Logs:
         #: the nodes of the allocations that have not ended, and those that were reported as unreachable.
         self._alive: dict[str, str] = {}
         self._unreachable: set[str] = set()
-        #: outputs that were lost with their allocation, which may return, and the time up to which they were read.
-        self._lost: dict[tuple[str, str, str], int] = {}
+        #: outputs that were lost with their allocation, which may return, and the requests for their rest.
+        self._lost: dict[tuple[str, str, str], dict[str, Any]] = {}
 
     def run(self) -> None:
         """Print all output that matches the options."""
@@ -386,7 +385,7 @@ class _Logs:
             at |= {"wait": not (self._has_waited or self._follow), "paused": self._follow}
             at |= self._wishes
             if source.key in self._lost:
-                at["since_ns"] = self._lost.pop(source.key)
+                at |= self._lost.pop(source.key)
                 self._missing -= 1
             label = f"{source.alloc_id[:8]}/{source.task}"
             color = self._colors.setdefault(label, TASK_COLORS[len(self._colors) % len(TASK_COLORS)])
@@ -401,10 +400,9 @@ class _Logs:
         id_ = output.request["id"]
         if id_ not in self._alive or isinstance(error, NotFound):
             if not isinstance(error, NotFound) and id_ not in self._optional:
-                self._lost[id_, output.request["task"], output.request["type"]] = output.unread_since_ns
+                self._lost[id_, output.request["task"], output.request["type"]] = output.request
             self._failed(output, error)
             return
-        output.pause()
         self._paused.append(output)
         if (node := self._alive[id_]) not in self._unreachable:
             self._unreachable.add(node)
@@ -427,7 +425,6 @@ class _Logs:
         if data:
             console = self._session.console
             console.write_bytes(only_colours(data) if console.is_terminal else data)
-            sys.stdout.flush()
 
     def _over(self) -> bool:
         answer = self._job()

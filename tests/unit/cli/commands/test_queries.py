@@ -45,9 +45,11 @@ def serve_text(agent: ScriptedAgent, stdout: bytes, stderr: bytes = b"", piece: 
     async def serve(request: Any, stream: Stream) -> None:
         data = stderr if getattr(request, "type", "stdout") == "stderr" else stdout
         start = max(0, len(data) - request.offset) if request.origin == "end" else request.offset
+        if lines := getattr(request, "lines", None):
+            start = len(b"".join(data.splitlines(keepends=True)[:-lines]))
         for at in range(start, len(data), piece):
             part = data[at : at + piece]
-            await stream.send(encode(api.FileFrame(data=part)) if request.framed else part)
+            await stream.send(encode(api.FileFrame(data=part, file="t.stdout.0")) if request.framed else part)
 
     agent.on_stream(api.FS_LOGS, serve)
     agent.on_stream(api.FS_STREAM, serve)
@@ -106,7 +108,7 @@ def test_follow_shows_both_outputs_apart(with_alloc: ScriptedAgent, encamp: Enca
 
 def test_follow_reports_an_error_of_the_node(with_alloc: ScriptedAgent, encamp: Encamp) -> None:
     async def fail(request: Any, stream: Stream) -> None:
-        await stream.send(b"begun\n")
+        await stream.send(encode(api.FileFrame(data=b"begun\n", file="t.stdout.0")))
         raise NotFound("the log was rotated away")
 
     with_alloc.on_stream(api.FS_LOGS, fail)
@@ -146,6 +148,20 @@ def test_fs(with_alloc: ScriptedAgent, encamp: Encamp) -> None:
     assert encamp("fs", "8a1f", "a.txt").out == "hello\n"
     assert "1536" in encamp("fs", "-stat", "8a1f", "a.txt").out
     assert len(json.loads(encamp("fs", "-json", "8a1f").out)) == 2
+
+
+@pytest.mark.parametrize("follow", [(), ("-f",)])
+@pytest.mark.parametrize(("lines", "width"), [(0, 5), (2, 5), (2, 70_000), (9, 5)])
+def test_the_end_of_a_file(
+    with_alloc: ScriptedAgent, encamp: Encamp, follow: tuple[str, ...], lines: int, width: int
+) -> None:
+    written = [f"{letter * width}\n" for letter in "abcd"]
+    file = api.FileInfo(name="a.txt", size=4 * (width + 1))
+    with_alloc.on(api.FS_STAT, api.FsListResponse(files=(file,)))
+    serve_text(with_alloc, "".join(written).encode(), piece=30_000)
+    result = encamp("fs", *follow, "-n", str(lines), "8a1f", "a.txt")
+    assert (result.code, result.out) == (0, "".join(written[max(0, 4 - lines) :]))
+    assert encamp("fs", *follow, "-c", "2", "8a1f", "a.txt").out == "d\n"
 
 
 def test_acts(with_alloc: ScriptedAgent, encamp: Encamp) -> None:

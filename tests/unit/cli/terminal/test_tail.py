@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from daemon.cli.terminal.tail import LINE_BYTES_MAX, Escape, Lines, enough_lines, last_lines
+from daemon.cli.terminal.tail import LINE_BYTES_MAX, Escape, Lines, last_lines
 from daemon.model.monitoring.log_lines import only_colours
 from tests.support.banks import examples
 
@@ -33,12 +33,6 @@ def test_last_lines_like_a_list(data: bytes, count: int) -> None:
     if not lines[-1]:
         lines.pop()
     assert last_lines(data, count) == b"".join(lines[-count:])
-
-
-def test_enough_lines_only_when_the_window_holds_them() -> None:
-    assert enough_lines(b"short", 10, 100)
-    assert not enough_lines(b"x" * 100, 1, 100)
-    assert enough_lines(b"\n" + b"x" * 98 + b"\n", 1, 100)
 
 
 @given(st.lists(st.binary(max_size=20)))

@@ -3,6 +3,7 @@
 import asyncio
 import threading
 from collections import Counter
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -10,9 +11,10 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.alloc_files import FileFrame
 from daemon.cli.commands.job import logs as job_logs
-from daemon.model.base import encode
+from daemon.model.base import decode, encode
 from daemon.model.enums import ClientStatus, JobStatus
 from daemon.model.errors import Unavailable
+from daemon.node.serve.logs import LogReader, stream_logs
 from daemon.rpc.sync_client import Connection
 from tests.support.cli.records import ALLOC, ALLOC_3, NOW_NS, make_alloc, make_job, running
 from tests.unit.cli.test_true_answers import serve_job
@@ -26,15 +28,16 @@ def quick_turns(monkeypatch):
 
 
 def serve(agent, interrupt, allocs=(ALLOC, ALLOC_3)):
-    """Each stream sends the log from its start, as far as it is written; all but the third end in `interrupt`."""
+    """Each stream sends the rest of the log, as far as it is written; all but the third end in `interrupt`."""
     opened = Counter()
 
     async def logs(request, stream):
         opened[request.id] += 1
         data = LOG[: (6, 9, None)[min(opened[request.id], 3) - 1]]
         await stream.send(b"")
+        rest = data[request.offset if request.file == "t.stdout.0" else 0 :]
         await stream.send(
-            encode(FileFrame(data=data, file="t.stdout.0", offset=len(data), times=((0, NOW_NS),)))
+            encode(FileFrame(data=rest, file="t.stdout.0", offset=len(data), times=((0, NOW_NS),)))
         )
         if data != LOG:
             await interrupt()
@@ -55,24 +58,58 @@ def test_a_log_continues_where_it_was_interrupted(agent, encamp):
 
 
 @pytest.mark.parametrize(
-    ("streams", "has_gap"),
-    [([[0, 1]], False), ([[0, 2]], True), ([[0], [0, 1]], False), ([[0], [1]], True)],
+    ("streams", "gaps"),
+    [([[0, 1]], 0), ([[0, 2]], 1), ([[0], [0, 1]], 0), ([[0], [1]], 1), ([[0], [2]], 1), ([[3, 4]], 0)],
 )
-def test_files_that_were_rotated_out_unread_are_a_gap(agent, encamp, streams, has_gap):
-    """`streams`: the numbers of the files that each sends. All but the last one break."""
+def test_files_that_were_rotated_out_unread_are_a_gap(agent, encamp, streams, gaps):
+    """`streams`: the numbers of the files that each finds. All but the last one break."""
     left = list(streams)
 
     async def logs(request, stream):
+        files = [f"t.stdout.{number}" for number in left.pop(0)]
         await stream.send(b"")
-        for number in left.pop(0):
-            frame = FileFrame(data=b"line\n", file=f"t.stdout.{number}", offset=5, times=((0, NOW_NS),))
-            await stream.send(encode(frame))
+        if request.file not in ("", *files):
+            await stream.send(encode(FileFrame(file=request.file, file_event="file deleted")))
+        for file in files:
+            await stream.send(encode(FileFrame(data=b"line\n", file=file, offset=5, times=((0, NOW_NS),))))
         if left:
             await unreachable()
 
     serve_job(agent, replace(make_job(), status=JobStatus.DEAD), (running(id=ALLOC),))
     agent.on_stream(api.FS_LOGS, logs)
-    assert ("gap: " in encamp("job", "logs", "-f", "-stdout", "web").err) == has_gap
+    assert encamp("job", "logs", "-f", "-stdout", "web").err.count("gap: ") == gaps
+
+
+@pytest.mark.parametrize("exists", [True, False])
+def test_a_followed_tail_resumes_with_the_files_of_a_node(agent, encamp, tmp_path, exists):
+    """The connection breaks within a line, or before the log has a file. The task writes and rotates meanwhile."""
+    folder = tmp_path / "alloc/logs"
+    folder.mkdir(parents=True)
+    if exists:
+        (folder / "server.stdout.0").write_bytes(b"old\none\ntw")
+    requests = []
+
+    async def logs(request, stream):
+        requests.append(request)
+        reader = LogReader(tmp_path, "server", "stdout")
+        if len(requests) > 1:
+            await stream_logs(reader, stream, request, ended=lambda: True)
+            return
+
+        async def send_until_idle(data):
+            await stream.send(data)
+            if data and not decode(data, FileFrame).data:
+                (folder / "server.stdout.0").write_bytes(b"old\n" * exists + b"one\ntwo\n")
+                (folder / "server.stdout.1").write_bytes(b"three\n")
+                await unreachable()
+
+        await stream_logs(reader, SimpleNamespace(send=send_until_idle), request, ended=lambda: False)
+
+    serve_job(agent, replace(make_job(), status=JobStatus.DEAD), (running(id=ALLOC),))
+    agent.on_stream(api.FS_LOGS, logs)
+    result = encamp("job", "logs", "-f", "-n", "2", "-stdout", "web")
+    assert (result.code, result.out.split()[1::2]) == (0, ["one", "two", "three"])
+    assert "gap: " not in result.err
 
 
 def test_the_log_of_a_lost_allocation_is_given_up(agent, encamp):
@@ -86,7 +123,7 @@ def test_the_log_of_a_lost_allocation_goes_on_when_that_returns(agent, encamp):
     streams = []
 
     async def logs(request, stream):
-        streams.append(request.since_ns)
+        streams.append((request.file, request.offset))
         is_first = len(streams) == 1
         data, time_ns = (b"before\n", NOW_NS) if is_first else (b"after\n", NOW_NS + 10**9)
         await stream.send(b"")
@@ -103,7 +140,7 @@ def test_the_log_of_a_lost_allocation_goes_on_when_that_returns(agent, encamp):
     agent.on_stream(api.FS_LOGS, logs)
     result = encamp("job", "logs", "-f", "-stdout", "web")
     assert (result.code, result.out.split()[1::2]) == (0, ["before", "after"])
-    assert streams == [0, NOW_NS + 1]
+    assert streams == [("", 0), ("t.stdout.0", 7)]
 
 
 def test_a_replacement_that_has_not_started_does_not_hide_the_failed_allocation(agent, encamp):
