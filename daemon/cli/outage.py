@@ -14,7 +14,7 @@ def insist[A](
     pause_s: float = 1.0,
     *,
     errors: tuple[type[EncampError], ...] = OUTAGE,
-    on_retry: Callable[[EncampError], None] = lambda error: None,
+    on_outage: Callable[[EncampError], None] = lambda error: None,
 ) -> A:
     """The first answer. Raises: one of `errors` that lasts longer than `patience_s`; any other error, at once."""
     until_s = None
@@ -25,7 +25,7 @@ def insist[A](
             # from the first failure on, because one call may wait longer than that for a lost response
             if until_s is None:
                 until_s = time.monotonic() + patience_s
+                on_outage(error)
             if time.monotonic() > until_s:
                 raise
-            on_retry(error)
             time.sleep(pause_s)

@@ -131,8 +131,11 @@ class BatchFollower:
     def _say_once(self, subject: object, lines: list[str]) -> None:
         if subject not in self._said:
             self._said.add(subject)
-            self._meter.clear()
-            self._session.console.note("\n".join(map(clean, lines)))
+            self._say(lines)
+
+    def _say(self, lines: list[str]) -> None:
+        self._meter.clear()
+        self._session.console.note("\n".join(map(clean, lines)))
 
     def _receive(self, result: ResultStub, jobs_output: str) -> None:
         """A result that cannot be had does not keep the others from arriving."""
@@ -174,10 +177,8 @@ class BatchFollower:
         raise InvalidInput("the servers have only a damaged copy")
 
     def _call[A](self, operation: Operation[Any, A], **fields: Any) -> A:
-        outage = object()
-
         def report(error: EncampError) -> None:
-            self._say_once(outage, [f"The cluster is out of reach ({error.message}); the job continues."])
+            self._say([f"The cluster is out of reach ({error.message}); the job continues."])
 
         ask = partial(self._session.call, operation, **fields)
-        return insist(ask, _PATIENCE_S, errors=(*OUTAGE, PeerFault), on_retry=report)
+        return insist(ask, _PATIENCE_S, errors=(*OUTAGE, PeerFault), on_outage=report)

@@ -11,14 +11,14 @@ from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.logs.merged import timestamp
+from daemon.cli.outage import insist
 from daemon.cli.terminal.console import Console
 from daemon.cli.terminal.text import Spans, Styled, clean, many
-from daemon.model.errors import DeadlineExceeded, NotLeader, Unavailable
 from daemon.model.networking.route_log import REQUESTS_MAX, LoggedRequest
 
 POLL_S = 1.0
-#: with -f, the servers may be unavailable for so many attempts in a row, as during an election.
-_ATTEMPTS = 30
+#: with -f, the servers may be unavailable for this long, as during an election.
+_OUTAGE_S = 30.0
 #: by the first digit of a status.
 _STYLES = {2: "green", 4: "yellow", 5: "red"}
 
@@ -61,20 +61,14 @@ def logs(session: Session, url: str, follow: bool, count: int, as_json: bool) ->
         if count and not (answer.requests or answer.missing):
             console.note("The ingress nodes have logged no request for it yet.")
         return 1 if answer.missing else 0
-    failures = 0
     while True:
         sleep(POLL_S)
         before = answer
-        try:
-            answer = ask(cursor=before.cursor)
-        except (NotLeader, Unavailable, DeadlineExceeded) as error:
-            failures += 1
-            if failures == _ATTEMPTS:
-                raise
-            if failures == 1:
-                console.warn(f"{error.message}; retrying")
-            continue
-        failures = 0
+        answer = insist(
+            partial(ask, cursor=before.cursor),
+            _OUTAGE_S,
+            on_outage=lambda error: console.warn(f"{error.message}; retrying"),
+        )
         _report_nodes(console, before, answer)
         if answer.skipped:
             console.warn(f"gap: {many(answer.skipped, 'request')} came too fast to be shown")

@@ -194,6 +194,16 @@ class Session:
             if not token or token == before:
                 return
 
+    def watch[A](
+        self, method: Operation[Any, A], wait_s: float, limit_s: float = float("inf"), **fields: Any
+    ) -> Iterator[A]:
+        """The answer now, and then after each change or `wait_s` without one. Ends after `limit_s`."""
+        until_s, index = time.monotonic() + limit_s, 0
+        fields |= {"max_query_time_ns": int(wait_s * NS_PER_S), "timeout_s": wait_s + CALL_S}
+        while time.monotonic() < until_s:
+            yield (answer := self.call(method, min_query_index=index, **fields))
+            index = getattr(answer, "index", 0)
+
     def jobs(self, **fields: Any) -> list[JobStub]:
         """List the jobs of all pages. The next methods do the same for other objects."""
         return [stub for page in self.pages(JOB_LIST, **fields) for stub in page.jobs]

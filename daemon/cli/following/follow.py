@@ -119,7 +119,7 @@ class Follower:
             lambda: self.ask(method, **fields),
             PATIENCE_S,
             POLL_S,
-            on_retry=lambda error: self.say([Line(f"The agent is unavailable ({error.message}); retrying")]),
+            on_outage=lambda error: self.say([Line(f"The agent is unavailable ({error.message}); retrying")]),
         )
 
     def changed[A](self, method: Operation[Any, A], **fields: Any) -> A:

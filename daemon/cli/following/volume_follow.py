@@ -3,6 +3,7 @@
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 
 from msgspec.structs import asdict, replace
 
@@ -113,14 +114,11 @@ def _move_error(volume: DynamicVolume, since_ns: int) -> str:
 
 def await_node(session: Session, volume_id: str, namespace: str, wanted: str = READY) -> DynamicVolume:
     """The volume when it has the wanted state, or has failed. Raises: NotFound when it is gone; DeadlineExceeded."""
-    until_s = time.monotonic() + _WAIT_S
-    index = 0
+    responses = session.watch(VOLUME_GET, 5, _WAIT_S, id=volume_id, namespace=namespace, allow_stale=False)
     with session.console.patience("the volume's node"):
-        while time.monotonic() < until_s:
-            response = _volume_after(session, namespace, volume_id, index, 5 * NS_PER_S)
+        for response in responses:
             if response.volume.state in (READY, wanted) or response.volume.state_description:
                 return response.volume
-            index = response.index
     raise DeadlineExceeded(
         f"the node has not finished yet; `encamp volume status {short(volume_id)}` shows the result"
     )
@@ -310,15 +308,5 @@ def _result(latest: VolumeResponse, operation: VolumeOperation, node: str) -> li
 
 def _await_change(session: Session, namespace: str, name: str, index: int) -> VolumeResponse:
     """The volume once it has changed after `index`, or after half a second. Retries during an outage."""
-    return insist(lambda: _volume_after(session, namespace, name, index, NS_PER_S // 2), _OUTAGE_S)
-
-
-def _volume_after(session: Session, namespace: str, name: str, index: int, wait_ns: int) -> VolumeResponse:
-    return session.call(
-        VOLUME_GET,
-        id=name,
-        namespace=namespace,
-        allow_stale=False,
-        min_query_index=index,
-        max_query_time_ns=wait_ns,
-    )
+    ask = partial(session.call, VOLUME_GET, id=name, namespace=namespace, allow_stale=False)
+    return insist(partial(ask, min_query_index=index, max_query_time_ns=NS_PER_S // 2), _OUTAGE_S)

@@ -3,12 +3,11 @@
 import time
 from pathlib import Path
 
-from daemon.api.releases import JOB_RELEASES, JobReleasesResponse, VersionStatus
+from daemon.api.releases import JOB_RELEASES, VersionStatus
 from daemon.cli import git
 from daemon.cli.connection.session import Session
 from daemon.cli.terminal.confirm import confirm
 from daemon.cli.terminal.text import clean, span
-from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, DeadlineExceeded, NotFound, PermissionDenied
 from daemon.model.job import Job
 from daemon.model.releases.history import VersionRecord
@@ -65,17 +64,10 @@ class Colleagues:
 
         Raises: DeadlineExceeded.
         """
-        answer, said = JobReleasesResponse(), None
+        answers = session.watch(JOB_RELEASES, _POLL_S, id=job.id, namespace=job.namespace, allow_stale=False)
+        said = None
         while True:
-            answer = session.call(
-                JOB_RELEASES,
-                id=job.id,
-                namespace=job.namespace,
-                min_query_index=answer.index,
-                max_query_time_ns=_POLL_S * NS_PER_S,
-                allow_stale=False,
-            )
-            newest = answer.versions[0]
+            newest = next(answers).versions[0]
             if newest.status is not VersionStatus.DEPLOYING:
                 return newest.record.version == self.seen_version
             if newest.record != said:

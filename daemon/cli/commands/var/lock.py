@@ -35,7 +35,7 @@ _RETRY_S = 1.0
 _PARTS = 3
 #: `si_code` of a signal that the terminal has sent to the whole process group (sigaction(2)).
 _SI_KERNEL = 0x80
-_WAIT_NS = 60 * NS_PER_S
+_WAIT_S = 60.0
 
 
 @command(
@@ -157,19 +157,11 @@ class _Lease:
 
     def _wait_free(self) -> None:
         """Return when the lock may be free."""
-        path, index = self._path.strip("/"), 0
-        while True:
-            answer = self._session.call(
-                VARIABLE_LIST,
-                prefix=path,
-                min_query_index=index,
-                max_query_time_ns=_WAIT_NS,
-                timeout_s=_WAIT_NS / NS_PER_S + 10,
-            )
+        path = self._path.strip("/")
+        for answer in self._session.watch(VARIABLE_LIST, _WAIT_S, prefix=path):
             found = next((each for each in answer.variables if each.path == path), None)
             if found is None or found.lock is None:
                 return
-            index = answer.index
 
     def _confirmed(self, asked_s: float) -> None:
         self.deadline_s, self._due_s = asked_s + self._ttl_s, asked_s + self._ttl_s / _PARTS

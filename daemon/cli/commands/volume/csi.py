@@ -1,6 +1,5 @@
 """`encamp plugin status`, `volume deregister` and `volume detach`, and the CSI half of the other volume commands."""
 
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -14,7 +13,6 @@ from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.lookup import complete
 from daemon.cli.terminal.text import clean
 from daemon.cli.views import csi as view
-from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, DeadlineExceeded, NotFound
 from daemon.model.storage.csi import AttachmentState
 from daemon.model.storage.volume import DELETING, PENDING, READY
@@ -126,17 +124,9 @@ def _wait(
     limit_s: float = _WAIT_S,
 ) -> api.CSIVolumeStatus:
     """The volume when the condition holds; meanwhile, say what it waits for. Raises: NotFound, DeadlineExceeded."""
-    until_s, index, told = time.monotonic() + limit_s, 0, {""}
-    while time.monotonic() < until_s:
-        answer = session.call(
-            api.CSI_GET,
-            id=id_,
-            namespace=namespace,
-            allow_stale=False,
-            min_query_index=index,
-            max_query_time_ns=5 * NS_PER_S,
-        )
-        found, index = answer.status, answer.index
+    told = {""}
+    for answer in session.watch(api.CSI_GET, 5, limit_s, id=id_, namespace=namespace, allow_stale=False):
+        found = answer.status
         if is_done(found):
             return found
         for why in (found.volume.state_description, *map(view.reason, found.attachments)):
