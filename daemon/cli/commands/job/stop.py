@@ -5,6 +5,7 @@ from typing import Any
 
 import click
 
+from daemon.api.allocs import ALLOC_LIST
 from daemon.api.job_list import JobChildren, JobStub
 from daemon.api.jobs import JOB_DEREGISTER, JOB_GET
 from daemon.cli.connection.session import Session
@@ -101,8 +102,10 @@ def _stop(
         raise InvalidInput(
             "-launches works in one region; run the command with each -region instead of -global"
         )
-    # after a purge, there are no allocations to wait for; so without -detach, the purge comes last
-    answer = session.call(JOB_DEREGISTER, purge=purge and detach, **wish)
+    # a purge forgets the allocations, so the lost ones are named first
+    if not detach:
+        _warn_of_lost(session, found.job)
+    answer = session.call(JOB_DEREGISTER, purge=purge, **wish)
     started = _stop_launches(session, stub.id, common) if launches else []
     # the servers have stopped the job's runs with it
     started += [
@@ -124,11 +127,12 @@ def _stop(
     if purge and code == 0:
         if launches:
             _purge_launches(session, stub.id, common)
+        # the servers need no second request, but it returns only when the job is gone
         session.call(JOB_DEREGISTER, purge=True, **wish)
     elif purge:
         session.console.warn(
-            f'job "{stub.id}" is not purged, because it still runs; try again when it has stopped, or kill its '
-            "tasks with `-purge -detach -no-shutdown-delay`"
+            f'the servers purge job "{stub.id}" when it has stopped; to kill its tasks, repeat this command with '
+            "-no-shutdown-delay"
         )
     return code
 
@@ -218,13 +222,16 @@ def _wait(session: Session, job: Job, eval_id: str, verbose: bool) -> int:
     follower = follow.Follower(session, job.namespace, verbose=verbose)
     if eval_id and follow.exit_code(outcome := follower.evaluation(eval_id)) == 1:
         return follow.exit_code(follower.end(outcome))
-    outcome = follower.stopping(job)
-    if unheard := [each for each in follower.allocs if _may_still_run(each)]:
+    return follow.exit_code(follower.stopping(job))
+
+
+def _warn_of_lost(session: Session, job: Job) -> None:
+    allocs = session.call(ALLOC_LIST, job=job.id, namespace=job.namespace).allocations
+    if unheard := [each for each in allocs if _may_still_run(each)]:
         nodes = ", ".join(sorted({each.node_name or each.node_id[:8] for each in unheard}))
         session.console.warn(
             f"{many(len(unheard), 'lost allocation')} may still run on {nodes}, unless the node has reconnected"
         )
-    return follow.exit_code(outcome)
 
 
 def _may_still_run(alloc: Allocation) -> bool:

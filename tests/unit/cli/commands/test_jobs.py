@@ -432,12 +432,10 @@ def test_stop_waits_until_nothing_runs(agent: ScriptedAgent, encamp: Encamp) -> 
     result = encamp("stop", "-purge", "web")
     assert result.code == 0, result
     assert 'Job "web" has stopped' in result.out
-    first, last = agent.called(api.JOB_DEREGISTER)
-    assert not first.purge and not first.no_shutdown_delay
-    assert last.purge, "only when nothing runs any more"
+    assert not any(request.no_shutdown_delay for request in agent.called(api.JOB_DEREGISTER))
 
 
-def test_a_job_that_does_not_stop_is_not_purged(
+def test_the_purge_of_a_job_that_does_not_stop_is_left_to_the_servers(
     agent: ScriptedAgent, encamp: Encamp, monkeypatch: Any
 ) -> None:
     monkeypatch.setattr("daemon.cli.following.follow.stop_limit_s", lambda _: 0.3)
@@ -445,8 +443,8 @@ def test_a_job_that_does_not_stop_is_not_purged(
     serve_run(agent, allocs=itertools.repeat([running(desired_status="stop")]))
     agent.on(api.JOB_DEREGISTER, api.EvalIdResponse(eval_id=EVAL))
     result = encamp("stop", "-purge", "web")
-    assert result.code == 1 and "is not purged" in result.err
-    assert [request.purge for request in agent.called(api.JOB_DEREGISTER)] == [False]
+    assert result.code == 1 and "when it has stopped" in result.err
+    assert [request.purge for request in agent.called(api.JOB_DEREGISTER)] == [True]
 
 
 def test_stop_waits_beyond_its_limit_while_allocations_go_on_ending(agent, encamp, monkeypatch):

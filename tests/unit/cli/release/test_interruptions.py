@@ -17,7 +17,8 @@ CHANGES = {
     "a value": (("env", "set", "{job}", "KEY=new"), ("two", "new"), 0, 1),
     "a rollback": (("rollback", "{job}"), ("one", "old"), 0, 1),
     "a revert": (("job", "revert", "{job}", "1"), ("one", "old"), 0, 1),
-    "a purge": (("job", "stop", "-purge", "-volumes", "-yes", "{job}"), None, 0, 0),
+    "a purge": (("job", "stop", "-purge", "{job}"), None, 0, 0),
+    "a purge with data": (("job", "stop", "-purge", "-volumes", "-yes", "{job}"), None, 0, 0),
 }
 
 
@@ -42,9 +43,9 @@ def test_the_same_command_then_ends_with_the_true_verdict(encamp, regions, tmp_p
             regions.sleep(2)
 
     def state(job):
-        listed = encamp("env", "list", "-values", "-json", job)
-        if listed.code:
+        if regions.job(job) is None:
             return None
+        listed = encamp("env", "list", "-values", "-json", job)
         return regions.job(job).meta["code"], json.loads(listed.out)[0]["Value"]
 
     def run_killed(command, after):
@@ -75,9 +76,11 @@ def test_the_same_command_then_ends_with_the_true_verdict(encamp, regions, tmp_p
         # the failed release runs until it is reverted, and a second attempt after that is a new one
         assert state(job) in (("two", "old"), expected, ("crash", "old")), number
         is_reverted = regions.job(job) is not None and regions.job(job).version == 4
+        is_forgotten = change == "a purge" and regions.job(job) is None
         again = encamp(*command)
         regions.sleep(2)
-        assert (again.code, state(job)) == (exit_code, expected), (number, again)
+        assert state(job) == expected, (number, again)
+        assert "no job has the id" in again.err if is_forgotten else again.code == exit_code, (number, again)
         if expected is not None:
             assert regions.job(job).version == 2 + added * (1 + is_reverted), number
         encamp("job", "stop", "-detach", "-purge", job)
