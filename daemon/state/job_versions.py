@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable
 from msgspec.structs import replace
 
 from daemon.jobspec.updates import changes_pin
-from daemon.model.enums import JobStatus
+from daemon.model import job_fields
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.releases.encrypted_files import without_secret_ids
 from daemon.model.releases.env_overrides import without_overrides
@@ -132,10 +132,9 @@ def repeated(version: Job, submit_time_ns: int, submitted_by: str = "") -> Job:
         version_tag=None,
         stable=False,
         reverts_to=reverts_to,
-        is_undone_on_failure=False,
-        excused_groups=(),
         submit_time_ns=submit_time_ns,
         submitted_by=submitted_by,
+        **job_fields.CHANGE,
     )
 
 
@@ -162,27 +161,4 @@ def _release(job: Job) -> Job:
 
 
 def _bare(job: Job) -> Job:
-    return replace(
-        job,
-        status=JobStatus.PENDING,
-        status_description="",
-        status_time_ns=0,
-        stable=False,
-        version=0,
-        version_tag=None,
-        reverts_to=-1,
-        submit_time_ns=0,
-        submitted_by="",
-        commit="",
-        env_file_tasks=None,
-        mounts=None,
-        files_id=None,
-        plain_versions=None,
-        plain_files={},
-        is_undone_on_failure=False,
-        excused_groups=(),
-        restricted=None,
-        create_index=0,
-        modify_index=0,
-        job_modify_index=0,
-    )
+    return replace(job, **job_fields.NOT_SPECIFICATION)

@@ -7,6 +7,7 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from daemon.api.rights import needed
+from daemon.model import job_fields
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, NotFound, Unavailable
 from daemon.model.job import Job, Task
@@ -92,9 +93,7 @@ def inherit_overrides(submission: Submission) -> Job:
     env_file_tasks = submission.enclosure.env_file_tasks
     if env_file_tasks is None and current is not None:
         env_file_tasks = current.env_file_tasks
-    job = replace(
-        submission.job, env_file_tasks=env_file_tasks, is_undone_on_failure=False, excused_groups=()
-    )
+    job = replace(submission.job, env_file_tasks=env_file_tasks, **job_fields.CHANGE)
     return with_overrides(job, state.env_overrides(*job.key))
 
 

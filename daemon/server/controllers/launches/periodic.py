@@ -12,8 +12,8 @@ from dataclasses import dataclass
 import msgspec
 
 from daemon.jobspec.cron import next_launch_ns
+from daemon.model import job_fields
 from daemon.model.base import NS_PER_S
-from daemon.model.enums import JobStatus
 from daemon.model.job import Job
 from daemon.model.releases.encrypted_env import value_keys
 from daemon.model.runs.launch import Launches
@@ -121,15 +121,6 @@ def fresh(parent: Job, id_: str, now_ns: int) -> Job:
         name=id_,
         parent_id=parent.id,
         stop=False,
-        stable=False,
-        version=0,
-        version_tag=None,
-        reverts_to=-1,
-        status=JobStatus.PENDING,
-        status_description="",
-        status_time_ns=0,
         submit_time_ns=now_ns,
-        create_index=0,
-        modify_index=0,
-        job_modify_index=0,
+        **job_fields.HISTORY,
     )

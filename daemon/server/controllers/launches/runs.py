@@ -9,6 +9,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from daemon.model import job_fields
 from daemon.model.base import NS_PER_S
 from daemon.model.defaults import canonicalize
 from daemon.model.enums import DeploymentStatus, JobType
@@ -97,11 +98,8 @@ def derive_run(parent: Job, group: TaskGroup, spec: RunSpec, id_: str, now_ns: i
         max_running=0,
         depends_on=(),
         env_overrides=(),
-        env_file_tasks=None,
-        mounts=None,
-        files_id=None,
-        is_undone_on_failure=False,
-        excused_groups=(),
+        **job_fields.PROJECT,
+        **job_fields.CHANGE,
     )
     return canonicalize(run)
 

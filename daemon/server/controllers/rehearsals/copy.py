@@ -11,6 +11,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from daemon.model import job_fields
 from daemon.model.job import Job, Task, TaskGroup, VolumeMount, VolumeRequest
 from daemon.model.networking.route import PORT_PREFIX
 from daemon.model.networking.service import Check, Service
@@ -102,11 +103,8 @@ def derive_copy(
         ui=None,
         depends_on=(),
         env_overrides=(),
-        env_file_tasks=None,
-        files_id=None,
-        mounts=None,
-        is_undone_on_failure=False,
-        excused_groups=(),
+        **job_fields.PROJECT,
+        **job_fields.CHANGE,
     )
 
 
