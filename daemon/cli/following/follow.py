@@ -10,7 +10,7 @@ from collections.abc import Container, Iterable, Sequence
 from contextlib import suppress
 from typing import Any
 
-from daemon.api.allocs import ALLOC_LIST, EVAL_GET
+from daemon.api.allocs import ALLOC_LIST, EVAL_GET, EVAL_LIST
 from daemon.api.jobs import JOB_WHY
 from daemon.api.operation import Operation
 from daemon.api.outcomes import JOB_OUTCOME, Outcome, Verdict
@@ -20,7 +20,7 @@ from daemon.cli.outage import insist
 from daemon.cli.terminal.text import clean, iso, many, short, span
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
-from daemon.model.enums import ClientStatus
+from daemon.model.enums import ClientStatus, EvalStatus
 from daemon.model.errors import EncampError, NotFound, PermissionDenied, Unavailable
 from daemon.model.job import Job
 
@@ -159,6 +159,12 @@ class Follower:
                     text = f'Evaluation "{short(eval_id)}" is still {answer.evaluation.status} after {span(limit_s)}'
                     return self.end(Outcome(verdict=Verdict.TIMED_OUT, headline=text))
             each = watch.ended
+            if each.status == EvalStatus.CANCELED:
+                # the scheduler skips an evaluation when a newer one of the job does its work
+                newest = self.fetch(EVAL_LIST, job=each.job_id, per_page=1).evaluations
+                if newest and newest[0].create_index > each.create_index:
+                    eval_id = newest[0].id
+                    continue
             if each.failed_tg_allocs or each.status == "blocked":
                 text = f"{many(len(each.failed_tg_allocs), 'group')} could not be placed completely"
                 return Outcome(verdict=Verdict.BLOCKED, headline=text)

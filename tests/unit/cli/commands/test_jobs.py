@@ -435,6 +435,20 @@ def test_stop_waits_until_nothing_runs(agent: ScriptedAgent, encamp: Encamp) -> 
     assert not any(request.no_shutdown_delay for request in agent.called(api.JOB_DEREGISTER))
 
 
+@pytest.mark.parametrize("words", [("stop", "web"), ("job", "eval", "web")])
+def test_an_evaluation_that_a_newer_one_replaces_is_no_failure(agent, encamp, words):
+    newer = make_eval(id="6e4b" + EVAL[4:], create_index=9)
+    evaluations = {EVAL: make_eval(status="canceled", create_index=8), newer.id: newer}
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
+    serve_run(agent)
+    agent.on(api.EVAL_GET, lambda request: api.EvalResponse(evaluation=evaluations[request.id]))
+    agent.on(api.EVAL_LIST, api.EvalListResponse(evaluations=(newer,)))
+    for operation in (api.JOB_DEREGISTER, api.JOB_EVALUATE):
+        agent.on(operation, api.EvalIdResponse(eval_id=EVAL))
+    result = encamp(*words)
+    assert result.code == 0 and 'Evaluation "6e4b0000" finished with status "complete"' in result.out
+
+
 def test_the_purge_of_a_job_that_does_not_stop_is_left_to_the_servers(
     agent: ScriptedAgent, encamp: Encamp, monkeypatch: Any
 ) -> None:
