@@ -207,7 +207,8 @@ def test_a_released_cluster_that_was_set_up_by_hand_is_upgraded_and_joined(machi
         return agent
 
     old = start(PYTHONPATH=str(released))
-    first.as_root("job", "run", "-detach", "-", stdin=BATCH)
+    old_command = ("env", f"PYTHONPATH={released}", *ENCAMP, "-address", f"ipc://{first.dir}/data/agent.sock")
+    first.shell(*old_command, "job", "run", "-detach", "-", stdin=BATCH)
     old.terminate()
     old.wait(60)
     start()

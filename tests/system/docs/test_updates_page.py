@@ -65,7 +65,7 @@ def test_a_rolling_update_goes_back_by_its_tag(agent: Agent) -> None:
         agent.run("job", "run", written(agent, "web", release), limit_s=90)
     assert versions(agent, "web") == [1, 1, 1]
     agent.run(*[{"3": "0"}.get(word, word) for word in typed("job", "tag", "apply")])
-    assert "good" in agent.run(*typed("job", "history")).stdout
+    assert "good" in agent.run("job", "history", "web").stdout
     back = agent.run(*typed("job", "revert", "-tag"), limit_s=90)
     assert "version 0 is restored as version 2" in back.stdout
     wait_for("version 2 alone", lambda: versions(agent, "web") == [2, 2, 2], 60, agent.tail)

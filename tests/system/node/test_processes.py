@@ -434,7 +434,7 @@ async def test_a_failure_tells_what_its_last_attempt_wrote_last(data_dir):
         ended = {name: await server.status(id_, ClientStatus.FAILED) for name, id_ in placed.items()}
         said = {name: alloc.task_states["web"].last_stderr for name, alloc in ended.items()}
         assert said == {
-            "loud": (*(str(number) for number in range(12, 21)), "no such table"),
+            "loud": (*map(str, range(1, 11)), "[1 line left out]", *map(str, range(12, 21)), "no such table"),
             "silent": (),
             "secret": (),
         }
