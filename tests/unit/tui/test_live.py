@@ -198,7 +198,7 @@ async def test_a_member_is_offered_only_the_pages_of_the_token(kit):
     await populate(kit, await add_node(kit), "ours")
     rules = 'namespace "ours" {\npolicy = "read"\nvariables {\npath "*" { capabilities = ["read"] }\n}\n}\n'
     async with watching(kit, (await token_for(kit, "team", rules)).secret_id) as live:
-        screen = await live.shows("ours@ours", "v variables")
+        screen = await live.shows("Jobs  1 ", "x why", "v variables")
         assert "nodes" not in screen.splitlines()[1]
         await live.press("s")
         await live.shows("s needs alloc-exec")
