@@ -1,4 +1,4 @@
-"""The user's consent to a release that would remove or empty a value."""
+"""The user's consent to a release that would remove or empty a value, or bring an old one back."""
 
 from collections.abc import Iterable
 
@@ -30,7 +30,6 @@ def with_consent(console: Console, job: Job, refusal: Conflict, *, may_ask: bool
     """The job that the servers accept. Raises the refusal if it is about something else, or nobody can be asked."""
     if refusal.details.get("reason") != "lost_values" or not may_ask:
         raise refusal
-    names = refusal.details["names"]
-    console.warn(clean(f'this release of "{job.id}" removes or empties the value of {", ".join(names)}'))
+    console.warn(clean(refusal.details["harm"]))
     confirm()
-    return with_unset(job, names)
+    return with_unset(job, refusal.details["names"])

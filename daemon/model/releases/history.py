@@ -83,6 +83,16 @@ class ReleaseLock(Wire, frozen=True, kw_only=True):
     time_ns: int
 
 
+class ReplacedValue(Wire, frozen=True, kw_only=True):
+    """A value that a release has replaced or removed; see replaced_values.py."""
+
+    name: str
+    value_id: str
+    #: who has made that release, and from where.
+    user: str
+    folder: str
+
+
 class ReleaseHistory(Wire, frozen=True, kw_only=True):
     namespace: str
     job_id: str
@@ -91,6 +101,8 @@ class ReleaseHistory(Wire, frozen=True, kw_only=True):
     #: from where the job was submitted, the latest first. They outlast a purge, as the job's data does.
     origins: tuple[Origin, ...] = ()
     lock: ReleaseLock | None = None
+    #: the newest first.
+    replaced: tuple[ReplacedValue, ...] = ()
 
 
 class ReleaseWish(Wire, frozen=True, kw_only=True):

@@ -11,8 +11,10 @@ from daemon.model.releases.encrypted_files import lost_secrets
 from daemon.model.releases.projects import encrypts_values, has_plain_values
 from daemon.model.releases.recipes import Read, Values, has_recipe, needed, needed_by, shown_name
 
-#: such lines of an env file say how a project is read, so they come and go with that file.
-_SETTINGS_PREFIX, _OWN_NAME = "COMPOSE_", "ENV_FILE"
+
+def is_setting(name: str) -> bool:
+    """Such lines of an env file say how a project is read, so they come and go with that file."""
+    return name == "ENV_FILE" or name.startswith("COMPOSE_")
 
 
 def lost_names(before: Job, after: Job, read: Read, *, knows_variables: bool) -> list[str]:
@@ -26,7 +28,7 @@ def lost_names(before: Job, after: Job, read: Read, *, knows_variables: bool) ->
                 earlier, later = Values(old, read), Values(new, read)
                 names.update(_of_names(old, new, earlier, later, old.env if may_be_private else ()))
                 names.update(_of_variables(old, new, earlier, later, in_use if knows_variables else None))
-    return sorted(name for name in names if name != _OWN_NAME and not name.startswith(_SETTINGS_PREFIX))
+    return sorted(name for name in names if not is_setting(name))
 
 
 def _of_names(old: Task, new: Task, earlier: Values, later: Values, plain: Collection[str]) -> Iterator[str]:

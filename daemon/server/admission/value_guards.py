@@ -2,14 +2,16 @@
 
 import shlex
 from collections.abc import Iterator
-from contextlib import suppress
+from functools import cache
 
 from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
 from daemon.model.job import Job
 from daemon.model.releases.enclosure import Enclosure, TaskValues
 from daemon.model.releases.encrypted_env import value_problems
+from daemon.model.releases.history import ReplacedValue
 from daemon.model.releases.lost_values import lost_names
 from daemon.model.releases.recipes import RECIPES_SINCE, WORD_BREAK, WORDS_PART, Read, Values, shown_name
+from daemon.model.releases.replaced_values import brought_back
 from daemon.model.wording import some_names
 from daemon.server.admission.value_ids import may_compare, reader
 from daemon.server.submission import RehearsedUpgrade, Submission
@@ -74,36 +76,54 @@ def refuse_older_command(submission: Submission) -> None:
         )
 
 
-def _lost(submission: Submission) -> list[str]:
+def _loss(submission: Submission) -> Conflict | None:
+    """The refusal of a release that loses the cluster's values: it removes them, or brings older ones back."""
     job, enclosure = submission.job, submission.enclosure
     before = next(iter(submission.state.versions_with_values(*job.key)), None)
     if before is None or isinstance(submission.request, RehearsedUpgrade) or not may_compare(submission):
-        return []
-    # a damaged value must be replaceable
-    with suppress(InvalidInput, NotFound, Unavailable):
-        names = lost_names(
-            before, job, reader(submission), knows_variables=not _is_of_older_command(enclosure)
-        )
-        return [name for name in names if name not in submission.unset]
-    return []
+        return None
+    read, is_older = cache(reader(submission)), _is_of_older_command(enclosure)
+    origin = enclosure.release.origin if enclosure.release is not None else None
+    replaced = submission.state.releases(*job.key).history.replaced
+    try:
+        removed = lost_names(before, job, read, knows_variables=not is_older)
+        returning = brought_back(replaced, before, job, origin.folder if origin else "", read)
+    except InvalidInput, NotFound, Unavailable:
+        # a damaged value must be replaceable
+        return None
+    removed = [name for name in removed if name not in submission.unset]
+    returning = [each for each in returning if each.name not in (*submission.unset, *removed)]
+    return _refusal(job.id, removed, returning, is_older=is_older) if removed or returning else None
 
 
-def _loss(submission: Submission, names: list[str]) -> str:
-    job_id = submission.job.id
-    options = " ".join(f"-unset {shlex.quote(name)}" for name in names)
-    upgrade = "upgrade the command, and " if _is_of_older_command(submission.enclosure) else ""
-    return (
-        f'this release of "{job_id}" would remove or empty the value of {", ".join(names)}. To keep it, give it to '
-        f"the command, or store it with `encamp env set`; to let it go, {upgrade}add {options}"
+def _refusal(job_id: str, removed: list[str], returning: list[ReplacedValue], *, is_older: bool) -> Conflict:
+    harms, remedies = [], []
+    if removed:
+        harms.append(f"remove or empty the value of {', '.join(removed)}")
+        remedies.append("give it to the command, or store it with `encamp env set`")
+    if returning:
+        users = " or ".join(sorted({each.user or "a colleague" for each in returning}))
+        names = ", ".join(each.name for each in returning)
+        harms.append(f"bring back an old value of {names}, which {users} has replaced")
+        remedies.append("move your outdated env file or secret out of the folder")
+    lost = sorted({*removed, *(each.name for each in returning)})
+    options = " ".join(f"-unset {shlex.quote(name)}" for name in lost)
+    harm = f'this release of "{job_id}" would {", and ".join(harms)}'
+    return Conflict(
+        f"{harm}. To keep the cluster's value, {'; '.join(remedies)}; "
+        f"to let it go, {'upgrade the command, and ' * is_older}add {options}",
+        reason="lost_values",
+        names=lost,
+        harm=harm,
     )
 
 
 def refuse_lost_values(submission: Submission) -> None:
     """Raises: Conflict."""
-    if names := _lost(submission):
-        raise Conflict(_loss(submission, names), reason="lost_values", names=names)
+    if loss := _loss(submission):
+        raise loss
 
 
 def warn_of_lost_values(submission: Submission) -> Iterator[str]:
-    if names := _lost(submission):
-        yield _loss(submission, names)
+    if loss := _loss(submission):
+        yield loss.message

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 from daemon.model.errors import NotFound
 from daemon.model.job import Job
 from daemon.model.releases.history import ReleaseNote
+from daemon.model.releases.replaced_values import after_release, replaced_keys
 from daemon.state import since
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import JobLock
@@ -29,7 +30,11 @@ def record_version(draft: Draft, before: Job | None, job: Job, note: ReleaseNote
     records = (
         each for each in history.records if each.version > oldest or each.version in kept or each is highest
     )
-    draft.put(draft.tables.release_histories, replace(history, records=(new, *records)))
+    replaced = history.replaced
+    if before is not None and note.origin is not None:
+        replaced = after_release(replaced, before, job, note.origin.folder)
+    draft.put(draft.tables.release_histories, replace(history, records=(new, *records), replaced=replaced))
+    draft.forget_unused(job.key, replaced_keys(history))
 
 
 def record_submission(draft: Draft, job: Job, note: ReleaseNote) -> None:

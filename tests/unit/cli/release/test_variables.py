@@ -38,9 +38,10 @@ class Project:
         services = {
             name: {"image": "app:1"} | keys for name, keys in (services or {"web": WEB, "db": DB}).items()
         }
-        for name, text in (
-            files | {"compose.yaml": json.dumps({"name": "shop", "services": services})}
-        ).items():
+        used = {name for keys in services.values() for name in keys.get("secrets", ())}
+        top = {"secrets": {name: {"file": f"{name}.txt"} for name in used}} if used else {}
+        compose = json.dumps({"name": "shop", "services": services} | top)
+        for name, text in (files | {"compose.yaml": compose}).items():
             (self.folder / name).write_text(text)
         now = ("-now",) if command == "deploy" else ()
         return self.encamp(*COMMANDS[command], *now, *options, str(self.folder))
@@ -130,6 +131,46 @@ def test_a_terminal_asks_about_a_lost_value(project, terminal, monkeypatch, comm
     assert all(
         words in done.out + done.err for words in ("added: NEW\n", "change: LEVEL\n", "removed: CACHE\n")
     )
+
+
+@pytest.mark.parametrize(
+    ("name", "file", "text", "web"),
+    [
+        ("KEY", ".env", "KEY={}", {"env_file": ".env"}),
+        ("KEY", ".env", "KEY={}", {"command": "serve ${KEY}"}),
+        ("key", "key.txt", "{}", {"secrets": ["key"]}),
+    ],
+)
+def test_an_outdated_file_brings_no_replaced_value_back(project, tmp_path, name, file, text, web):
+    colleague = Project(project.encamp, project.regions, tmp_path / "clone")
+    colleague.folder.mkdir()
+    old, new = ({file: text.format(value)} for value in ("leaked", "rotated"))
+    project.release(old, web=web)
+    # more releases than versions are kept
+    for number in range(9):
+        assert project.release(new, web=web | {"image": f"app:{number}"}).code == 0
+        project.regions.sleep(2)
+
+    refused = colleague.release(old, "-yes", web=web)
+    assert refused.code == 1 and f"bring back an old value of {name}" in refused.err and project.version == 9
+    assert colleague.release({}, web=web).code == colleague.release(new, web=web).code == 0
+    assert colleague.release(old, "-unset", name, web=web).code == 0
+    # one may take back one's own change
+    assert (project.release(new, web=web).code, colleague.release(new, web=web).code) == (1, 0)
+
+
+def test_few_replaced_values_are_kept_and_none_after_a_purge(project, regions):
+    def stored():
+        return len(regions.hosts["east"].log.state.table("encrypted_values"))
+
+    counts = []
+    for number in range(14):
+        project.release({".env": f"KEY={number}"}, web={"env_file": ".env"})
+        regions.sleep(2)
+        counts.append(stored())
+    assert counts[-1] == counts[-4]
+    assert project.encamp("job", "stop", "-purge", "-volumes", "-yes", "shop").code == 0
+    assert stored() == 0
 
 
 def test_a_default_returns_when_the_stored_value_is_unset(project):
