@@ -18,16 +18,18 @@ COMMON = {*Query.__struct_fields__, *Write.__struct_fields__}
 def attributes_read():
     """Name of a type -> what is read of the parameters and fields of that type."""
     found = defaultdict(set)
-    for package in ("server", "node", "agent"):
+    for package in ("server", "node", "agent", "health"):
         for path in (Path(daemon.__file__).parent / package).rglob("*.py"):
             text = path.read_text()
-            for scope in ast.walk(ast.parse(text)) if "request" in text else ():
+            for scope in ast.walk(ast.parse(text)) if "request" in text or "query" in text else ():
                 for name, annotation in annotated_names(scope):
                     for kind in ast.unparse(annotation).split(" | "):
                         found[kind.rpartition(".")[2]] |= read_of(scope, name)
                     # a step of admission gets the request inside its submission
                     if ast.unparse(annotation) == "Submission":
                         found["JobRequest"] |= read_of(scope, f"{name}.request") | read_of(scope, "request")
+                    if ast.unparse(annotation) == "Attempt":
+                        found["JobOutcomeQuery"] |= read_of(scope, f"{name}.query")
     return found
 
 
