@@ -4,6 +4,7 @@ import os
 import re
 import socket
 import subprocess
+from collections.abc import Collection
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -75,6 +76,17 @@ def subject_of(folder: Path) -> str:
     return _fact(folder, "log", "-1", "--no-show-signature", "--format=%s")
 
 
+def time_of(folder: Path, commit: str = "HEAD") -> int:
+    """When a commit was made, in seconds since 1970; 0 if the folder lacks it."""
+    return int(_fact(folder, "log", "-1", "--no-show-signature", "--format=%ct", commit, "--") or 0)
+
+
+def has_untracked(folder: Path, paths: Collection[str]) -> bool:
+    return bool(paths) and not _fact(
+        folder, "--literal-pathspecs", "ls-files", "--error-unmatch", "--", *paths
+    )
+
+
 def origin_of(folder: Path) -> Origin:
     origin = Origin(machine=socket.gethostname(), folder=str(folder.resolve()))
     is_shallow, _, prefix = _fact(folder, "rev-parse", "--is-shallow-repository", "--show-prefix").partition(
@@ -96,8 +108,9 @@ def has_commit(folder: Path, commit: str, tip: str = "HEAD") -> bool:
     return bool(re.fullmatch(_COMMIT, commit)) and _fact(folder, "merge-base", commit, tip) == commit
 
 
-def lacks_commit(folder: Path, commit: str, tip: str = "HEAD") -> bool:
-    """Whether the commit is known to be missing from the history of `tip`. A shallow clone does not know."""
+def lacks_commit(folder: Path, commit: str, tip: str = "HEAD", time_s: int = 0) -> bool:
+    """Whether the commit is known to be missing from the history of `tip`. A shallow clone knows that only if the
+    commit was made later, at `time_s`."""
     if (
         not re.fullmatch(_COMMIT, commit)
         or not re.fullmatch(f"HEAD|{_COMMIT}", tip)
@@ -105,7 +118,8 @@ def lacks_commit(folder: Path, commit: str, tip: str = "HEAD") -> bool:
     ):
         return False
     is_whole = _fact(folder, "rev-parse", "--is-shallow-repository") == "false"
-    return is_whole and _fact(folder, "cat-file", "-t", tip) == "commit"
+    tip_time_s = time_of(folder, tip)
+    return tip_time_s > 0 and (is_whole or tip_time_s < time_s)
 
 
 def is_tip_of(folder: Path, branch: str) -> bool:

@@ -45,9 +45,10 @@ class Build:
     dockerfile: str = ""
     #: it starts from the image of another service, which only the user's engine has.
     has_local_base: bool = False
-    #: the project's folder, and the env files that were read with it.
+    #: the project's folder, the env files that were read with it, and the files of its secrets.
     project_folder: str = ""
     env_files: tuple[str, ...] = ()
+    secret_files: tuple[str, ...] = ()
     #: what makes images of the same files differ, each with its name in messages.
     settings: tuple[tuple[str, str], ...] = field(default=(), repr=False)
 
@@ -168,4 +169,5 @@ def _build_of(service: Service, built: Mapping[str, Service]) -> Build:
         project_folder=project.folder,
         settings=tuple(settings),
         env_files=tuple(sorted(project.files.env_files)),
+        secret_files=project.secret_files,
     )

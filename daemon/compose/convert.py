@@ -122,6 +122,7 @@ def _empty_plan(
         arguments=arguments,
         discards=project.options.discards,
         files=tuple(map(os.path.abspath, project.paths)),
+        value_files=tuple(sorted(filter(os.path.isfile, {*project.files.env_files, *project.secret_files}))),
         is_named_by_folder=project.is_named_by_folder,
         environment=project.target,
         environments=project.environments,

@@ -24,6 +24,8 @@ class ProjectPlan:
     arguments: tuple[str, ...]
     #: the absolute paths of the Compose files that were merged. The first is the main file.
     files: tuple[str, ...]
+    #: the env files and the files of secrets that are here.
+    value_files: tuple[str, ...]
     #: these three are as in `Project`, which calls the second `target`.
     is_named_by_folder: bool
     environment: Environment | None

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from os import devnull
-from os.path import dirname, exists
+from os.path import dirname, exists, realpath
 from pathlib import Path
 from typing import Any
 
@@ -89,6 +89,13 @@ class Project:
     target: Environment | None
     #: with which it was loaded.
     options: Options
+
+    @cached_property
+    def secret_files(self) -> tuple[str, ...]:
+        """The real paths that its `secrets` name."""
+        secrets = self.whole.plain().get("secrets", {}).values()
+        paths = (secret["file"] for secret in secrets if secret and "file" in secret)
+        return tuple(realpath(path) for path in paths if "\0" not in path)
 
     @cached_property
     def settings(self) -> dict[str, Any]:

@@ -12,6 +12,7 @@ _ASSIGNED = re.compile(rb"""(?m)^[^#=\n]*[=:](?![ \t]*(""|'')?[ \t]*(\r?$|[ \t]#
 #: they hold other people's code.
 _LIBRARIES = ("node_modules", "vendor", "site-packages")
 _DEPTH_MAX = 3
+_SECRET_BYTES_MIN = 5
 BYTES_MAX = 1 << 20
 
 
@@ -25,13 +26,23 @@ def is_template(name: str) -> bool:
     return not _TEMPLATE_WORDS.isdisjoint(re.split(r"[._-]", name.lower()))
 
 
-def content_of(path: str) -> bytes:
-    """Empty unless it is a readable file that gives a variable a value."""
+def _read(path: str) -> bytes:
     if not os.path.isfile(path) or not os.access(path, os.R_OK):
         return b""
     with open(path, "rb") as file:
-        content = file.read(BYTES_MAX)
+        return file.read(BYTES_MAX)
+
+
+def content_of(path: str) -> bytes:
+    """Empty unless it is a readable file that gives a variable a value."""
+    content = _read(path)
     return content if _ASSIGNED.search(content) else b""
+
+
+def secret_in(path: str) -> bytes:
+    """Empty unless it is a readable file, and too long for another one to have its content by chance."""
+    content = _read(path)
+    return content if len(content.strip()) >= _SECRET_BYTES_MIN else b""
 
 
 def is_private(path: str) -> bool:

@@ -53,6 +53,7 @@ def new_record(
         user=job.submitted_by,
         commit=job.commit,
         subject=note.subject,
+        commit_time_s=note.commit_time_s,
         origin=note.origin,
         values=tuple(changed_names(before, job)) if before is not None else (),
         backup=note.backup,
@@ -61,8 +62,9 @@ def new_record(
     if cause is Cause.DEPLOY:
         return record
     model = next((each for each in earlier if each.version == returns_to or returns_to < 0), record)
-    subject = model.subject if model.commit == job.commit else note.subject
-    return replace(record, release=model.release, subject=subject, builds=model.builds)
+    if model.commit == job.commit:
+        record = replace(record, subject=model.subject, commit_time_s=model.commit_time_s)
+    return replace(record, release=model.release, builds=model.builds)
 
 
 def _derived(versions: Sequence[Job]) -> tuple[VersionRecord, ...]:

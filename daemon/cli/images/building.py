@@ -225,7 +225,9 @@ class Builder:
         paths = [*build.env_files, *env_files_below(build.project_folder)]
         dockerfile = dockerfile_of(build)
         history = image.history()
-        env_files = EnvFiles(context, paths, "\n".join([dockerfile, *history]), is_fresh=is_fresh)
+        env_files = EnvFiles(
+            context, paths, "\n".join([dockerfile, *history]), is_fresh=is_fresh, secrets=build.secret_files
+        )
         layers = env_files.unread(image.layers[::-1][: own_layers_max(dockerfile, history)])
         if not layers:
             return

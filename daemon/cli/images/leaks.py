@@ -1,4 +1,4 @@
-"""Finds a project's env files in the layers of an image.
+"""Finds a project's env files and secrets in the layers of an image.
 
 Theory: a file counts by its content, under any name and also if a later layer deletes it. So nothing here depends on
 how the engine reads .dockerignore. A layer never changes, so the user's cache remembers the clean ones.
@@ -16,7 +16,7 @@ from pathlib import Path, PurePath
 from daemon.cli.images.dockerfile import names_file
 from daemon.cli.images.saved import SavedImage
 from daemon.cli.terminal.text import clean
-from daemon.folders.env_files import BYTES_MAX, content_of, env_files_below, is_template
+from daemon.folders.env_files import BYTES_MAX, content_of, env_files_below, is_template, secret_in
 from daemon.model.errors import InvalidInput
 
 
@@ -30,15 +30,24 @@ class Leak:
 class EnvFiles:
     """Those that an image must not have."""
 
-    def __init__(self, context: str, paths: Iterable[str], instructions: str, *, is_fresh: bool) -> None:
+    def __init__(
+        self,
+        context: str,
+        paths: Iterable[str],
+        instructions: str,
+        *,
+        is_fresh: bool,
+        secrets: Iterable[str] = (),
+    ) -> None:
         """`paths`: further ones than those in the folder `context`. `instructions`: see dockerfile.py.
 
         `is_fresh`: the image was just built from them.
         """
         found = {os.path.abspath(path) for path in (*paths, *env_files_below(context))}
+        contents = {path: content_of(path) for path in found} | {path: secret_in(path) for path in secrets}
         by_content: dict[bytes, list[str]] = {}
-        for path in sorted(found):
-            by_content.setdefault(content_of(path), []).append(_relative(path, context))
+        for path, content in sorted(contents.items()):
+            by_content.setdefault(content, []).append(_relative(path, context))
 
         def is_meant(file: str) -> bool:
             return is_template(os.path.basename(file)) or names_file(instructions, file)

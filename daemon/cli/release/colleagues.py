@@ -51,7 +51,7 @@ class Colleagues:
         if (
             self._yes
             or commit in self._given_up
-            or not git.lacks_commit(folder, commit, tip.removesuffix(git.DIRTY))
+            or not git.lacks_commit(folder, commit, tip.removesuffix(git.DIRTY), running.commit_time_s)
         ):
             return
         danger = f"{_described(running)} runs, and your release lacks that commit, so this would undo it"

@@ -1,4 +1,4 @@
-"""The user's consent to a release that would remove or empty a value, or bring an old one back."""
+"""The user's consent to a release that would remove or empty a value, or replace a colleague's."""
 
 from collections.abc import Iterable
 

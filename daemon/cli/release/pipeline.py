@@ -152,7 +152,9 @@ class Release:
             commit = git.commit_of(folder)
             self._job = replace(self._job, commit=commit)
             if commit:
-                self._job = with_wish(self._job, subject=git.subject_of(folder))
+                self._job = with_wish(
+                    self._job, subject=git.subject_of(folder), commit_time_s=git.time_of(folder)
+                )
 
     def _builds(self) -> Sequence[Build]:
         """`encamp deploy` builds an image `upload://NAME` without a tag from the Dockerfile beside the file."""

@@ -47,9 +47,11 @@ class ProjectRelease(Release):
         self._keeps_images = False
         self._promotion: Promotion | None = None
         if not options.is_rehearsal:
+            folder = Path(loaded.file).parent
             self._job = with_wish(
                 self._job,
-                origin=git.origin_of(Path(loaded.file).parent) if loaded.file != "-" else None,
+                origin=git.origin_of(folder) if loaded.file != "-" else None,
+                has_personal_values=options.may_ask or git.has_untracked(folder, loaded.plan.value_files),
                 # `apply` has its own record of which folder owns a job
                 is_named_by_folder=loaded.plan.is_named_by_folder and not options.is_declared,
                 is_declared=options.is_declared,
@@ -151,7 +153,10 @@ class ProjectRelease(Release):
         self._shipment.take(promotion.fetch())
         record = promotion.record
         self._job = with_wish(
-            replace(self._job, commit=record.commit), subject=record.subject, builds=record.builds
+            replace(self._job, commit=record.commit),
+            subject=record.subject,
+            commit_time_s=record.commit_time_s,
+            builds=record.builds,
         )
 
     def _pin(self) -> None:

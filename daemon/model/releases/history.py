@@ -38,15 +38,22 @@ class Origin(Wire, frozen=True, kw_only=True):
     #: of the folder within the repository; None: it is in none.
     path: str | None = None
 
-    def differs_from(self, other: Origin) -> bool:
-        """Whether the two are known to be different projects."""
+    def is_same_project(self, other: Origin) -> bool | None:
+        """None: nothing tells, as with a shallow clone and a repository without a remote."""
         if (self.machine, self.folder) == (other.machine, other.folder):
-            return False
-        if self.path is None or self.path != other.path:
             return True
+        if self.path is None or self.path != other.path:
+            return False
         pairs = ((self.root_commit, other.root_commit), (self.remote, other.remote))
         matches = [ours == theirs for ours, theirs in pairs if ours and theirs]
-        return bool(matches) and not any(matches)
+        return any(matches) if matches else None
+
+    @property
+    def identity(self) -> tuple[str | None, ...]:
+        """Equal for all clones that tell the same about their project."""
+        if self.root_commit or self.remote:
+            return self.root_commit, self.remote, self.path
+        return self.machine, self.folder
 
     def __str__(self) -> str:
         if self.remote:
@@ -62,8 +69,9 @@ class VersionRecord(Wire, frozen=True, kw_only=True):
     #: "": the servers, or unknown.
     user: str = ""
     commit: str = ""
-    #: the first line of that commit's message.
+    #: the first line of that commit's message, and its time; 0: not known.
     subject: str = ""
+    commit_time_s: int = 0
     origin: Origin | None = None
     #: the names whose values it has changed.
     values: tuple[str, ...] = ()
@@ -83,14 +91,18 @@ class ReleaseLock(Wire, frozen=True, kw_only=True):
     time_ns: int
 
 
-class ReplacedValue(Wire, frozen=True, kw_only=True):
-    """A value that a release has replaced or removed; see replaced_values.py."""
+class GivenValue(Wire, frozen=True, kw_only=True):
+    """A value that a release has brought; see given_values.py."""
 
     name: str
     value_id: str
     #: who has made that release, and from where.
     user: str
     folder: str
+
+    @property
+    def pair(self) -> tuple[str, str]:
+        return self.name, self.value_id
 
 
 class ReleaseHistory(Wire, frozen=True, kw_only=True):
@@ -102,7 +114,7 @@ class ReleaseHistory(Wire, frozen=True, kw_only=True):
     origins: tuple[Origin, ...] = ()
     lock: ReleaseLock | None = None
     #: the newest first.
-    replaced: tuple[ReplacedValue, ...] = ()
+    given: tuple[GivenValue, ...] = ()
 
 
 class ReleaseWish(Wire, frozen=True, kw_only=True):
@@ -111,7 +123,10 @@ class ReleaseWish(Wire, frozen=True, kw_only=True):
     origin: Origin | None = None
     #: the job has its name only from its folder, so it may be somebody else's.
     is_named_by_folder: bool = False
+    #: its values may be a person's own: somebody is there to ask, or it has read a file that is not in git.
+    has_personal_values: bool = False
     subject: str = ""
+    commit_time_s: int = 0
     builds: dict[str, dict[str, str]] = {}
     #: by the name of a volume that exists: the `backup` block that it gets with the job.
     backup_policies: dict[str, BackupPolicy] = {}
@@ -129,6 +144,7 @@ class ReleaseNote(Wire, frozen=True, kw_only=True):
 
     origin: Origin | None = None
     subject: str = ""
+    commit_time_s: int = 0
     builds: dict[str, dict[str, str]] = {}
     seen_version: int | None = None
     backup: dict[str, str] = {}

@@ -15,7 +15,8 @@ def refuse_other_origin(submission: Submission) -> None:
     if wish is None or wish.origin is None or not wish.is_named_by_folder:
         return
     origins = state.releases(*job.key).history.origins
-    if not origins or not all(map(wish.origin.differs_from, origins)):
+    verdicts = [wish.origin.is_same_project(each) for each in origins]
+    if any(verdicts) or False not in verdicts:
         return
     if submission.current is None and not (
         state.volumes.bindings(*job.key) or job.key in state.table("waiting_env")

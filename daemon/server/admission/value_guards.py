@@ -8,10 +8,10 @@ from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
 from daemon.model.job import Job
 from daemon.model.releases.enclosure import Enclosure, TaskValues
 from daemon.model.releases.encrypted_env import value_problems
-from daemon.model.releases.history import ReplacedValue
+from daemon.model.releases.given_values import overwritten
+from daemon.model.releases.history import GivenValue, ReleaseWish
 from daemon.model.releases.lost_values import lost_names
 from daemon.model.releases.recipes import RECIPES_SINCE, WORD_BREAK, WORDS_PART, Read, Values, shown_name
-from daemon.model.releases.replaced_values import brought_back
 from daemon.model.wording import some_names
 from daemon.server.admission.value_ids import may_compare, reader
 from daemon.server.submission import RehearsedUpgrade, Submission
@@ -77,36 +77,36 @@ def refuse_older_command(submission: Submission) -> None:
 
 
 def _loss(submission: Submission) -> Conflict | None:
-    """The refusal of a release that loses the cluster's values: it removes them, or brings older ones back."""
+    """The refusal of a release that loses the cluster's values: it removes them, or overwrites those of others."""
     job, enclosure = submission.job, submission.enclosure
     before = next(iter(submission.state.versions_with_values(*job.key)), None)
     if before is None or isinstance(submission.request, RehearsedUpgrade) or not may_compare(submission):
         return None
     read, is_older = cache(reader(submission)), _is_of_older_command(enclosure)
-    origin = enclosure.release.origin if enclosure.release is not None else None
-    replaced = submission.state.releases(*job.key).history.replaced
+    given = submission.state.releases(*job.key).history.given
     try:
         removed = lost_names(before, job, read, knows_variables=not is_older)
-        returning = brought_back(replaced, before, job, origin.folder if origin else "", read)
+        of_others = list(overwritten(given, before, job, enclosure.release or ReleaseWish(), read))
     except InvalidInput, NotFound, Unavailable:
         # a damaged value must be replaceable
         return None
     removed = [name for name in removed if name not in submission.unset]
-    returning = [each for each in returning if each.name not in (*submission.unset, *removed)]
-    return _refusal(job.id, removed, returning, is_older=is_older) if removed or returning else None
+    of_others = [each for each in of_others if each.name not in (*submission.unset, *removed)]
+    return _refusal(job.id, removed, of_others, is_older=is_older) if removed or of_others else None
 
 
-def _refusal(job_id: str, removed: list[str], returning: list[ReplacedValue], *, is_older: bool) -> Conflict:
+def _refusal(job_id: str, removed: list[str], of_others: list[GivenValue], *, is_older: bool) -> Conflict:
     harms, remedies = [], []
     if removed:
         harms.append(f"remove or empty the value of {', '.join(removed)}")
         remedies.append("give it to the command, or store it with `encamp env set`")
-    if returning:
-        users = " or ".join(sorted({each.user or "a colleague" for each in returning}))
-        names = ", ".join(each.name for each in returning)
-        harms.append(f"bring back an old value of {names}, which {users} has replaced")
-        remedies.append("move your outdated env file or secret out of the folder")
-    lost = sorted({*removed, *(each.name for each in returning)})
+    if of_others:
+        names = ", ".join(sorted({each.name for each in of_others}))
+        harms.append(
+            f"replace the value of {names}, which {of_others[0].user} has released from {of_others[0].folder}"
+        )
+        remedies.append("move your own env file or secret out of the folder, and unset the variable")
+    lost = sorted({*removed, *(each.name for each in of_others)})
     options = " ".join(f"-unset {shlex.quote(name)}" for name in lost)
     harm = f'this release of "{job_id}" would {", and ".join(harms)}'
     return Conflict(

@@ -16,7 +16,7 @@ from daemon.model.networking.service import Health, ServiceInstance
 from daemon.model.node import Node
 from daemon.model.releases.deployment import Deployment
 from daemon.model.releases.encrypted_env import value_keys
-from daemon.model.releases.replaced_values import replaced_keys
+from daemon.model.releases.given_values import given_keys
 from daemon.model.scheduling.evaluation import Evaluation
 from daemon.state import since
 from daemon.state.allocs.deployment_counts import DeploymentDelta, counted
@@ -106,14 +106,14 @@ class Draft(PlainDraft):
             self.remove(self.tables.bindings, job.key)
         history = self.tables.release_histories.get(job.key)
         if history is not None and history.origins:
-            self.put(self.tables.release_histories, replace(history, records=(), lock=None, replaced=()))
+            self.put(self.tables.release_histories, replace(history, records=(), lock=None, given=()))
         else:
             self.remove(self.tables.release_histories, job.key)
         for group_name in job.schedules:
             self.remove(self.tables.schedules, (*job.key, group_name))
         self.forget_values(job, (job, *(self.tables.old_versions.pop(job.key) or ())))
         if history is not None:
-            self.forget_unused(job.key, replaced_keys(history))
+            self.forget_unused(job.key, given_keys(history))
         self.tables.sources.pop(job.key)
         self._summary.forget(job.key)
         if self.tables.summaries.pop(job.key) is not None:
@@ -381,7 +381,7 @@ class Draft(PlainDraft):
         """Remove these values of a job, unless its history, a version, run, launch or purged job needs them."""
         tables = self.tables
         if (history := tables.release_histories.get(owner)) is not None:
-            keys -= replaced_keys(history)
+            keys -= given_keys(history)
         if not keys:
             return
         users = [tables.jobs.get(owner), *(tables.old_versions.get(owner) or ())]

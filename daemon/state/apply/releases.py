@@ -4,8 +4,8 @@ from msgspec.structs import replace
 
 from daemon.model.errors import NotFound
 from daemon.model.job import Job
+from daemon.model.releases.given_values import after_release, given_keys
 from daemon.model.releases.history import ReleaseNote
-from daemon.model.releases.replaced_values import after_release, replaced_keys
 from daemon.state import since
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import JobLock
@@ -30,11 +30,11 @@ def record_version(draft: Draft, before: Job | None, job: Job, note: ReleaseNote
     records = (
         each for each in history.records if each.version > oldest or each.version in kept or each is highest
     )
-    replaced = history.replaced
-    if before is not None and note.origin is not None:
-        replaced = after_release(replaced, before, job, note.origin.folder)
-    draft.put(draft.tables.release_histories, replace(history, records=(new, *records), replaced=replaced))
-    draft.forget_unused(job.key, replaced_keys(history))
+    given = history.given
+    if note.origin is not None:
+        given = after_release(given, before, job, note.origin.folder)
+    draft.put(draft.tables.release_histories, replace(history, records=(new, *records), given=given))
+    draft.forget_unused(job.key, given_keys(history))
 
 
 def record_submission(draft: Draft, job: Job, note: ReleaseNote) -> None:
@@ -43,7 +43,8 @@ def record_submission(draft: Draft, job: Job, note: ReleaseNote) -> None:
         return
     stored = history = Releases(draft.tables, job.key).history
     if note.origin is not None:
-        origins = tuple(dict.fromkeys((note.origin, *history.origins)))
+        others = (each for each in history.origins if each.identity != note.origin.identity)
+        origins = (note.origin, *others)
         history = replace(history, origins=origins[:_ORIGINS_KEPT])
     newest, *older = history.records
     newest = replace(newest, restored=newest.restored | note.restored, builds=note.builds or newest.builds)

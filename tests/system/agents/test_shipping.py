@@ -352,8 +352,9 @@ def test_only_deploy_begins_to_push_an_image_that_no_node_needs_from_a_registry(
 
 def test_an_image_is_shipped_without_the_env_files_that_its_dockerfile_does_not_name(make_site):
     site = make_site()
-    site.write("one", {"web": BUILT | {"env_file": "settings"}})
+    site.write("one", {"web": BUILT | {"env_file": "settings"}}, secrets={"key": {"file": "token"}})
     files = {
+        "token": "not a variable",
         ".env": "KEY=production\n",
         "settings": "B=2\n",
         "preview.env": "KEY=1\n",
@@ -371,12 +372,13 @@ def test_an_image_is_shipped_without_the_env_files_that_its_dockerfile_does_not_
 
     site.laptop.docker("build", "--quiet", "--tag=shop-web", str(site.project))
     (site.project / ".env").write_text("KEY=production\nADDED=later\n")
-    assert "add the line .env and the line settings to .dockerignore" in site.run("job", "run", ".", code=1)
+    lines = "the line .env and the line settings and the line token"
+    assert f"add {lines} to .dockerignore" in site.run("job", "run", ".", code=1)
     assert "add the line .env to" in site.run("image", "push", "shop-web", code=1)
     assert "/app/.env" in site.run("deploy", "-env-file", "preview.env", code=1)
     assert site.agent.json("image", "list", "-json")["Uploads"] in (None, [])
 
-    (site.project / ".dockerignore").write_text("*.env\n!.env\nsettings")
+    (site.project / ".dockerignore").write_text("*.env\n!.env\nsettings\ntoken")
     (site.project / "Dockerfile").write_text(f"{dockerfile}COPY .env /app/\n")
     assert "Warning" not in site.run("deploy")
     assert shipped() == {".env", ".env.example"}

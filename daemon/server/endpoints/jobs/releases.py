@@ -32,6 +32,7 @@ def note_of(state: State, job: Job, wish: ReleaseWish | None) -> ReleaseNote | N
     return ReleaseNote(
         origin=wish.origin,
         subject=wish.subject[:_SUBJECT_CHARS_MAX],
+        commit_time_s=wish.commit_time_s,
         builds=wish.builds,
         seen_version=wish.seen_version,
         backup=_newest_snapshots(state, job) if wish.is_backed_up else {},

@@ -169,6 +169,29 @@ def test_a_checkout_that_lacks_the_running_commit_is_asked(shop, tmp_path):
     assert shop.run("deploy", "-detach", "-yes", str(tmp_path / "behind")).code == 0
 
 
+def test_a_repeated_run_of_ci_undoes_no_later_commit(shop, tmp_path, monkeypatch):
+    for day, code in enumerate(("early", "late"), 1):
+        monkeypatch.setenv("GIT_COMMITTER_DATE", f"2020-01-0{day}T12:00:00Z")
+        shop.write(code)
+        commit(shop.folder, code)
+        git(tmp_path, "clone", "--depth=1", shop.folder.as_uri(), code)
+        assert shop.run("deploy", "-detach", str(tmp_path / code)).code == 0
+    shop.run("job", "scale", "-detach", "shop", "2")
+    refused = shop.run("deploy", "-detach", str(tmp_path / "early"))
+    assert (refused.code, shop.code) == (1, "late") and "would undo it" in refused.err
+
+
+def test_runs_of_ci_do_not_open_a_project_to_other_folders(encamp, regions, tmp_path):
+    ours, theirs = folder_of(tmp_path, "ada"), folder_of(tmp_path, "bob")
+    commit(ours, "A shop")
+    commit(theirs, "A blog")
+    clones = [tmp_path / f"run{number}" / "app" for number in range(10)]
+    for clone in clones:
+        git(tmp_path, "clone", *["--depth=1"] * (clone != clones[0]), ours.as_uri(), clone)
+        assert encamp("job", "run", "-detach", str(clone)).code == 0
+    assert "`-name app`" in encamp("deploy", "-detach", "-yes", str(theirs)).err
+
+
 def folder_of(tmp_path, user):
     (folder := tmp_path / user / "app").mkdir(parents=True)
     (folder / "compose.yaml").write_text(PROJECT)

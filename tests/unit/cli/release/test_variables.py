@@ -7,6 +7,7 @@ import pytest
 
 from daemon.api import catalog as api
 from daemon.model.base import encode
+from tests.support.cli.repository import commit
 from tests.support.cli.two_regions import regions
 from tests.unit.cli.release.test_guards import COMMANDS, terminal
 
@@ -67,6 +68,12 @@ def warnings(result):
 def project(encamp, regions, tmp_path):
     (tmp_path / "shop").mkdir()
     return Project(encamp, regions, tmp_path / "shop")
+
+
+@pytest.fixture
+def colleague(encamp, regions, tmp_path):
+    (tmp_path / "clone").mkdir()
+    return Project(encamp, regions, tmp_path / "clone")
 
 
 @pytest.mark.parametrize("command", COMMANDS)
@@ -141,22 +148,33 @@ def test_a_terminal_asks_about_a_lost_value(project, terminal, monkeypatch, comm
         ("key", "key.txt", "{}", {"secrets": ["key"]}),
     ],
 )
-def test_an_outdated_file_brings_no_replaced_value_back(project, tmp_path, name, file, text, web):
-    colleague = Project(project.encamp, project.regions, tmp_path / "clone")
-    colleague.folder.mkdir()
-    old, new = ({file: text.format(value)} for value in ("leaked", "rotated"))
-    project.release(old, web=web)
+@pytest.mark.parametrize("value", ["leaked", "for-development"])
+def test_a_personal_file_replaces_no_value_of_a_colleague(project, colleague, name, file, text, web, value):
+    project.release({file: text.format("leaked")}, web=web)
+    assert project.release({file: text.format("rotated")}, web=web).code == 0
+    own = {file: text.format(value)}
+    assert colleague.release({}, web=web | {"image": "app:2"}).code == 0
+
+    refused = colleague.release(own, "-yes", web=web)
+    assert refused.code == 1 and f"replace the value of {name}" in refused.err and project.version == 2
+    assert colleague.release({file: text.format("rotated")}, web=web).code == 0
+    assert colleague.release(own, "-unset", name, web=web).code == 0
+    assert colleague.release({file: text.format("their next")}, web=web).code == 0
+
+
+def test_a_script_changes_values_but_brings_no_replaced_one_back(project, colleague):
+    web = {"command": "serve ${KEY}"}
+    project.release({".env": "KEY=leaked"}, web=web)
     # more releases than versions are kept
     for number in range(9):
-        assert project.release(new, web=web | {"image": f"app:{number}"}).code == 0
+        assert project.release({".env": "KEY=rotated"}, web=web | {"image": f"app:{number}"}).code == 0
         project.regions.sleep(2)
+    assert "replace the value of KEY" in colleague.release({}, "-var", "KEY=leaked", web=web).err
+    assert colleague.release({}, "-var", "KEY=new", web=web).code == 0
 
-    refused = colleague.release(old, "-yes", web=web)
-    assert refused.code == 1 and f"bring back an old value of {name}" in refused.err and project.version == 9
-    assert colleague.release({}, web=web).code == colleague.release(new, web=web).code == 0
-    assert colleague.release(old, "-unset", name, web=web).code == 0
-    # one may take back one's own change
-    assert (project.release(new, web=web).code, colleague.release(new, web=web).code) == (1, 0)
+    (project.folder / ".env").write_text("KEY=committed")
+    commit(project.folder, "Share a setting")
+    assert project.encamp("deploy", "-detach", "-now", str(project.folder)).code == 0
 
 
 def test_few_replaced_values_are_kept_and_none_after_a_purge(project, regions):
@@ -164,7 +182,7 @@ def test_few_replaced_values_are_kept_and_none_after_a_purge(project, regions):
         return len(regions.hosts["east"].log.state.table("encrypted_values"))
 
     counts = []
-    for number in range(14):
+    for number in range(15):
         project.release({".env": f"KEY={number}"}, web={"env_file": ".env"})
         regions.sleep(2)
         counts.append(stored())
