@@ -84,6 +84,7 @@ EXEMPT = {
     ("device_ids", "capabilities"): "Compose requires it for every GPU",
     ("template_driver", "external"): "a secret without content is external",
     ("spread", "override"): "it is read before the other keys",
+    ("spread", "environments"): "it is read before the other keys",
     **{("image", key): "it does nothing to a container under Compose either" for key in IDLE.split()},
     ("replicas", "endpoint_mode"): "it matters only in Swarm",
     ("replicas", "rollback_config"): "it matters only in Swarm",
