@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import combinations
 from typing import NamedTuple
 
@@ -121,6 +121,18 @@ def is_for_development(environment: Environment, path: str) -> bool:
     """Whether the path is a `.env` that the environment does not name."""
     named = map(os.path.abspath, environment.env_files)
     return os.path.basename(path) == ".env" and os.path.abspath(path) not in named
+
+
+def unread_env_files(services: Iterable[Value], environment: Environment, folder: str) -> Iterator[Value]:
+    """The required entries of `env_file` that are for development, and whose place no file takes."""
+    replaced = os.path.abspath(f"{folder}/.env") if environment.env_files else ""
+    for service in services:
+        listed = service.data.get("env_file")
+        for entry in listed.data if listed is not None else ():
+            keys = entry.plain()
+            is_unread = is_for_development(environment, keys["path"])
+            if is_unread and keys.get("required", True) and os.path.abspath(keys["path"]) != replaced:
+                yield entry
 
 
 def with_own_env_files(whole: Value, environment: Environment, folder: str) -> Value:

@@ -29,6 +29,8 @@ class StoredValues(NamedTuple):
 
     variables: frozenset[str] = frozenset()
     env_files: frozenset[str] = frozenset()
+    #: from a release, also a purged one, or from `env set`.
+    has_any: bool = False
 
 
 @dataclass(frozen=True, kw_only=True, repr=False)
@@ -71,6 +73,11 @@ class ClusterFacts:
     def is_first(self) -> bool:
         """Whether the cluster is known not to have the project yet."""
         return not (self.is_offline or self.is_hidden or (self.job is not None and self.job.is_project))
+
+    def has_values(self) -> bool:
+        """Whether the cluster has any value for the project. If the caller may not know, a deployed one has some."""
+        stored = self.stored_values()
+        return not self.is_first if stored is None else stored.has_any
 
     @property
     def opens_ports(self) -> bool:

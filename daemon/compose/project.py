@@ -22,6 +22,7 @@ from daemon.compose.environments import (
     is_for_development,
     read_section,
     take_section,
+    unread_env_files,
     usable_name,
     with_own_env_files,
 )
@@ -84,6 +85,8 @@ class Project:
     contradicted: Mapping[str, list[str]]
     #: by service, also those that are missing.
     env_files: Mapping[str, list[EnvFile]]
+    #: the entries of `env_file` that its services require, and that its environment leaves out.
+    unread_env_files: Sequence[Value]
     #: by their labels, and the one that it is loaded for.
     environments: Mapping[str, Environment]
     target: Environment | None
@@ -137,9 +140,12 @@ def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
     name = usable_name(own_name or options.default_name or Path(folder).resolve().name, place)
     environment["COMPOSE_PROJECT_NAME"] = name
     whole = Assembly(files, environment, folder, found).project(documents)
-    if target is not None:
-        whole = with_own_env_files(whole, target, folder)
     disabled = _disabled(whole, options, environment)
+    unread: list[Value] = []
+    if target is not None:
+        written = (service for label, service in entries(whole, "services").items() if label not in disabled)
+        unread += unread_env_files(written, target, folder)
+        whole = with_own_env_files(whole, target, folder)
     services = entries(whole, "services")
     enabled = {label: service for label, service in services.items() if label not in disabled}
     if not enabled:
@@ -163,6 +169,7 @@ def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
         unsettled=beside if beside.paths and counts is None and not options.overrides else None,
         disabled=disabled,
         env_files=of_services.env_files,
+        unread_env_files=unread,
         contradicted=of_services.contradicted,
         environments=environments,
         target=target,

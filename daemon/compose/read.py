@@ -15,13 +15,12 @@ from daemon.compose.abandoned import abandoned, covered, must_stop_first
 from daemon.compose.convert import convert
 from daemon.compose.facts import ClusterFacts, LookUp, offline
 from daemon.compose.kept_files import STDIN, files_of, option_words
+from daemon.compose.missing_values import missing_env_files, with_environment_advice, with_stored_values
 from daemon.compose.plan import ProjectPlan
 from daemon.compose.project import Options, Project, load
 from daemon.jobspec.diagnostics import (
     Diagnostic,
     DiagnosticError,
-    DiagnosticKind,
-    Severity,
     error,
     ordered,
     warning,
@@ -55,20 +54,30 @@ class ComposeResult(ParseResult, frozen=True):
 def read_compose(data: bytes, name: str, options: Options, look_up: LookUp = offline) -> ComposeResult:
     """Read a Compose file, and the files that it names. `look_up` asks the cluster, and raises its errors."""
     source, found = decode_text(data, name)
+    job_name = "JOB"
     try:
         if not found:
             project, cluster = _load(source, options, look_up, found)
+            job_name = project.name
             _require_settled(project)
-            _require_first_values(project, cluster)
+            found += missing_env_files(project, cluster)
             found += _obsolete_settings(project)
             files = files_of(project, name, data)
             if files.is_too_large:
                 found.append(warning(TOO_LARGE, None))
                 files = ProjectFiles()
-            return _counted(_with_files(_update(project, cluster, name, found), files))
+            result = _with_files(_update(project, cluster, name, found), files)
+            return _counted(_advised(result, options, job_name))
     except DiagnosticError as failure:
         found += failure.diagnostics
-    return _counted(ComposeResult(None, ordered(found), JobSource()))
+    return _counted(_advised(_refused(found), options, job_name))
+
+
+def _advised(result: ComposeResult, options: Options, job_name: str) -> ComposeResult:
+    if not options.to:
+        return result
+    advised = (with_environment_advice(each, job_name) for each in result.diagnostics)
+    return replace(result, diagnostics=tuple(advised))
 
 
 def _with_files(result: ComposeResult, files: ProjectFiles) -> ComposeResult:
@@ -121,17 +130,6 @@ def _require_settled(project: Project) -> None:
         f"in {project.paths[0]}, set `x-encamp: {{override: false}}` to leave it out, or `true` to read it"
     )
     raise DiagnosticError(error(message, None, suggestion=advice))
-
-
-def _require_first_values(project: Project, cluster: ClusterFacts) -> None:
-    """Only a job that exists has the values of its env file. Raises: DiagnosticError."""
-    if project.target is None or not cluster.is_first:
-        return
-    for path in project.target.env_files:
-        if not os.path.exists(path):
-            message = f"there is no file {path}, and {project.target.label} is deployed for the first time"
-            advice = "create it; or remove `env_file`, and give the values with `encamp env set -new`"
-            raise DiagnosticError(error(message, None, suggestion=advice))
 
 
 def _obsolete_settings(project: Project) -> Iterator[Diagnostic]:
@@ -197,10 +195,11 @@ def _kept_services(project: Project, options: Options, before: Job | None) -> fr
 
 def _stopped_by_profiles(project: Project, before: Job | None) -> Iterator[Diagnostic]:
     groups = before.task_groups if before is not None else ()
+    lasting = "list it in the environment's `profiles`" if project.target else "set COMPOSE_PROFILES in .env"
     for name, profile in project.disabled.items():
         if any(group.is_wanted and not group.once and group.task(name) for group in groups):
             message = f'this stops the service "{name}", because its profile is not enabled'
-            advice = f"to keep it, add -profile {shlex.quote(profile)}, or set COMPOSE_PROFILES in .env"
+            advice = f"to keep it, add -profile {shlex.quote(profile)}, or {lasting}"
             yield warning(message, None, suggestion=advice)
 
 
@@ -232,7 +231,7 @@ def _converted(project: Project, cluster: ClusterFacts, name: str, found: list[D
         out, plan = convert(project, cluster, arguments, found)
     except DiagnosticError as failure:
         return _refused([*found, *failure.diagnostics])
-    found = [kept for each in found if (kept := _with_stored_values(each, plan)) is not None]
+    found = [kept for each in found if (kept := with_stored_values(each, plan)) is not None]
     if any(each.is_error for each in found):
         return _refused(found)
     result = parse_job(laid_out("\n".join(out.lines) + "\n"), filename=name, allow_files=False)
@@ -252,28 +251,6 @@ def _converted(project: Project, cluster: ClusterFacts, name: str, found: list[D
     job = result.job and replace(result.job, enclosure=enclosure, mounts=tuple(plan.mounts))
     included = frozenset(project.files.included)
     return ComposeResult(job, diagnostics, result.source, result.fields, plan, included)
-
-
-def _with_stored_values(found: Diagnostic, plan: ProjectPlan) -> Diagnostic | None:
-    """None: it says that this machine lacks something that the cluster has, or that the job does not need."""
-    if not found.subject:
-        return found
-    stored = plan.cluster.stored_values()
-    if found.kind is DiagnosticKind.UNSET_VARIABLE:
-        # the servers check what the caller may not know
-        if stored is None or found.subject in stored.variables:
-            return None
-        is_unused = found.subject not in plan.variables_in_use
-        return None if is_unused and plan.cluster.job is not None else found
-    if stored is None:
-        return found
-    if found.kind is DiagnosticKind.MISSING_ENV_FILE:
-        return None if found.subject in stored.env_files else found
-    if found.subject not in stored.variables:
-        return found
-    return replace(
-        found, severity=Severity.ERROR, summary=f"the variable {found.subject} is not set on this machine"
-    )
 
 
 def _load(

@@ -78,7 +78,8 @@ def _stored_values(session: Session, namespace: str, name: str) -> StoredValues 
         return None
     except NotFound:
         return StoredValues()
-    return StoredValues(frozenset(answer.variables), frozenset(answer.env_files))
+    has_any = bool(answer.entries or answer.variables or answer.env_files)
+    return StoredValues(frozenset(answer.variables), frozenset(answer.env_files), has_any)
 
 
 def _may_register(session: Session, namespace: str) -> bool:

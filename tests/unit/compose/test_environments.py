@@ -88,6 +88,23 @@ def test_what_would_reach_the_wrong_job_or_values_is_refused(tmp_path, files, wi
     assert words in problem(read(tmp_path, files, **wishes))
 
 
+@pytest.mark.parametrize(
+    "web",
+    [{"image": "web:${KEY}"}, {"image": "web:1", "command": "a ${KEY}"}, {"image": "a", "ports": ["${KEY}"]}],
+)
+@pytest.mark.parametrize("look_up", [(), (lambda *_: ClusterFacts(),)])
+def test_no_advice_names_the_file_of_development(tmp_path, web, look_up):
+    found = read(tmp_path, project({"a": {}}, web), *look_up, to="a").diagnostics
+    assert ".env is not read" in repr(found) and "in .env" not in repr(found)
+
+
+def test_what_the_release_does_not_need_may_have_no_value(tmp_path):
+    web = {"image": "web:1", "env_file": [{"path": ".env", "required": False}], "command": "a ${KEY:-}"}
+    tool = {"image": "tool:1", "profiles": ["dev"], "env_file": ".env", "command": "a ${OTHER}"}
+    files = project({"a": {}}, services={"web": web, "tool": tool})
+    assert not read(tmp_path, files, lambda *_: ClusterFacts(), to="a").errors
+
+
 def test_its_env_file_is_needed_only_for_the_first_deployment(tmp_path):
     files = project({"staging": {"env_file": "elsewhere.env"}})
     assert "for the first time" in problem(read(tmp_path, files, lambda *_: ClusterFacts(), to="staging"))

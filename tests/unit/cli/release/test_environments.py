@@ -56,6 +56,51 @@ def test_commands_that_read_need_no_name_in_the_folder(encamp, regions, folder, 
         assert "`-to staging`" in encamp(*command.split()).err
 
 
+def write(folder, staging, **web):
+    project = {"x-encamp": {"environments": {"staging": staging}}, "services": {"web": {"image": "a"} | web}}
+    (folder / "compose.yaml").write_text(json.dumps(project))
+
+
+@pytest.mark.parametrize("command", [("deploy",), ("job", "run", ".")])
+@pytest.mark.parametrize("web", [{"env_file": ".env"}, {"environment": {"URL": "a:${KEY}"}}])
+def test_no_release_goes_without_the_values_of_development_unasked(encamp, regions, folder, command, web):
+    write(folder, {}, **web)
+    (folder / ".env").write_text("KEY=development\n")
+    refused = encamp(*command, "-detach", "-to", "staging")
+    assert refused.code == 1 and regions.job("store-staging") is None
+    for words in (".env is not read for environments", "`env_file:`", "env set -new store-staging"):
+        assert words in refused.err
+    encamp("env", "set", "-new", "store-staging", "KEY=own")
+    assert encamp(*command, "-detach", "-to", "staging").code == 0
+
+
+def test_a_variable_that_shapes_the_job_needs_a_value(encamp, regions, folder):
+    write(folder, {}, image="web:1${SUFFIX}")
+    assert "SUFFIX has no value" in encamp("deploy", "-detach", "-to", "staging").err
+    assert regions.job("store-staging") is None
+
+
+@pytest.mark.parametrize("origin", ["purge", "env set"])
+def test_a_fresh_clone_deploys_with_values_that_wait_in_the_cluster(encamp, regions, folder, origin):
+    write(folder, {"env_file": "staging.env"}, env_file=".env", environment={"URL": "a:${KEY}"})
+    deploy = ("deploy", "-detach", "-to", "staging")
+    refusal = encamp(*deploy).err
+    assert '"store-staging" is deployed for the first time' in refusal and "`name:`" in refusal
+    if origin == "purge":
+        (folder / "staging.env").write_text("KEY=hunter1\nOTHER=hunter2\n")
+        encamp(*deploy)
+        (folder / "staging.env").unlink()
+        encamp("job", "stop", "-purge", "-yes", "-detach", "store-staging")
+        regions.sleep(5)
+    else:
+        encamp("env", "set", "-new", "store-staging", "KEY=hunter1", "OTHER=hunter2")
+    assert regions.job("store-staging") is None
+    result = encamp(*deploy)
+    assert result.code == 0 and "warning" not in result.err
+    values = encamp("env", "list", "-values", "store-staging").out
+    assert "a:hunter1" in values and "hunter2" in values
+
+
 def test_without_environments_the_folder_alone_names_the_job(encamp, regions, folder):
     (folder / "compose.yaml").write_text(json.dumps({"services": {"web": {"image": "web:1"}}}))
     (folder / ".env").write_text("COMPOSE_PROJECT_NAME=blog\n")
