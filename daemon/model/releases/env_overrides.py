@@ -15,6 +15,7 @@ from daemon.model.base import Wire
 from daemon.model.errors import InvalidInput
 from daemon.model.job import EnvOverride, Job, Task, TaskGroup
 from daemon.model.releases.encrypted_env import value_key, value_keys
+from daemon.model.releases.encrypted_files import secret_name
 from daemon.model.releases.recipes import RECIPES_SINCE, compared, needed
 
 #: of one job; and the jobs of a namespace that have overrides before their first deployment.
@@ -128,6 +129,14 @@ def unreached(job: Job) -> list[str]:
     """The names of the overrides for the whole job that no service gets, because none of them refers to it."""
     named = {name for task in job.tasks for name in (*task.overridden_ids, *task.variables.set_ids)}
     return [each.name for each in job.env_overrides if not each.group and each.name not in named]
+
+
+def is_secret(job: Job, group_name: str, name: str) -> bool:
+    """Whether a group, or with "" any, has a Compose secret of this name. No override changes such a file."""
+    groups = (group for group in job.task_groups if group_name in ("", group.name))
+    return any(
+        secret_name(file) == name for group in groups for task in group.tasks for file in task.templates
+    )
 
 
 def edited(

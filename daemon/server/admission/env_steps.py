@@ -22,6 +22,7 @@ from daemon.model.releases.encrypted_files import with_secrets_of
 from daemon.model.releases.env_overrides import (
     has_strangers,
     hidden_ids,
+    is_secret,
     unreached,
     with_overrides,
     without_overrides,
@@ -130,6 +131,18 @@ def check_unreached_values(submission: Submission) -> Iterator[str]:
         yield (
             f"no service refers to {some_names(names)}, which `env set` has stored for the whole job; remove that "
             f"with `encamp env unset {quoted} {names[0]}`, and use `encamp env set -new {quoted}/SERVICE`"
+        )
+
+
+def check_values_for_secrets(submission: Submission) -> Iterator[str]:
+    """Before the first release, `env set` could not know that a name is that of a secret."""
+    job = submission.job
+    if submission.state.versions_with_values(*job.key):
+        return
+    for name in sorted({each.name for each in job.env_overrides if is_secret(job, each.group, each.name)}):
+        yield (
+            f'the secret "{name}" does not get the value that `env set` has stored; put it into the secret\'s '
+            f"file or variable, and run `encamp env unset {shlex.quote(job.id)} {name}`"
         )
 
 

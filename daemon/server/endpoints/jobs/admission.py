@@ -116,6 +116,7 @@ ADMISSION_STEPS: tuple[Step, ...] = (
     Check(env_steps.check_values),
     Check(value_guards.check_recipes),
     Check(env_steps.check_unreached_values),
+    Check(env_steps.check_values_for_secrets),
     Check(file_steps.check_files, only=Feature.SECRETS),
     Check(env_steps.check_hidden_values),
     Check(env_steps.check_waiting_values, only=Feature.VOLUMES),

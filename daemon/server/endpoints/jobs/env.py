@@ -23,6 +23,7 @@ from daemon.model.releases.env_overrides import (
     check_name,
     edited,
     has_strangers,
+    is_secret,
     unreached,
     with_overrides,
 )
@@ -71,6 +72,7 @@ class EnvEndpoints(Endpoints):
                 self._admission.admit(Purpose.REGISTER, api.JobRegisterRequest(job=job), call)
             elif not (before or request.is_new_job):
                 raise NotFound(f'no job is named "{request.job_id}"', is_unknown_job=True)
+            _refuse_secrets(context.state, key, request)
             unproven = _unproven_names(context.state, job)
             just_unset = unproven - {override.name for override in before}
             _require_set(job, before, replace(request, unset=tuple(sorted(set(request.unset) - just_unset))))
@@ -274,6 +276,17 @@ def _require_reached(job: Job, request: api.EnvChangeRequest) -> None:
             f'nothing was changed: no service of "{job.id}" refers to {some_names(names)}, and none has an env_file. '
             f"Name the one that needs it, as in {shlex.quote(job.id)}/SERVICE; there are {services}"
         )
+
+
+def _refuse_secrets(state: State, key: JobKey, request: api.EnvChangeRequest) -> None:
+    """The rollout would look like a rotation, and leave the old secret in use. Raises: InvalidInput."""
+    for job in state.versions_with_values(*key)[:1]:
+        if names := [name for name in request.names if is_secret(job, request.group, name)]:
+            raise InvalidInput(
+                f'nothing was changed: "{job.id}" has {some_names(names)} among its `secrets`, which `env set` '
+                "does not change. Put the new content into the secret's file or variable, and deploy; change an "
+                f"external one in the variable {JOBS}/{job.id}, with `encamp var`"
+            )
 
 
 def _check_request(request: api.EnvChangeRequest) -> None:

@@ -104,6 +104,17 @@ def test_a_first_release_lacks_what_nobody_has(project):
     assert "PASSWORD is required" in project.encamp("env", "unset", "shop", "PASSWORD").err
 
 
+@pytest.mark.parametrize("target", ["shop", "shop/web"])
+def test_no_value_looks_like_the_rotation_of_a_secret(project, target):
+    files, web = {"key.txt": "old"}, {"secrets": ["key"]}
+    project.set("-new", target, "key=new")
+    assert "encamp env unset shop key" in project.release(files, web=web).err
+    project.encamp("env", "unset", "shop", "key")
+    assert project.release(files, web=web).code == 0
+    refused = project.set(target, "key=new", "OTHER=1")
+    assert refused.code == 1 and "file or variable, and deploy" in refused.err and project.version == 0
+
+
 def test_one_value_reaches_all_that_refer_to_it(project):
     project.release({".env": DOT_ENV})
     assert project.set("shop", "PASSWORD=n$w").code == 0
