@@ -15,6 +15,7 @@ from daemon.model.job import Job
 from daemon.model.releases.deployment import Deployment
 from daemon.model.releases.encrypted_env import changed_names
 from daemon.model.releases.history import Cause, ReleaseHistory, ReleaseLock, ReleaseNote, VersionRecord
+from daemon.model.scheduling.evaluation import Evaluation
 from daemon.state.job_index import JobKey
 from daemon.state.job_versions import same_code, same_release
 from daemon.state.tables import Tables
@@ -136,7 +137,7 @@ class Releases:
         job = self._versions[0]
         deployment = self._tables.deployments.active_of(self._key)
         evaluations = self._tables.open_evals(self._key)
-        if any(evaluation.status == EvalStatus.BLOCKED for evaluation in evaluations):
+        if any(self._is_stuck(job, evaluation) for evaluation in evaluations):
             return None
         is_rolling = deployment is not None and deployment.job_version == job.version and _goes_on(deployment)
         is_unplanned = any(
@@ -145,6 +146,17 @@ class Releases:
             for evaluation in evaluations
         )
         return self.records[0] if is_rolling or is_unplanned else None
+
+    def _is_stuck(self, job: Job, evaluation: Evaluation) -> bool:
+        """Whether it waits for room, or for a job that somebody must start. A migration ends by itself."""
+        if evaluation.status != EvalStatus.BLOCKED:
+            return False
+        if evaluation.failed_tg_allocs or not evaluation.awaited:
+            return True
+        waiting = (group for group in job.task_groups if group.name in evaluation.awaited)
+        needed = {each.job for group in waiting for each in job.dependencies(group) if each.job}
+        others = (self._tables.jobs.get((job.namespace, job_id)) for job_id in needed)
+        return any(other is None or other.stop for other in others)
 
     def refusal(self, spec: Job, note: ReleaseNote) -> Conflict | None:
         """Why a submission that differs from the current version must not become the next one."""

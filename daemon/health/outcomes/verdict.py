@@ -218,8 +218,10 @@ def _is_failing(alloc: AllocOutline) -> bool:
 
 
 def _running_migrations(attempt: Attempt) -> Iterator[str]:
-    """Neither the end of a deployment nor a revert ends a migration."""
+    """Neither the end of a deployment nor a revert ends a migration. That of a later version is not its concern."""
     for alloc in attempt.all_allocs if attempt.migrations else ():
+        if alloc.job_version > attempt.job.version:
+            continue
         # its node reports a crash a moment before the end of the allocation
         is_at_work = alloc.condition is None or alloc.condition.cause not in (Cause.CRASH, Cause.SETUP)
         if alloc.task_group in attempt.migrations and not alloc.terminal and is_at_work:

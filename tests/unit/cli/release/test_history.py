@@ -153,6 +153,38 @@ def test_a_release_that_finds_no_room_holds_up_no_other(shop):
     assert shop.deploy("two", "-timeout", "1s").code == 0
 
 
+def deploy_waiting(shop, code, dependency):
+    """Deploy a release whose migration never ends, and whose service has this dependency."""
+    migration = 'group "migrate" {\nonce = true\ntask "t" {\ndriver = "mock_driver"\n'
+    migration += f'env {{ CODE = "{code}" }}\n}}\n}}'
+    text = job_text("shop", migration, end="").replace('END = ""', f'CODE = "{code}"')
+    text = text.replace('group "g" {', f'group "g" {{\ndepends_on {{ {dependency} }}')
+    (shop.folder / "shop.nomad.hcl").write_text(text)
+    assert shop.run("deploy", "-detach", "-now", str(shop.folder)).code == 0
+
+
+@pytest.mark.parametrize(("dependency", "waits"), [('group = "migrate"', True), ('job = "absent"', False)])
+def test_a_deployment_waits_for_a_migration_but_not_for_a_person(shop, dependency, waits):
+    deploy_waiting(shop, "two", dependency)
+    later = shop.deploy("three", "-timeout", "1ms")
+    assert ("Waiting for release 2" in later.out, later.code == 0) == (waits, not waits)
+
+
+def test_a_result_does_not_speak_of_a_later_migration(shop):
+    def details(version):
+        query = api.JobOutcomeQuery(id="shop", version=version)
+        return " ".join(shop.regions.call(api.JOB_OUTCOME, query).outcome.details)
+
+    deploy_waiting(shop, "two", 'group = "migrate"')
+    allocs = shop.regions.hosts["east"].log.state.allocs_by_job("default", "shop")
+    [first] = (alloc for alloc in allocs if alloc.task_group == "migrate")
+    deploy_waiting(shop, "three", 'group = "migrate"')
+    assert "of version 1 keeps running" in details(1)
+    shop.run("alloc", "stop", "-detach", first.id)
+    shop.regions.sleep(30)
+    assert "keeps running" not in details(1)
+
+
 def test_a_checkout_that_lacks_the_running_commit_is_asked(shop, tmp_path):
     commit(shop.folder, "Begin")
     git(tmp_path, "clone", shop.folder, "behind")
