@@ -35,7 +35,7 @@ def require_branch(environment: Environment, folder: Path, commit: str = "") -> 
     branch = environment.branch
     if not branch:
         return
-    own = git.commit_of(folder)
+    own, remedy = git.commit_of(folder), ""
     if not own:
         problem = "this folder is no git checkout"
     elif own.endswith(git.DIRTY):
@@ -46,12 +46,13 @@ def require_branch(environment: Environment, folder: Path, commit: str = "") -> 
         problem = "those images were built with uncommitted changes"
     elif commit and not git.has_commit(folder, commit):
         problem = f"this checkout lacks the commit {commit[:12]} of those images"
+        remedy = f"check that commit out if it is the newest of {branch}, or run `git pull`; or "
     else:
         return
     raise Conflict(
         clean(
             f"nothing was released: {environment.label} takes only the branch {branch}, and {problem}; "
-            "add -any-branch if you mean it"
+            f"{remedy}add -any-branch if you mean it"
         )
     )
 

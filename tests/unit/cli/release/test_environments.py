@@ -5,6 +5,9 @@ import json
 import pytest
 
 from daemon.cli.connection import connect
+from daemon.cli.release.environments import require_branch
+from daemon.compose.environments import Environment
+from daemon.model.errors import Conflict
 from tests.support.cli.repository import commit, git
 from tests.support.cli.two_regions import regions
 
@@ -54,6 +57,12 @@ def test_commands_that_read_need_no_name_in_the_folder(encamp, regions, folder, 
     assert encamp(*command.split(), "-to", "staging").out == named.out != ""
     if command != "job status":
         assert "`-to staging`" in encamp(*command.split()).err
+
+
+def test_a_checkout_that_is_behind_the_images_is_told_to_catch_up(folder):
+    commit(folder, "Begin")
+    with pytest.raises(Conflict, match=r"check that commit out .*`git pull`; or add -any-branch"):
+        require_branch(Environment("production", "shop", branch="main"), folder, "a" * 40)
 
 
 def write(folder, staging, **web):
