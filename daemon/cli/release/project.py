@@ -1,5 +1,6 @@
 """ProjectRelease: what the steps of a release do for a Compose project."""
 
+import dataclasses
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cached_property
@@ -197,12 +198,15 @@ class ProjectRelease(Release):
         policies = {}
         for volume in needed(self._job, self._plan, node_id=node_id, is_pinned_later=is_pinned_later):
             action = volume.compare(session).action
-            # the backup of -backup needs its block first, and an adoption sends a job of its own
-            if action == CREATE or (action and (options.backs_up or options.adopts)):
+            stored = self._plan.cluster.backups.get(volume.key.name)
+            # the backup of -backup needs a block first, and an adoption sends a job of its own
+            if action == CREATE or (action and (options.adopts or (options.backs_up and not stored))):
                 volume.write(session)
             # `apply` has made the other changes, in which a volume file wins
             elif action and not options.is_declared and volume.spec and volume.spec.backup:
-                policies[volume.spec.name] = volume.spec.backup
+                policies[volume.spec.name] = policy = volume.spec.backup
+                if options.backs_up and stored and (first := stored.taken_like(policy)) != stored:
+                    dataclasses.replace(volume, spec=replace(volume.spec, backup=first)).write(session)
         self._job = with_wish(self._job, backup_policies=policies)
 
     def _send(self, send: Send) -> int:

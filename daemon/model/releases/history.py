@@ -61,6 +61,14 @@ class Origin(Wire, frozen=True, kw_only=True):
         return f"{self.machine}:{self.folder}"
 
 
+class PolicyChange(Wire, frozen=True, kw_only=True):
+    """Of the `backup` block of a volume."""
+
+    volume_id: str
+    before: BackupPolicy
+    after: BackupPolicy
+
+
 class VersionRecord(Wire, frozen=True, kw_only=True):
     version: int
     cause: Cause
@@ -79,6 +87,8 @@ class VersionRecord(Wire, frozen=True, kw_only=True):
     backup: dict[str, str] = {}
     #: by built service: a digest of each argument of its build, and of its target. {}: not known.
     builds: dict[str, dict[str, str]] = {}
+    #: the `backup` blocks that have changed with it, or with a later submission of the same job; the newest first.
+    policies: tuple[PolicyChange, ...] = ()
     #: the version that a revert repeats, else -1.
     returns_to: int = -1
     #: by volume: the snapshot to which a rollback has returned the data under this version.

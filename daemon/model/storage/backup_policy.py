@@ -2,6 +2,8 @@
 
 from typing import ClassVar
 
+from msgspec.structs import replace
+
 from daemon.model.base import Wire
 
 
@@ -27,6 +29,10 @@ class BackupPolicy(Wire, frozen=True, kw_only=True):
     @property
     def schedule(self) -> tuple[str, str]:
         return self.cron, self.time_zone
+
+    def taken_like(self, other: BackupPolicy) -> BackupPolicy:
+        """With the place and the way in which the other one takes a backup."""
+        return replace(self, target=other.target, before=other.before, stop_tasks=other.stop_tasks)
 
     @property
     def capabilities(self) -> list[str]:

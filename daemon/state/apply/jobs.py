@@ -14,6 +14,7 @@ from daemon.model.scheduling.evaluation import Evaluation
 from daemon.state import since
 from daemon.state.allocs.table import JobKey
 from daemon.state.apply.acl import key_fault
+from daemon.state.apply.backup_policies import put_policies
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.env import forget_values_of, keep_values
 from daemon.state.apply.job_logs import purge_logs, remember_nodes
@@ -55,8 +56,7 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
     if changed and (refused := Releases(draft.tables, spec.key).refusal(spec, note)) is not None:
         draft.changes.result = refused
         return
-    for volume in command.volumes:
-        draft.put_volume(volume)
+    policies = put_policies(draft, command.volumes)
     if command.job.multiregion is None:
         _cancel_rollout(draft, command.job.key, "the job was submitted for this region alone")
     if stored is not None and not changed:
@@ -76,7 +76,7 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
         for value in command.values or ():
             draft.put(draft.tables.encrypted_values, value)
         forget_values_of(draft, job.key)
-    record_submission(draft, job, note)
+    record_submission(draft, job, note, policies)
     if any(group.may_complete for group in job.task_groups):
         for alloc in list(draft.tables.allocs.by_job(job.key)):
             if (after := resubmitted(job, alloc)) is not alloc:

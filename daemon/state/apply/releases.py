@@ -5,8 +5,9 @@ from msgspec.structs import replace
 from daemon.model.errors import NotFound
 from daemon.model.job import Job
 from daemon.model.releases.given_values import after_release, given_keys
-from daemon.model.releases.history import ReleaseNote
+from daemon.model.releases.history import PolicyChange, ReleaseNote
 from daemon.state import since
+from daemon.state.apply.backup_policies import return_policies
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import JobLock
 from daemon.state.releases import Releases, new_record
@@ -14,6 +15,7 @@ from daemon.state.releases import Releases, new_record
 #: the records of versions that are kept come on top of these.
 _RECORDS_KEPT = 50
 _ORIGINS_KEPT = 8
+_POLICIES_KEPT = 256
 
 
 def record_version(draft: Draft, before: Job | None, job: Job, note: ReleaseNote) -> None:
@@ -23,6 +25,8 @@ def record_version(draft: Draft, before: Job | None, job: Job, note: ReleaseNote
     history = Releases(draft.tables, job.key).history
     # a stop keeps the time of the submission
     new = replace(new_record(history.records, before, job, note), time_ns=draft.time_ns)
+    if note.returns_to >= 0:
+        new = replace(new, policies=return_policies(draft, history.records, note.returns_to))
     kept = {version.version for version in draft.tables.versions(job.key)}
     oldest = job.version - _RECORDS_KEPT
     # numbers are never used twice
@@ -37,9 +41,9 @@ def record_version(draft: Draft, before: Job | None, job: Job, note: ReleaseNote
     draft.forget_unused(job.key, given_keys(history))
 
 
-def record_submission(draft: Draft, job: Job, note: ReleaseNote) -> None:
+def record_submission(draft: Draft, job: Job, note: ReleaseNote, policies: tuple[PolicyChange, ...]) -> None:
     """Add what counts even if the submission has made no version."""
-    if note.origin is None and not (note.restored or note.builds):
+    if note.origin is None and not (note.restored or note.builds or policies):
         return
     stored = history = Releases(draft.tables, job.key).history
     if note.origin is not None:
@@ -48,6 +52,7 @@ def record_submission(draft: Draft, job: Job, note: ReleaseNote) -> None:
         history = replace(history, origins=origins[:_ORIGINS_KEPT])
     newest, *older = history.records
     newest = replace(newest, restored=newest.restored | note.restored, builds=note.builds or newest.builds)
+    newest = replace(newest, policies=(*policies, *newest.policies)[:_POLICIES_KEPT])
     history = replace(history, records=(newest, *older))
     if history != stored:
         draft.put(draft.tables.release_histories, history)

@@ -159,6 +159,8 @@ def _advance(draft: Draft, records: list[DynamicVolume], revert: JobRegister | N
         if is_switch and revert is not None and (why := _revert(draft, revert)):
             fail(draft, records, why)
             return True
+        if is_switch and revert is not None:
+            records = [_with_stored_policy(draft, each) for each in records]
         stopped: set[str] = set()
         if is_switch or (steps and steps[0] == Step.STOP):
             stopped = _stop_users(draft, records, operation, is_switch=is_switch)
@@ -173,6 +175,12 @@ def _advance(draft: Draft, records: list[DynamicVolume], revert: JobRegister | N
     for each in records:
         draft.upsert(draft.tables.volumes, each)
     return was_offline != records[0].is_offline
+
+
+def _with_stored_policy(draft: Draft, record: DynamicVolume) -> DynamicVolume:
+    """A revert may just have given the volume an earlier `backup` block."""
+    stored = draft.tables.volumes.get(record.key) or record
+    return replace(record, backup=stored.backup, backup_tried_ns=stored.backup_tried_ns)
 
 
 def _abandon_later_snapshots(draft: Draft, record: DynamicVolume) -> DynamicVolume:

@@ -25,8 +25,9 @@ class Shop(Site):
         super().__init__(kit)
         self.snapshots = []
 
-    async def release(self, name, *, is_backed_up=False, is_stable=False):
-        job = replace(using("pg"), enclosure=Enclosure(release=ReleaseWish(is_backed_up=is_backed_up)))
+    async def release(self, name, *, is_backed_up=False, is_stable=False, policy=None):
+        wish = ReleaseWish(is_backed_up=is_backed_up, backup_policies={"pg": policy} if policy else {})
+        job = replace(using("pg"), enclosure=Enclosure(release=wish))
         [group] = job.task_groups
         tasks = (replace(group.tasks[0], env={"RELEASE": name}),)
         await self.kit.run_and_settle(replace(job, task_groups=(replace(group, tasks=tasks),)))
@@ -169,6 +170,44 @@ async def test_a_backup_block_changes_with_its_release_or_not_at_all(shop):
     assert (await schedule(), shop.releases()) == (NIGHTLY.cron, ["good"])
     await release(cron="0 5 * * *")
     assert await schedule() == "0 5 * * *"
+
+
+ON_REQUEST, HOURLY = replace(NIGHTLY, cron=""), replace(NIGHTLY, cron="0 * * * *")
+
+
+async def policy_of(shop):
+    return (await shop.call(api.VOLUME_GET, id="pg")).volume.backup
+
+
+@pytest.mark.parametrize("how", ["by hand", "with data", "automatically"])
+async def test_a_revert_brings_the_backup_block_back(shop, how):
+    await shop.back_up()
+    await shop.release("bad", policy=HOURLY)
+    await shop.release("bad", policy=ON_REQUEST)
+    if how == "by hand":
+        await shop.call(api.JOB_REVERT, job_id="db", job_version=0)
+    elif how == "with data":
+        await shop.roll_back()
+        await shop.perform()
+    else:
+        job = using("pg")
+        group = replace(job.task_groups[0], update=UpdateStrategy(auto_revert=True))
+        await shop.kit.run_and_settle(replace(job, task_groups=(group,)))
+        deployment = shop.state.latest_deployment("default", "db")
+        await shop.kit.call(api.DEPLOYMENT_FAIL, api.DeploymentFailRequest(deployment_id=deployment.id))
+    assert await policy_of(shop) == NIGHTLY
+
+
+async def test_a_revert_ends_no_backups_and_keeps_a_block_that_was_set_since(shop):
+    await shop.release("quiet", policy=ON_REQUEST)
+    await shop.release("careful", policy=HOURLY)
+    await shop.call(api.JOB_REVERT, job_id="db", job_version=1)
+    assert await policy_of(shop) == HOURLY
+    by_hand = replace(NIGHTLY, cron="0 7 * * *")
+    volume = (await shop.call(api.VOLUME_GET, id="pg")).volume
+    await shop.call(api.VOLUME_PUT, volume=replace(volume, backup=by_hand, host_path=""))
+    await shop.call(api.JOB_REVERT, job_id="db", job_version=0)
+    assert await policy_of(shop) == by_hand
 
 
 async def test_a_volume_that_the_job_lacks_is_refused(shop):
