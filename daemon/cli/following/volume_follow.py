@@ -177,13 +177,14 @@ def follow(session: Session, name: str, *, detach: bool, namespace: str = "") ->
         await_lost_jobs(session, namespace, initial.bound_jobs)
 
 
-def await_scheduled_backup(session: Session, name: str, namespace: str) -> None:
-    """Follow a backup that the servers have begun, which the user could not foresee, to its end."""
+def await_backup(session: Session, name: str, namespace: str) -> None:
+    """Follow the backup that is under way to its end. It may lack the latest writes, so it replaces no new one."""
     current = _await_change(session, namespace, name, 0)
     operation = current.volume.operation
-    if operation is None or not (operation.is_scheduled and operation.steps):
+    if operation is None or operation.kind != BACKUP or not operation.steps:
         return
-    session.console.progress([f'==> Waiting for the scheduled backup of volume "{current.volume.name}"'])
+    which = "scheduled" if operation.is_scheduled else "earlier"
+    session.console.progress([f'==> Waiting for the {which} backup of volume "{current.volume.name}"'])
     with Meter() as meter:
         _show_steps(session, meter, namespace, current, operation.id)
 

@@ -17,7 +17,7 @@ from daemon.api.rehearsals import REHEARSAL_LIST
 from daemon.api.volumes import VOLUME_GET, VOLUME_SUMMARIES, VolumeSummary
 from daemon.cli.connection.session import Session
 from daemon.cli.connection.with_session import with_session
-from daemon.cli.following.volume_follow import await_scheduled_backup, follow
+from daemon.cli.following.volume_follow import await_backup, follow
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.lookup import complete, resolve
 from daemon.cli.terminal.confirm import confirm as confirm_step
@@ -57,7 +57,7 @@ def backup(session: Session, volume: str, job: str, detach: bool) -> None:
         back_up_job(session, job, session.namespace, detach=detach)
         return
     if not detach:
-        await_scheduled_backup(session, volume, session.namespace)
+        await_backup(session, volume, session.namespace)
     session.call(api.VOLUME_BACKUP, id=volume)
     follow(session, volume, detach=detach)
 
@@ -67,7 +67,7 @@ def back_up_job(session: Session, job: str, namespace: str, *, detach: bool = Fa
 
     def back_up(volume: DynamicVolume) -> None:
         if not detach:
-            await_scheduled_backup(session, volume.id, volume.namespace)
+            await_backup(session, volume.id, volume.namespace)
         session.call(api.VOLUME_BACKUP, id=volume.id, namespace=volume.namespace, with_companions=True)
         follow(session, volume.id[:8], detach=detach, namespace=volume.namespace)
 
