@@ -158,6 +158,18 @@ class Releases:
         others = (self._tables.jobs.get((job.namespace, job_id)) for job_id in needed)
         return any(other is None or other.stop for other in others)
 
+    @property
+    def purge_refusal(self) -> Conflict | None:
+        """A purge would remove the lock with the job. One that has begun goes on."""
+        lock, job_id = self.history.lock, self._key[1]
+        if lock is None or self._key in self._tables.purges or self._key in self._tables.full_purges:
+            return None
+        return Conflict(
+            f'nothing was purged: {lock.user} has locked job "{job_id}" ({lock.message}); '
+            f"`encamp unlock {shlex.quote(job_id)}` allows that",
+            reason="locked",
+        )
+
     def refusal(self, spec: Job, note: ReleaseNote) -> Conflict | None:
         """Why a submission that differs from the current version must not become the next one."""
         lock = self.history.lock

@@ -67,7 +67,7 @@ def _change(record: VersionRecord) -> str:
 @option("-m", "message", required=True, metavar="TEXT", help="The reason, which a refused command shows.")
 @with_session
 def lock(session: Session, job: str, message: str) -> None:
-    """Refuse new releases of a job and changes of its values, from every command and client.
+    """Refuse new releases of a job, changes of its values and its purge, from every command and client.
 
     Rollbacks, scaling, stops, starts and restores go on, and so does a release that is under way.
     """

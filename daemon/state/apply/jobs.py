@@ -168,6 +168,9 @@ def apply_deregister(draft: Draft, command: JobDeregister) -> None:
     if conflict := index_conflict(stored.id, command.enforce_index, stored.job_modify_index):
         draft.changes.result = conflict
         return
+    if command.purge and (refusal := Releases(draft.tables, key).purge_refusal):
+        draft.changes.result = refusal
+        return
     _cancel_rollout(draft, key, "the job was stopped")
     for run in draft.tables.runs_of(key):
         stop_run(draft, run)

@@ -10,6 +10,7 @@ from daemon.state.apply.env import forget_values_of
 from daemon.state.apply.job_logs import purge_logs
 from daemon.state.apply.jobs import apply_deregister, purge_job
 from daemon.state.commands import FullPurgeBegin, FullPurgeEnd, JobDeregister
+from daemon.state.releases import Releases
 from daemon.state.volumes import Volumes
 
 
@@ -22,6 +23,9 @@ def apply_begin(draft: Draft, command: FullPurgeBegin) -> None:
         return  # an earlier request has just done it
     if conflict := index_conflict(purge.job_id, command.enforce_index, job.job_modify_index if job else 0):
         draft.changes.result = conflict
+        return
+    if refusal := Releases(draft.tables, purge.key).purge_refusal:
+        draft.changes.result = refusal
         return
     if job is not None:
         stop = JobDeregister(

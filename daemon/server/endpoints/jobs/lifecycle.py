@@ -193,6 +193,9 @@ class JobEndpoints(Endpoints):
         require_priority(self._context, namespace, request.eval_priority, "Eval priority")
         if request.purge:
             call.require("purge-job", namespace)
+            # before other regions are asked to purge it
+            if refusal := self._context.state.releases(namespace, request.id).purge_refusal:
+                raise refusal
         await self.rollouts.stop(request, call)
         job = self._context.state.job(namespace, require(request.id, "a job id"))
         if job is None:

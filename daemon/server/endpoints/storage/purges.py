@@ -19,9 +19,11 @@ class PurgeEndpoints(Endpoints):
 
     @handles(api.VOLUME_PLAN_PURGE)
     async def plan(self, request: IdQuery, call: Call) -> api.JobVolumesResponse:
-        """What would go with the job `id`, which may be gone already. Raises: PermissionDenied."""
+        """What would go with the job `id`, which may be gone already. Raises: Conflict, PermissionDenied."""
         namespace = namespace_of(request.namespace)
         _require_rights(call, namespace)
+        if refusal := self._context.state.releases(namespace, request.id).purge_refusal:
+            raise refusal
         return plan_of(self._context.state, namespace, request.id)
 
     @handles(api.VOLUME_PURGE)

@@ -122,6 +122,9 @@ def test_a_lock_refuses_releases_on_every_path_but_no_recovery(shop):
     older = shop.regions.hosts["east"].log.state.job_version("default", "shop", 0)
     with pytest.raises(Conflict, match="incident"):
         shop.regions.call(api.JOB_REGISTER, api.JobRegisterRequest(job=older))
+    for words in ((), ("-volumes", "-yes"), ("-volumes", "-dry-run")):
+        refused = shop.run("job", "stop", "-purge", *words, "shop")
+        assert refused.code == 1 and "encamp unlock shop" in refused.err and not shop.regions.job("shop").stop
     assert shop.code == "two" and "incident" in shop.encamp("releases", "shop").out
 
     for words in (
