@@ -25,8 +25,8 @@ _DURATIONS = {
     for field in child.block.struct.__struct_fields__
     if field.endswith("_ns")
 }
-#: fields that no key of a job file sets.
-_INTERNAL = ("NomadOnly", "FromImage")
+#: fields and blocks that no job file sets.
+_INTERNAL = ("NomadOnly", "FromImage", "MigrationBasis")
 
 
 #: the indentation, the mark or "", and the rest of a line.
@@ -116,7 +116,7 @@ class _Printer:
                 )
             )
         for each in objects:
-            if self.shown(each.type):
+            if self.shown(each.type) and (self.verbose or each.name not in _INTERNAL):
                 lines.append(self.line(indent, each.type, f"{printable(each.name)} {{"))
                 lines += self.content(indent + 2, each.fields, each.objects, each.name)
                 lines.append(self.line(indent, "None", "}"))

@@ -25,6 +25,7 @@ from daemon.rpc.dispatch import Call
 from daemon.rpc.timeouts import CATCH_UP_S
 from daemon.server.clock import Clock
 from daemon.server.waiters import Waiters
+from daemon.state import since
 from daemon.state.changes import Changes
 from daemon.state.commands import Command
 from daemon.state.job_index import JobKey
@@ -192,6 +193,15 @@ class ServerContext:
             )
         known = self.state.keys.get(call.caller.key)
         return f"the key {known.name if known is not None else 'operator keygen'!r} ({call.caller.key[:8]})"
+
+    def name_of(self, call: Call) -> str:
+        """The bare name of the caller's token or key, for the records of releases; "": none, or no records yet."""
+        if self.state.feature_level < since.RELEASE_RECORDS:
+            return ""
+        if call.bearer is not None:
+            return call.bearer.name if call.bearer.kind == "token" else ""
+        key = self.state.keys.get(call.caller.key)
+        return key.name if key is not None else ""
 
     def creators(self, call: Call) -> tuple[str, ...]:
         """For a new credential. Of a long chain, as from a token that replaces itself daily, both ends are kept."""

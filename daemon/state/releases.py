@@ -52,6 +52,7 @@ def new_record(
         release=max((each.release for each in earlier), default=0) + 1,
         time_ns=job.submit_time_ns,
         user=job.submitted_by,
+        user_name=note.user_name,
         commit=job.commit,
         subject=note.subject,
         commit_time_s=note.commit_time_s,

@@ -47,9 +47,9 @@ def _row(listed: ListedVersion) -> list[Cell]:
         iso(record.time_ns),
         status(listed.status),
         clean(_change(record)),
-        clean(record.user) or "-",
+        clean(record.who) or "-",
         clean(f"{commit[:8]}{'+' if dirty else ''} {record.subject[:_SUBJECT_CHARS]}".strip()) or "-",
-        min(record.backup.values(), default="-"),
+        some_names([*record.backup.values()]) or "-",
     ]
 
 
@@ -59,7 +59,7 @@ def _change(record: VersionRecord) -> str:
         text = f"{'' if record.user else 'automatic '}revert to {record.returns_to}"
     elif record.cause is Cause.VALUES and record.values:
         text = f"values: {some_names(record.values)}"
-    return f"{text}, data of {min(record.restored.values())}" if record.restored else text
+    return f"{text}, data of {some_names([*record.restored.values()])}" if record.restored else text
 
 
 @command("lock", example='encamp lock shop -m "incident; ask before you deploy"')

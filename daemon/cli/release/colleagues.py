@@ -21,7 +21,7 @@ def is_overtaken(refusal: Conflict) -> bool:
 
 def _described(record: VersionRecord) -> str:
     commit = f', commit {record.commit[:12]} "{record.subject}"' if record.subject else ""
-    return clean(f"release {record.release} by {record.user or 'the servers'}{commit}")
+    return clean(f"release {record.release} by {record.who or 'the servers'}{commit}")
 
 
 class Colleagues:

@@ -112,7 +112,7 @@ class Revert:
             if warning not in shown:
                 session.console.warn(warning)
         if self.detach or not answer.eval_id:
-            session.console.progress([f"==> It is restored as version {answer.version}"])
+            session.console.progress([f"==> It {reverted(answer, plan.current_version)}"])
         return self.follow(answer)
 
     def follow(self, answer: JobRegisterResponse) -> int:
@@ -171,6 +171,12 @@ class Revert:
             warnings += (*data_warnings(data), *data.warnings)
         for warning in warnings:
             console.warn(clean(warning))
+
+
+def reverted(answer: JobRegisterResponse, prior: int) -> str:
+    if answer.version == prior:
+        return f"would run the same as version {prior}, so nothing was changed"
+    return f"is restored as version {answer.version}"
 
 
 def _version(job: Job, submit_time_ns: int) -> str:

@@ -149,7 +149,9 @@ def _of_earlier_version(attempt: Attempt) -> Outcome:
         what = f"the deployment of version {job.version} was cancelled"
     cause = row.status_description if row is not None else ""
     if record is not None:
-        cause = f"version {record.version} ({record.cause}, by {record.user or 'the servers'}) has taken its place"
+        cause = (
+            f"version {record.version} ({record.cause}, by {record.who or 'the servers'}) has taken its place"
+        )
     return Outcome(
         verdict=Verdict.SUPERSEDED,
         headline=f'Job "{job.id}": {what}',

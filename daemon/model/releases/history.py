@@ -76,6 +76,8 @@ class VersionRecord(Wire, frozen=True, kw_only=True):
     time_ns: int
     #: "": the servers, or unknown.
     user: str = ""
+    #: of that user's token or key, if it has one. Several may have the same.
+    user_name: str = ""
     commit: str = ""
     #: the first line of that commit's message, and its time; 0: not known.
     subject: str = ""
@@ -93,6 +95,10 @@ class VersionRecord(Wire, frozen=True, kw_only=True):
     returns_to: int = -1
     #: by volume: the snapshot to which a rollback has returned the data under this version.
     restored: dict[str, str] = {}
+
+    @property
+    def who(self) -> str:
+        return self.user_name or self.user
 
 
 class ReleaseLock(Wire, frozen=True, kw_only=True):
@@ -152,6 +158,7 @@ class ReleaseWish(Wire, frozen=True, kw_only=True):
 class ReleaseNote(Wire, frozen=True, kw_only=True):
     """What a log entry says about its version, besides what a comparison shows. The fields are explained above."""
 
+    user_name: str = ""
     origin: Origin | None = None
     subject: str = ""
     commit_time_s: int = 0

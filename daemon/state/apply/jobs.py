@@ -193,7 +193,7 @@ def apply_deregister(draft: Draft, command: JobDeregister) -> None:
             modify_index=draft.index,
             job_modify_index=draft.index,
         )
-        _new_version(draft, stored, job)
+        _new_version(draft, stored, job, ReleaseNote(user_name=command.user_name))
         carry_source(draft, stored, job)
         plan_launches(draft, stored, job, 0)
         for evaluation in draft.tables.evals_of_job(key):

@@ -33,6 +33,7 @@ def apply_begin(draft: Draft, command: FullPurgeBegin) -> None:
             namespace=job.namespace,
             job_id=job.id,
             submitted_by=command.submitted_by,
+            user_name=command.user_name,
             evaluation=command.evaluation,
             no_shutdown_delay=purge.no_shutdown_delay,
         )

@@ -17,6 +17,7 @@ from daemon.model.enums import DeploymentStatus, EvalStatus, JobType
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.job import Job, TaskGroup
 from daemon.model.releases.deployment import Deployment
+from daemon.model.releases.history import ReleaseNote
 from daemon.model.scheduling.scaling import EVENTS_KEPT, JobScaling, ScalingEvent
 from daemon.state import since
 from daemon.state.apply.draft import Draft, applies
@@ -55,7 +56,10 @@ def apply_scale(draft: Draft, command: JobScale) -> None:
             draft.put_job(job)
         else:
             scaled = replace(job, submit_time_ns=draft.time_ns, submitted_by=command.submitted_by)
-            job = add_version(draft, before, replace(scaled, excused_groups=()), None, command.next_launch_ns)
+            note = ReleaseNote(user_name=command.user_name)
+            job = add_version(
+                draft, before, replace(scaled, excused_groups=()), None, command.next_launch_ns, note
+            )
         carry_source(draft, before, job)
     if evaluation is not None:
         draft.put_eval(replace(evaluation, job_modify_index=job.job_modify_index))

@@ -58,8 +58,10 @@ class JobDeregister(Command, frozen=True, kw_only=True):
     evaluation: Evaluation | None = None
     no_shutdown_delay: bool = False
     enforce_index: int | None = None
+    #: as in `VersionRecord`.
+    user_name: str = ""
 
-    newer: ClassVar[dict[str, int]] = {"enforce_index": 7}
+    newer: ClassVar[dict[str, int]] = {"enforce_index": 7, "user_name": 7}
 
 
 class FullPurgeBegin(Command, frozen=True, kw_only=True):
@@ -70,6 +72,7 @@ class FullPurgeBegin(Command, frozen=True, kw_only=True):
     purge: FullPurge
     enforce_index: int
     submitted_by: str = ""
+    user_name: str = ""
     evaluation: Evaluation | None = None
 
 
@@ -149,6 +152,10 @@ class JobScale(Command, frozen=True, kw_only=True):
     is_automatic: bool = False
     evaluation: Evaluation | None = None
     next_launch_ns: int = 0
+    #: as in `VersionRecord`.
+    user_name: str = ""
+
+    newer: ClassVar[dict[str, int]] = {"user_name": 7}
 
 
 class JobStable(Command, frozen=True, kw_only=True):

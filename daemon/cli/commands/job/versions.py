@@ -23,7 +23,7 @@ from daemon.cli.connection.with_session import with_session
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.lookup import complete, resolve
 from daemon.cli.project_folder import job_argument
-from daemon.cli.release.revert import Revert, data_options
+from daemon.cli.release.revert import Revert, data_options, reverted
 from daemon.cli.terminal.text import boolean, iso, render, table
 from daemon.cli.views import deployments as view
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, PermissionDenied
@@ -169,7 +169,7 @@ def _bring_back(revert: Revert, version: int, prior: int | None) -> int:
     for warning in answer.warnings:
         session.console.warn(warning)
     session.console.progress_to_stderr = revert.as_json
-    session.console.progress([f'Job "{stub.id}": version {version} is restored as version {answer.version}'])
+    session.console.progress([f'Job "{stub.id}": version {version} {reverted(answer, stub.version)}'])
     if (revert.detach or not answer.eval_id) and not revert.as_json:
         session.console.line(f"Evaluation ID: {answer.eval_id or '<none>'}")
     return revert.follow(answer)

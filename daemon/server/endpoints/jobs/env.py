@@ -36,6 +36,7 @@ from daemon.server.admission.value_guards import recipe_problems
 from daemon.server.admission.value_ids import new_value_id, with_equal_values
 from daemon.server.endpoints.base import Endpoints, Parts
 from daemon.server.endpoints.jobs.env_list import entries_of, require_group
+from daemon.server.endpoints.jobs.releases import note_of
 from daemon.server.queries import namespace_of
 from daemon.server.submission import Purpose
 from daemon.state.changes import JobRegistered
@@ -182,6 +183,7 @@ class EnvEndpoints(Endpoints):
                 values=sealed,
                 evaluation=evaluation,
                 enforce_index=job.job_modify_index,
+                note=note_of(context.state, changed, None, context.name_of(call)),
             )
         )
         registered = changes.result_as(JobRegistered)

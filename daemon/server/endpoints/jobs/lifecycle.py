@@ -94,7 +94,7 @@ class JobEndpoints(Endpoints):
                 enforce_index=request.job_modify_index if request.enforce_index else None,
                 next_launch_ns=next_ns(job, None, self._context.clock.wall_ns()),
                 replaces=replaced_jobs(request),
-                note=note_of(self._context.state, job, enclosure.release),
+                note=note_of(self._context.state, job, enclosure.release, self._context.name_of(call)),
                 volumes=with_policies(self._context, job.namespace, policies, call),
             )
         )
@@ -212,6 +212,7 @@ class JobEndpoints(Endpoints):
                 namespace=namespace,
                 job_id=job.id,
                 submitted_by=self._context.who(call),
+                user_name=self._context.name_of(call),
                 purge=request.purge,
                 evaluation=evaluation,
                 no_shutdown_delay=request.no_shutdown_delay,

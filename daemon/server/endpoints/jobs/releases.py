@@ -21,15 +21,16 @@ _WISH_BYTES_MAX = 256 * 1024
 _TOPICS = ("jobs", "deployments", "evals")
 
 
-def note_of(state: State, job: Job, wish: ReleaseWish | None) -> ReleaseNote | None:
-    """What the log entry records of a command's wish. Raises: InvalidInput."""
+def note_of(state: State, job: Job, wish: ReleaseWish | None, user_name: str) -> ReleaseNote | None:
+    """What the log entry records of a command's wish, and of its user. Raises: InvalidInput."""
     if wish is None:
-        return None
+        return ReleaseNote(user_name=user_name) if user_name else None
     if len(encode(wish)) > _WISH_BYTES_MAX:
         raise InvalidInput(
             "the project's path, git remote and names of build arguments are too long; shorten them"
         )
     return ReleaseNote(
+        user_name=user_name,
         origin=wish.origin,
         subject=wish.subject[:_SUBJECT_CHARS_MAX],
         commit_time_s=wish.commit_time_s,
@@ -99,5 +100,6 @@ class ReleaseEndpoints(Endpoints):
                 raise InvalidInput(
                     f"a lock needs a message: one line of up to {_MESSAGE_CHARS_MAX} characters"
                 )
-            lock = ReleaseLock(user=self._context.who(call), message=message, time_ns=now_ns)
+            user = self._context.name_of(call) or self._context.who(call)
+            lock = ReleaseLock(user=user, message=message, time_ns=now_ns)
         return await self._commit(JobLock(time_ns=now_ns, namespace=job.namespace, job_id=job.id, lock=lock))

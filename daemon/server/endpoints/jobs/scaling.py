@@ -54,6 +54,7 @@ class ScalingEndpoints(Endpoints):
         changes = await self._context.propose(
             JobScale(
                 submitted_by=self._context.who(call),
+                user_name=self._context.name_of(call),
                 time_ns=self._context.clock.now_ns(),
                 namespace=job.namespace,
                 job_id=job.id,

@@ -102,7 +102,7 @@ def revert_entry(
         evaluation=evaluation,
         enforce_index=job.job_modify_index,
         next_launch_ns=next_ns(again, None, context.clock.wall_ns()),
-        note=ReleaseNote(returns_to=version.version)
+        note=ReleaseNote(returns_to=version.version, user_name=context.name_of(call))
         if state.feature_level >= JobRegister.newer["note"]
         else None,
     )

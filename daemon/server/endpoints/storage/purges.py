@@ -55,6 +55,7 @@ class PurgeEndpoints(Endpoints):
             ),
             enforce_index=job.job_modify_index if job is not None else 0,
             submitted_by=context.who(call),
+            user_name=context.name_of(call),
             evaluation=context.evaluation(job, Trigger.JOB_DEREGISTER) if job and is_evaluated else None,
         )
         return Empty(index=(await context.propose(command)).index)

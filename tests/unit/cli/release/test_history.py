@@ -102,8 +102,9 @@ def test_values_return_only_if_nothing_else_has_changed(shop):
     before = shop.regions.job("shop").version
     shop.deploy("two")
     shop.run("env", "set", "-detach", "shop", "KEY=third")
-    for _ in range(2):
-        assert shop.run("job", "revert", "-detach", "shop", str(before)).code == 0
+    for said in ("is restored as", "nothing was changed"):
+        done = shop.run("job", "revert", "-detach", "shop", str(before))
+        assert done.code == 0 and said in done.out
         assert shop.code == "one" and "third" in value()
 
 
