@@ -29,6 +29,8 @@ class TwoRegions:
         self.stopped = []
         #: called while a command sleeps.
         self.meanwhile = lambda: None
+        #: False: the nodes keep the news of their allocations for later.
+        self.nodes_report = True
         self._beating = self.loop.run_until_complete(self._start())
 
     async def _start(self):
@@ -43,7 +45,7 @@ class TwoRegions:
         own = {"node_id": node.id, "secret_id": node.secret_id}
         while True:
             await host.call(api.NODE_HEARTBEAT, api.NodeHeartbeatRequest(**own))
-            allocs = host.log.state.allocs_by_node(node.id)
+            allocs = host.log.state.allocs_by_node(node.id) if self.nodes_report else ()
             news = [each for each in allocs if each.deployment_status is None or each.server_terminal]
             if updates := tuple(_reported(host.log.state, each) for each in news if not each.client_terminal):
                 await host.call(api.NODE_UPDATE_ALLOC, api.NodeUpdateAllocRequest(updates=updates, **own))

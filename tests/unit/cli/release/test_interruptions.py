@@ -6,6 +6,7 @@ from itertools import count
 
 import pytest
 
+from daemon.api import catalog as api
 from tests.support.cli.two_regions import job_text, regions
 
 __all__ = ["regions"]
@@ -67,6 +68,19 @@ def test_the_same_command_then_ends_with_the_true_verdict(encamp, regions, tmp_p
                 return True
         return False
 
+    def hold_the_revert():
+        """Let a known failure take effect, and report no other until the next submission has been answered."""
+
+        def submitting(method, *request, **options):
+            try:
+                return call(method, *request, **options)
+            finally:
+                regions.nodes_report |= method is api.JOB_REGISTER
+
+        monkeypatch.setattr(regions, "call", submitting)
+        regions.nodes_report = False
+        regions.sleep(2)
+
     for number in count(1):
         job = f"shop{number:02}"
         command = [word.format(job=job) for word in words]
@@ -75,6 +89,8 @@ def test_the_same_command_then_ends_with_the_true_verdict(encamp, regions, tmp_p
             break
         # the failed release runs until it is reverted, and a second attempt after that is a new one
         assert state(job) in (("two", "old"), expected, ("crash", "old")), number
+        if exit_code:
+            hold_the_revert()
         is_reverted = regions.job(job) is not None and regions.job(job).version == 4
         is_forgotten = change == "a purge" and regions.job(job) is None
         again = encamp(*command)
