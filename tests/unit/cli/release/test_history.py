@@ -4,9 +4,13 @@ import json
 import shutil
 
 import pytest
+from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.jobspec.diff import diff_jobs
+from daemon.jobspec.render import render_diff
 from daemon.model.errors import Conflict
+from daemon.model.job import MigrationBasis
 from tests.support.cli.repository import commit, git
 from tests.support.cli.two_regions import job_text, regions
 
@@ -172,6 +176,13 @@ def test_a_deployment_waits_for_a_migration_but_not_for_a_person(shop, dependenc
     deploy_waiting(shop, "two", dependency)
     later = shop.deploy("three", "-timeout", "1ms")
     assert ("Waiting for release 2" in later.out, later.code == 0) == (waits, not waits)
+
+
+def test_a_plan_does_not_show_why_a_migration_runs_again(shop):
+    before = shop.regions.job("shop")
+    after = before.with_tasks(lambda _, task: replace(task, migration_basis=MigrationBasis(stop_index=7)))
+    shown = render_diff(diff_jobs(before, after))
+    assert 'Task: "t"' in shown and "MigrationBasis" not in shown
 
 
 def test_a_result_does_not_speak_of_a_later_migration(shop):

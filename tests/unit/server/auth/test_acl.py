@@ -250,6 +250,8 @@ async def test_jobs_need_rules_for_their_volumes_and_purges(guarded):
     by_token = f"the token 'ci' ({token.accessor_id[:8]})"
     versions = guarded.server.context.state.job_versions("default", "web")
     assert [each.submitted_by for each in versions] == [by_token, "a local user", by_token]
+    listed = await guarded.call(api.JOB_RELEASES, api.IdQuery(id="web"))
+    assert [each.record.who for each in listed.versions] == ["ci", "a local user", "ci"]
 
 
 async def test_exec_without_isolation_needs_its_own_capability(guarded):
