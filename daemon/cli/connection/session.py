@@ -7,11 +7,13 @@ Lists are always read page by page, so that a large cluster neither needs one hu
 import copy
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from typing import Any, Protocol
 
 from daemon.api.base import Write
 from daemon.api.operation import Operation
 from daemon.cli.connection.settings import Settings
+from daemon.cli.outage import insist
 from daemon.cli.terminal.console import Console
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied, Unavailable
@@ -30,6 +32,7 @@ lazy from daemon.model.storage.volume import DynamicVolume
 
 PAGE = 1000
 CALL_S = 15.0
+_OUTAGE_S = 30.0
 #: seconds for which a request is repeated while the leader is busy, at the times that the leader names.
 BUSY_S = 60.0
 #: a stale answer gets a warning when its server has not heard from the leader for so many seconds.
@@ -197,11 +200,11 @@ class Session:
     def watch[A](
         self, method: Operation[Any, A], wait_s: float, limit_s: float = float("inf"), **fields: Any
     ) -> Iterator[A]:
-        """The answer now, and then after each change or `wait_s` without one. Ends after `limit_s`."""
+        """The answer now, and then after each change or `wait_s` without one, also across an outage. Ends after `limit_s`."""
         until_s, index = time.monotonic() + limit_s, 0
         fields |= {"max_query_time_ns": int(wait_s * NS_PER_S), "timeout_s": wait_s + CALL_S}
         while time.monotonic() < until_s:
-            yield (answer := self.call(method, min_query_index=index, **fields))
+            yield (answer := insist(partial(self.call, method, min_query_index=index, **fields), _OUTAGE_S))
             index = getattr(answer, "index", 0)
 
     def jobs(self, **fields: Any) -> list[JobStub]:

@@ -34,8 +34,9 @@ def purge(session: Session, job_id: str, plan_id: str, *, no_delay: bool, detach
     if detach:
         return
     waits_for, since_s = "", time.monotonic()
-    progress = session.call(VOLUME_PURGE_PROGRESS, id=job_id)
-    while progress.waits_for:
+    for progress in session.watch(VOLUME_PURGE_PROGRESS, 5, id=job_id):
+        if not progress.waits_for:
+            break
         if progress.waits_for != waits_for:
             waits_for, since_s = progress.waits_for, time.monotonic()
             session.console.progress([clean(f"Waiting for {waits_for}")])
@@ -43,9 +44,6 @@ def purge(session: Session, job_id: str, plan_id: str, *, no_delay: bool, detach
             raise DeadlineExceeded(
                 clean(f"the servers are still waiting for {waits_for}, and then finish the purge")
             )
-        progress = session.call(
-            VOLUME_PURGE_PROGRESS, id=job_id, min_query_index=progress.index, max_query_time_ns=5 * NS_PER_S
-        )
     if progress.failures:
         raise Conflict("\n".join(map(clean, progress.failures)))
     session.console.line(clean(f'Job "{job_id}" is deleted, with its values and volumes.'))

@@ -1,12 +1,14 @@
 """A project's variables belong to the cluster: what a clone without them releases, and what it cannot lose."""
 
 import json
+import time
 
 import click
 import pytest
 
 from daemon.api import catalog as api
 from daemon.model.base import encode
+from daemon.model.errors import Unavailable
 from tests.support.cli.repository import commit
 from tests.support.cli.two_regions import regions
 from tests.unit.cli.release.test_guards import COMMANDS, terminal
@@ -235,6 +237,20 @@ def test_a_new_value_reaches_the_lines_of_a_missing_env_file(project):
     project.release({".env": DOT_ENV}, **services)
     assert project.release({}, "-var", "PASSWORD=new", **services).code == 0
     assert project.values("web")["CACHE"] == "redis://hunter5:new@cache"
+
+
+def test_a_purge_is_followed_across_a_lost_connection(project, regions, monkeypatch):
+    project.release({".env": DOT_ENV})
+    call, outages = regions.call, [Unavailable("the connection was lost")]
+
+    def flaky(method, *request, **options):
+        if method is api.VOLUME_PURGE_PROGRESS and outages:
+            raise outages.pop()
+        return call(method, *request, **options)
+
+    monkeypatch.setattr(regions, "call", flaky)
+    monkeypatch.setattr(time, "sleep", regions.sleep)
+    assert project.encamp("job", "stop", "-purge", "-volumes", "-yes", "shop").code == 0 and not outages
 
 
 def test_values_outlast_a_purge_for_a_fresh_clone(project, regions):
