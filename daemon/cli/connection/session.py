@@ -200,7 +200,7 @@ class Session:
     def watch[A](
         self, method: Operation[Any, A], wait_s: float, limit_s: float = float("inf"), **fields: Any
     ) -> Iterator[A]:
-        """The answer now, and then after each change or `wait_s` without one, also across an outage. Ends after `limit_s`."""
+        """The answer now, and after each change or `wait_s` without one, also across an outage, until `limit_s`."""
         until_s, index = time.monotonic() + limit_s, 0
         fields |= {"max_query_time_ns": int(wait_s * NS_PER_S), "timeout_s": wait_s + CALL_S}
         while time.monotonic() < until_s:
