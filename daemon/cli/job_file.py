@@ -246,8 +246,9 @@ def parse_compose(
     label: str, data: bytes, /, variables: Sequence[str], look_up: LookUp | None = None, **options: Any
 ) -> ComposeResult:
     """Parse a Compose file. `label`: its name in messages."""
-    environment = dict(os.environ) | dict(map(assignment, variables))
-    return read_compose(data, label, Options(environment=environment, **options), look_up or offline)
+    given = dict(map(assignment, variables))
+    options |= {"environment": dict(os.environ) | given, "given_names": frozenset(given)}
+    return read_compose(data, label, Options(**options), look_up or offline)
 
 
 def checked[R: "ParseResult"](console: Console, file: str, result: R) -> R:

@@ -123,6 +123,7 @@ def _empty_plan(
         discards=project.options.discards,
         files=tuple(map(os.path.abspath, project.paths)),
         value_files=tuple(sorted(filter(os.path.isfile, {*project.files.env_files, *project.secret_files}))),
+        inherited_names=project.inherited_names,
         is_named_by_folder=project.is_named_by_folder,
         environment=project.target,
         environments=project.environments,

@@ -26,7 +26,8 @@ class ProjectPlan:
     files: tuple[str, ...]
     #: the env files and the files of secrets that are here.
     value_files: tuple[str, ...]
-    #: these three are as in `Project`, which calls the second `target`.
+    #: these four are as in `Project`, which calls the third `target`.
+    inherited_names: frozenset[str]
     is_named_by_folder: bool
     environment: Environment | None
     environments: Mapping[str, Environment]

@@ -54,6 +54,8 @@ class Options:
     #: (): `.env` beside the file, if there is one.
     env_files: Sequence[str] = ()
     environment: Mapping[str, str] = field(default_factory=dict)
+    #: those of its variables that the command line sets.
+    given_names: frozenset[str] = frozenset()
     #: no file outside of this folder is read; "": any.
     root: str = ""
     #: the command has no -f, so a project with an override file must say whether that counts.
@@ -99,6 +101,15 @@ class Project:
         secrets = self.whole.plain().get("secrets", {}).values()
         paths = (secret["file"] for secret in secrets if secret and "file" in secret)
         return tuple(realpath(path) for path in paths if "\0" not in path)
+
+    @cached_property
+    def inherited_names(self) -> frozenset[str]:
+        """The variables that the command happens to have in its environment, and the secrets made of them."""
+        names = self.options.environment.keys() - self.options.given_names
+        secrets = self.whole.plain().get("secrets", {}).items()
+        return frozenset(
+            names | {name for name, secret in secrets if secret and secret.get("environment") in names}
+        )
 
     @cached_property
     def settings(self) -> dict[str, Any]:

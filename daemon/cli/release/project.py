@@ -27,6 +27,7 @@ from daemon.jobspec.hidden import changed_values
 from daemon.model.errors import DeadlineExceeded, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.model.job import Job
 from daemon.model.networking.mapped_ports import with_undecided_ports
+from daemon.model.releases.enclosure import Enclosure
 from daemon.model.releases.projects import has_plain_values
 lazy from daemon.cli.compose.adoption import Adoption
 lazy from daemon.cli.release.environments import Promotion, build_settings, require_branch
@@ -53,6 +54,7 @@ class ProjectRelease(Release):
                 self._job,
                 origin=git.origin_of(folder) if loaded.file != "-" else None,
                 has_personal_values=options.may_ask or git.has_untracked(folder, loaded.plan.value_files),
+                inherited_names=tuple(sorted(loaded.plan.inherited_names & _value_names(self._job))),
                 # `apply` has its own record of which folder owns a job
                 is_named_by_folder=loaded.plan.is_named_by_folder and not options.is_declared,
                 is_declared=options.is_declared,
@@ -213,6 +215,11 @@ class ProjectRelease(Release):
         if self._adoption is None:
             return send(self._job)
         return self._adoption.run(self._job, self._loaded.source, self._write_needed, send)
+
+
+def _value_names(job: Job) -> set[str]:
+    enclosure = job.enclosure or Enclosure()
+    return {*enclosure.secrets, *(name for task in enclosure.tasks for name in task.variables)}
 
 
 def _only_converts(stored: Job, diff: JobDiff) -> bool:

@@ -3,12 +3,12 @@
 Theory: env files and secrets are not in git, so a person's copy may be out of date, or meant for development. The
 history of a job therefore records who has given each value, and keeps the last few, encrypted like all others. A value
 belongs to the token and the folder from which it came. The machine does not count, since CI has a new one for each run.
-Somebody else's release changes it without consent only if it comes from git or from a script's own environment, and
+Somebody else's release changes it without consent only if it comes from git or from a script's command line, and
 does not return to an earlier value.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from daemon.model.job import Job
 from daemon.model.releases.encrypted_env import value_key
@@ -40,11 +40,12 @@ def _in_force(job: Job | None) -> set[tuple[str, str]]:
 
 
 def after_release(
-    earlier: Iterable[GivenValue], before: Job | None, after: Job, folder: str
+    earlier: Sequence[GivenValue], before: Job | None, after: Job, folder: str
 ) -> tuple[GivenValue, ...]:
     """The records to keep, the newest first."""
     had, has = _in_force(before), _in_force(after)
-    added = has - had
+    # a value from before these records goes to whoever releases it next
+    added = has - (had & {each.pair for each in earlier})
     new = [
         GivenValue(name=name, value_id=value_id, user=after.submitted_by, folder=folder)
         for name, value_id in sorted(added)
@@ -77,5 +78,6 @@ def overwritten(
         if any(other == name and read(other_id) == value for other, other_id in had):
             continue
         older = line[line.index(current) :]
-        if wish.has_personal_values or any(read(each.value_id) == value for each in older):
+        is_personal = wish.has_personal_values or name in wish.inherited_names
+        if is_personal or any(read(each.value_id) == value for each in older):
             yield current

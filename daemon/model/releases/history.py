@@ -141,6 +141,8 @@ class ReleaseWish(Wire, frozen=True, kw_only=True):
     is_named_by_folder: bool = False
     #: its values may be a person's own: somebody is there to ask, or it has read a file that is not in git.
     has_personal_values: bool = False
+    #: the names whose values the command has found in its environment, where they may be meant for a test.
+    inherited_names: tuple[str, ...] = ()
     subject: str = ""
     commit_time_s: int = 0
     builds: dict[str, dict[str, str]] = {}

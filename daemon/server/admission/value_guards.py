@@ -105,7 +105,9 @@ def _refusal(job_id: str, removed: list[str], of_others: list[GivenValue], *, is
         harms.append(
             f"replace the value of {names}, which {of_others[0].user} has released from {of_others[0].folder}"
         )
-        remedies.append("move your own env file or secret out of the folder, and unset the variable")
+        remedies.append(
+            "move your own env file or secret out of the folder, or take the variable out of your environment"
+        )
     lost = sorted({*removed, *(each.name for each in of_others)})
     options = " ".join(f"-unset {shlex.quote(name)}" for name in lost)
     harm = f'this release of "{job_id}" would {", and ".join(harms)}'

@@ -175,6 +175,14 @@ def test_a_personal_file_replaces_no_value_of_a_colleague(project, colleague, na
     assert colleague.release({file: text.format("their next")}, web=web).code == 0
 
 
+@pytest.mark.parametrize("web", [{"command": "serve ${KEY}"}, {"environment": ["KEY"]}])
+def test_a_variable_for_the_tests_of_ci_replaces_no_value(project, colleague, monkeypatch, web):
+    project.release({".env": "KEY=real"}, web=web)
+    monkeypatch.setenv("KEY", "for-tests")
+    assert "replace the value of KEY" in colleague.release({}, web=web).err and project.version == 0
+    assert colleague.release({}, "-var", "KEY=meant", web=web).code == 0
+
+
 def test_a_script_changes_values_but_brings_no_replaced_one_back(project, colleague):
     web = {"command": "serve ${KEY}"}
     project.release({".env": "KEY=leaked"}, web=web)
