@@ -67,17 +67,16 @@ def overwritten(
 ) -> Iterator[GivenValue]:
     """The values of others that `after` may replace only with consent. Raises what `read` raises."""
     had, has = _in_force(before), _in_force(after)
-    gone = had - has
+    gone, added = had - has, has - had
     giver = (after.submitted_by, wish.origin.folder if wish.origin is not None else "")
-    for name, value_id in sorted(has - had):
-        line = [each for each in given if each.name == name]
-        current = next((each for each in line if each.pair in gone), None)
-        if current is None or (current.user, current.folder) == giver:
+    for number, current in enumerate(given):
+        if current.pair not in gone or (current.user, current.folder) == giver:
             continue
-        value = read(value_id)
-        if any(other == name and read(other_id) == value for other, other_id in had):
+        name = current.name
+        successors = {read(value_id) for other, value_id in added if other == name}
+        if not successors or read(current.value_id) in successors:
             continue
-        older = line[line.index(current) :]
         is_personal = wish.has_personal_values or name in wish.inherited_names
-        if is_personal or any(read(each.value_id) == value for each in older):
+        older = (each for each in given[number:] if each.name == name)
+        if is_personal or any(read(each.value_id) in successors for each in older):
             yield current

@@ -183,6 +183,13 @@ def test_a_variable_for_the_tests_of_ci_replaces_no_value(project, colleague, mo
     assert colleague.release({}, "-var", "KEY=meant", web=web).code == 0
 
 
+def test_a_value_is_guarded_although_another_service_has_the_old_one(project, colleague):
+    services = {"web": {"env_file": ".env"}, "db": DB}
+    project.release({".env": "PASSWORD=old"}, **services)
+    assert colleague.release({}, "-var", "PASSWORD=new", **services).code == 0
+    assert "replace the value of PASSWORD" in project.release({".env": "PASSWORD=old"}, **services).err
+
+
 def test_a_script_changes_values_but_brings_no_replaced_one_back(project, colleague):
     web = {"command": "serve ${KEY}"}
     project.release({".env": "KEY=leaked"}, web=web)
