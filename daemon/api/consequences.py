@@ -16,7 +16,10 @@ def kept_values_warning(names: Sequence[str]) -> str:
 
 
 def restored_values_warning(names: Sequence[str]) -> str:
-    return f"that version differs only in these values, so their earlier ones return: {some_names(names)}"
+    return (
+        f"that version differs only in these values, so their earlier ones return: {some_names(names)}. "
+        "To keep them and return to earlier code, revert the job to a version of an earlier release"
+    )
 
 
 def rollback_warnings(plan: RollbackPlan, *, with_data: bool) -> Iterator[str]:

@@ -4,7 +4,6 @@ import os
 import re
 import socket
 import subprocess
-from collections.abc import Collection
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -81,10 +80,15 @@ def time_of(folder: Path, commit: str = "HEAD") -> int:
     return int(_fact(folder, "log", "-1", "--no-show-signature", "--format=%ct", commit, "--") or 0)
 
 
-def has_untracked(folder: Path, paths: Collection[str]) -> bool:
-    return bool(paths) and not _fact(
-        folder, "--literal-pathspecs", "ls-files", "--error-unmatch", "--", *paths
-    )
+def is_tracked(folder: Path, path: str) -> bool:
+    return bool(_fact(folder, "--literal-pathspecs", "ls-files", "--", path))
+
+
+def changed_since(folder: Path, commit: str) -> set[str]:
+    """The paths of the repository's files that differ from a commit; none if it lacks that commit."""
+    names = _fact(folder, "diff", "--name-only", "-z", commit, "--") if re.fullmatch(_COMMIT, commit) else ""
+    top = _fact(folder, "rev-parse", "--show-toplevel")
+    return {f"{top}/{name}" for name in names.split("\0") if name}
 
 
 def origin_of(folder: Path) -> Origin:

@@ -169,5 +169,5 @@ def _build_of(service: Service, built: Mapping[str, Service]) -> Build:
         project_folder=project.folder,
         settings=tuple(settings),
         env_files=tuple(sorted(project.files.env_files)),
-        secret_files=project.secret_files,
+        secret_files=tuple(project.secret_files.values()),
     )

@@ -19,6 +19,7 @@ from daemon.compose.registration import write_services
 from daemon.compose.schedule import check_schedule, is_scheduled, write_schedule
 from daemon.compose.service import Service
 from daemon.compose.storage import Storage
+from daemon.compose.value_origins import origins_in
 from daemon.jobspec.diagnostics import Diagnostic, error, nearest
 from daemon.jobspec.rules.volumes import check_volume
 from daemon.jobspec.validate import errors
@@ -122,8 +123,8 @@ def _empty_plan(
         arguments=arguments,
         discards=project.options.discards,
         files=tuple(map(os.path.abspath, project.paths)),
-        value_files=tuple(sorted(filter(os.path.isfile, {*project.files.env_files, *project.secret_files}))),
-        inherited_names=project.inherited_names,
+        read_files=project.files.read,
+        value_origins=origins_in(project),
         is_named_by_folder=project.is_named_by_folder,
         environment=project.target,
         environments=project.environments,

@@ -52,7 +52,8 @@ def variables_of(
     values: dict[str, str] = {}
     for path in paths:
         if path != os.devnull:
-            values |= read_env_file(files.env_text(path, None), outer, found, earlier=values)
+            assigned = read_env_file(files.env_text(path, None), outer, found, earlier=values)
+            values |= files.noted(path, assigned)
     return values
 
 
@@ -85,7 +86,7 @@ class ServiceEnvironments:
         for entry in _env_files(service):
             assigned, path = self._assigned(entry, outer, values), os.path.abspath(entry.plain()["path"])
             missing[path] = assigned is None
-            values |= assigned or {}
+            values |= self.files.noted(path, assigned) if assigned else {}
             origins |= dict.fromkeys(assigned or (), path)
         self.env_files[label] = [
             EnvFile(

@@ -26,6 +26,10 @@ class Files:
         self.included: set[str] = set()
         #: the real paths of the files from which variables were read.
         self.env_files: set[str] = set()
+        #: by the real path of such a file: the names that it assigns.
+        self.assigned: dict[str, set[str]] = {}
+        #: the real paths of all files that were read.
+        self.read: set[str] = set()
         #: the contents of the Compose files and of those with variables, by their absolute paths.
         self.configuration: dict[str, bytes] = {}
 
@@ -55,6 +59,7 @@ class Files:
         try:
             if not real.is_file():
                 raise DiagnosticError(error(f"there is no file {path}", place))
+            self.read.add(str(real))
             with real.open("rb") as file:
                 return file.read(SIZE_MAX_BYTES + 1)
         except OSError as failure:
@@ -74,6 +79,11 @@ class Files:
         source = self.text(path, place)
         self.env_files.add(os.path.realpath(path))
         return source
+
+    def noted(self, path: str, values: dict[str, str]) -> dict[str, str]:
+        """Record, and return, what a file with variables assigns."""
+        self.assigned.setdefault(os.path.realpath(path), set()).update(values)
+        return values
 
     def below(
         self, path: str, place: Range, depth: int = 0

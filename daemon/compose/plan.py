@@ -9,6 +9,7 @@ from daemon.compose.environments import Environment
 from daemon.compose.facts import ClusterFacts, OwnNode
 from daemon.compose.folders import Home
 from daemon.compose.in_place import InPlace
+from daemon.compose.value_origins import ValueOrigins
 from daemon.model.releases.enclosure import SentFile, TaskValues
 from daemon.model.storage.backup_policy import BackupPolicy
 from daemon.model.storage.mounts import Mount
@@ -24,10 +25,10 @@ class ProjectPlan:
     arguments: tuple[str, ...]
     #: the absolute paths of the Compose files that were merged. The first is the main file.
     files: tuple[str, ...]
-    #: the env files and the files of secrets that are here.
-    value_files: tuple[str, ...]
-    #: these four are as in `Project`, which calls the third `target`.
-    inherited_names: frozenset[str]
+    #: the real paths of the further files that the conversion has read.
+    read_files: set[str]
+    value_origins: ValueOrigins
+    #: these three are as in `Project`, which calls the second `target`.
     is_named_by_folder: bool
     environment: Environment | None
     environments: Mapping[str, Environment]

@@ -96,20 +96,11 @@ class Project:
     options: Options
 
     @cached_property
-    def secret_files(self) -> tuple[str, ...]:
-        """The real paths that its `secrets` name."""
-        secrets = self.whole.plain().get("secrets", {}).values()
-        paths = (secret["file"] for secret in secrets if secret and "file" in secret)
-        return tuple(realpath(path) for path in paths if "\0" not in path)
-
-    @cached_property
-    def inherited_names(self) -> frozenset[str]:
-        """The variables that the command happens to have in its environment, and the secrets made of them."""
-        names = self.options.environment.keys() - self.options.given_names
+    def secret_files(self) -> dict[str, str]:
+        """By the name of a secret, the real path of its file."""
         secrets = self.whole.plain().get("secrets", {}).items()
-        return frozenset(
-            names | {name for name, secret in secrets if secret and secret.get("environment") in names}
-        )
+        paths = {name: secret["file"] for name, secret in secrets if secret and "file" in secret}
+        return {name: realpath(path) for name, path in paths.items() if "\0" not in path}
 
     @cached_property
     def settings(self) -> dict[str, Any]:

@@ -26,7 +26,6 @@ from daemon.cli.apply.resources import CREATE, REMOVE, UPDATE, Difference, Key, 
 from daemon.cli.connection.session import Session
 from daemon.cli.following.follow import require_verdicts
 from daemon.cli.job_file import Loaded
-from daemon.cli.release.lost_values import with_unset
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.terminal.text import clean, many
 from daemon.jobspec.rules.limits import check_limits
@@ -35,6 +34,7 @@ from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDeni
 from daemon.model.job import Job
 from daemon.model.networking.route_changes import shared_resource
 from daemon.model.releases.rollout import for_region
+from daemon.model.releases.wishes import with_unset
 from daemon.model.scopes import Namespace
 lazy from daemon.cli.release.project import ProjectRelease
 

@@ -26,7 +26,7 @@ from daemon.model.base import encode
 from daemon.model.enums import JobType
 from daemon.model.job import Job, JobSource
 from daemon.model.releases.rollout import for_region
-lazy from daemon.cli.release.pipeline import with_wish
+lazy from daemon.model.releases.wishes import with_wish
 
 if TYPE_CHECKING:
     from daemon.cli.uploads.folders import Folders

@@ -20,7 +20,7 @@ from daemon.cli.apply.watch import Watch
 from daemon.cli.connection import connect
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, current_console, current_settings, option
-from daemon.cli.release.lost_values import unset_option
+from daemon.cli.release.lost_values import value_options
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.terminal.text import many
 from daemon.model.errors import Conflict, InvalidInput
@@ -36,7 +36,7 @@ DRIFT = 2
 )
 @click.argument("source", metavar="DIR|URL")
 @option("-yes", is_flag=True, help="Do not ask before applying the plan.")
-@unset_option
+@value_options
 @option("-check", is_flag=True, help="Only show the plan. Exits 2 when the cluster differs from the folder.")
 @option(
     "-prune",
@@ -101,6 +101,7 @@ def apply(
     *,
     yes: bool,
     unset: tuple[str, ...],
+    mine: tuple[str, ...],
     check: bool,
     prune: bool,
     prune_first: bool,
@@ -127,8 +128,8 @@ def apply(
     lacks_watch = not watch and (heals or branch or path)
     if checks_while_watching or lacks_watch:
         raise InvalidInput("-check cannot be used with -watch, and -heal, -branch and -path need it")
-    if watch and unset:
-        raise InvalidInput("-unset is for one release, so it cannot be used with -watch")
+    if watch and (unset or mine):
+        raise InvalidInput("-mine and -unset are for one release, so they cannot be used with -watch")
     when = Prune.LAST if prune else Prune.NEVER
     if prune_first:
         when = Prune.FIRST
@@ -155,7 +156,9 @@ def apply(
         folder = Folder(
             Path(source), settings, console, os.environ, record.home, commit=commit, session=session
         )
-        options = ReleaseOptions(is_declared=True, is_dry=check, yes=yes, unset=unset, follows=not detach)
+        options = ReleaseOptions(
+            is_declared=True, is_dry=check, yes=yes, unset=unset, mine=mine, follows=not detach
+        )
         run = Run(session, record, folder, folder.read(), when, options)
         if not run.declared and when is Prune.NEVER:
             raise InvalidInput(

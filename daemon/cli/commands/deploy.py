@@ -13,7 +13,7 @@ from daemon.cli.framework import command, current_console, current_settings, opt
 from daemon.cli.project_folder import any_branch_option
 from daemon.cli.release.choice import release_of
 from daemon.cli.release.colleagues import Colleagues, is_overtaken
-from daemon.cli.release.lost_values import unset_option
+from daemon.cli.release.lost_values import value_options
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.release.submission import submit
 from daemon.model.errors import Conflict, InvalidInput
@@ -57,7 +57,7 @@ _JOB_FILES = ("*.nomad.hcl", "*.nomad", "*.hcl")
     help="Maximum time to follow the release, for example 5m. Default: 24h.",
 )
 @option("-preserve-counts", is_flag=True, help="Keep the current numbers of replicas.")
-@unset_option
+@value_options
 @job_file.discard_option
 @job_file.share_data_option
 @job_file.prefer_option
@@ -92,6 +92,7 @@ def deploy(file: str, dry_run: bool, adopts: bool, **wishes: Any) -> int:
         prefer=wishes.pop("prefer") or "",
         shares_data=wishes.pop("shares_data"),
         unset=wishes.pop("unset"),
+        mine=wishes.pop("mine"),
         yes=wishes.pop("yes"),
     )
     given = {name: wishes.pop(name) for name in (*job_file.OPTIONS, "discards")}

@@ -10,11 +10,11 @@ from daemon.api.jobs import JOB_PLAN, JobPlanResponse
 from daemon.cli.connection.session import Session
 from daemon.cli.job_file import Loaded
 from daemon.cli.release.choice import release_of
-from daemon.cli.release.lost_values import with_unset
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.terminal.text import clean
 from daemon.cli.uploads.folders import read_folders
 from daemon.model.errors import Conflict, PermissionDenied
+from daemon.model.releases.wishes import with_unset
 from daemon.model.storage.shared_volumes import without_volumes
 lazy from daemon.cli.compose.migrations import with_migration_basis
 lazy from daemon.cli.compose.own_node import own_node_id

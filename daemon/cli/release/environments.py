@@ -57,6 +57,16 @@ def require_branch(environment: Environment, folder: Path, commit: str = "") -> 
     )
 
 
+def require_files_of(commit: str, folder: Path, plan: ProjectPlan) -> None:
+    """Promoted images must come with the files with which they were tried. Raises: Conflict."""
+    files = {*map(os.path.realpath, plan.files), *plan.read_files}
+    if commit and (changed := files & git.changed_since(folder, commit)):
+        problem = (
+            f"{os.path.relpath(min(changed))} has changed since the commit {commit[:12]} of those images"
+        )
+        raise Conflict(clean(f"nothing was released: {problem}; release it there first, or add -any-branch"))
+
+
 def build_settings(job: Job, builds: Sequence[Build]) -> dict[str, dict[str, str]]:
     """As in `VersionRecord.builds`."""
     by_image = {build.image: build for build in builds}

@@ -1,29 +1,17 @@
-"""The user's consent to a release that would remove or empty a value, or replace a colleague's."""
+"""The user's consent to a release that would remove or empty a value, or bring a doubtful one."""
 
-from collections.abc import Iterable
-
-from msgspec.structs import replace
-
-from daemon.cli.framework import option
+from daemon.cli.framework import option, option_group
 from daemon.cli.terminal.confirm import confirm
 from daemon.cli.terminal.console import Console
 from daemon.cli.terminal.text import clean
 from daemon.model.errors import Conflict
 from daemon.model.job import Job
-from daemon.model.releases.enclosure import Enclosure
+from daemon.model.releases.wishes import with_meant, with_unset
 
-unset_option = option(
-    "-unset", multiple=True, metavar="NAME", help="Let the stored value of this variable go. Can be repeated."
+value_options = option_group(
+    option("-unset", multiple=True, metavar="NAME", help="Let this stored value go. Can be repeated."),
+    option("-mine", multiple=True, metavar="NAME", help="Release your own value. Can be repeated."),
 )
-
-
-def unset_in(job: Job) -> tuple[str, ...]:
-    return (job.enclosure or Enclosure()).unset or ()
-
-
-def with_unset(job: Job, names: Iterable[str]) -> Job:
-    unset = tuple(sorted({*unset_in(job), *names}))
-    return replace(job, enclosure=replace(job.enclosure or Enclosure(), unset=unset)) if unset else job
 
 
 def with_consent(console: Console, job: Job, refusal: Conflict, *, may_ask: bool) -> Job:
@@ -32,4 +20,4 @@ def with_consent(console: Console, job: Job, refusal: Conflict, *, may_ask: bool
         raise refusal
     console.warn(clean(refusal.details["harm"]))
     confirm()
-    return with_unset(job, refusal.details["names"])
+    return with_unset(with_meant(job, refusal.details["doubtful"]), refusal.details["names"])

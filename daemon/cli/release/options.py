@@ -29,6 +29,8 @@ class ReleaseOptions(msgspec.Struct, frozen=True, kw_only=True):
     shares_data: bool = False
     #: the names whose stored values may go.
     unset: tuple[str, ...] = ()
+    #: the names whose values on this machine are meant.
+    mine: tuple[str, ...] = ()
     #: ask no question.
     yes: bool = False
     #: `encamp deploy`, which is expected to push images, and drops no host name without consent.

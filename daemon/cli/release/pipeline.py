@@ -8,7 +8,7 @@ uses changes before its nodes have the new images.
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from functools import cached_property
-from typing import Any, Self
+from typing import Self
 lazy from pathlib import Path
 
 from msgspec.structs import replace
@@ -16,13 +16,12 @@ from msgspec.structs import replace
 from daemon.api.jobs import JOB_GET, JOB_PLAN
 from daemon.cli.connection.session import Session
 from daemon.cli.job_file import Loaded
-from daemon.cli.release.lost_values import unset_in, with_consent, with_unset
+from daemon.cli.release.lost_values import with_consent
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.uploads.folders import upload_folders
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import Job
-from daemon.model.releases.enclosure import Enclosure
-from daemon.model.releases.history import ReleaseWish
+from daemon.model.releases.wishes import unset_in, with_unset, with_wish
 lazy from daemon.cli import git
 lazy from daemon.cli.commands.volume.backups import back_up_job
 lazy from daemon.cli.images.shipment import Shipment
@@ -32,13 +31,6 @@ lazy from plugins.images import UPLOAD_SCHEME
 
 #: submits a job, and returns a number for the caller of `Release.submit`.
 Send = Callable[[Job], int]
-
-
-def with_wish(job: Job, **fields: Any) -> Job:
-    """The job with these fields of its `ReleaseWish`."""
-    enclosure = job.enclosure or Enclosure()
-    wish = replace(enclosure.release or ReleaseWish(), **fields)
-    return replace(job, enclosure=replace(enclosure, release=wish))
 
 
 class Release:

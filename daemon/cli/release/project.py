@@ -3,7 +3,7 @@
 import dataclasses
 from collections.abc import Callable
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -19,7 +19,7 @@ from daemon.cli.compose.rights import require_rights
 from daemon.cli.connection.session import Session
 from daemon.cli.job_file import Loaded
 from daemon.cli.release.options import ReleaseOptions
-from daemon.cli.release.pipeline import Release, Send, with_wish
+from daemon.cli.release.pipeline import Release, Send
 from daemon.cli.terminal.text import clean
 from daemon.jobspec.difftypes import JobDiff
 from daemon.jobspec.file_diff import changed_secrets
@@ -29,8 +29,9 @@ from daemon.model.job import Job
 from daemon.model.networking.mapped_ports import with_undecided_ports
 from daemon.model.releases.enclosure import Enclosure
 from daemon.model.releases.projects import has_plain_values
+from daemon.model.releases.wishes import with_meant, with_wish
 lazy from daemon.cli.compose.adoption import Adoption
-lazy from daemon.cli.release.environments import Promotion, build_settings, require_branch
+lazy from daemon.cli.release.environments import Promotion, build_settings, require_branch, require_files_of
 
 
 class ProjectRelease(Release):
@@ -50,15 +51,17 @@ class ProjectRelease(Release):
         self._promotion: Promotion | None = None
         if not options.is_rehearsal:
             folder = Path(loaded.file).parent
+            enclosure = self._job.enclosure or Enclosure()
+            sources = loaded.plan.value_origins.sources(enclosure, partial(git.is_tracked, folder))
             self._job = with_wish(
                 self._job,
                 origin=git.origin_of(folder) if loaded.file != "-" else None,
-                has_personal_values=options.may_ask or git.has_untracked(folder, loaded.plan.value_files),
-                inherited_names=tuple(sorted(loaded.plan.inherited_names & _value_names(self._job))),
+                sources=sources,
                 # `apply` has its own record of which folder owns a job
                 is_named_by_folder=loaded.plan.is_named_by_folder and not options.is_declared,
                 is_declared=options.is_declared,
             )
+            self._job = with_meant(self._job, options.mine)
         if options.adopts and loaded.plan.cluster.guards_ports and not loaded.plan.cluster.has_private_ports:
             # whoever reaches them under Compose must not lose them by the adoption
             self._job = with_undecided_ports(self._job, lambda port: replace(port, public=True))
@@ -100,6 +103,7 @@ class ProjectRelease(Release):
         if environment is not None and not options.any_branch:
             commit = self._promotion.record.commit if self._promotion is not None else ""
             require_branch(environment, Path(self._loaded.file).parent, commit)
+            require_files_of(commit, Path(self._loaded.file).parent, self._plan)
 
     def _require_rights(self) -> None:
         try:
@@ -215,11 +219,6 @@ class ProjectRelease(Release):
         if self._adoption is None:
             return send(self._job)
         return self._adoption.run(self._job, self._loaded.source, self._write_needed, send)
-
-
-def _value_names(job: Job) -> set[str]:
-    enclosure = job.enclosure or Enclosure()
-    return {*enclosure.secrets, *(name for task in enclosure.tasks for name in task.variables)}
 
 
 def _only_converts(stored: Job, diff: JobDiff) -> bool:

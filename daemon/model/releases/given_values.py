@@ -1,30 +1,17 @@
-"""Finds the values of colleagues that a release would overwrite by accident. Pure.
+"""Finds the values that a release would bring by accident. Pure.
 
-Theory: env files and secrets are not in git, so a person's copy may be out of date, or meant for development. The
-history of a job therefore records who has given each value, and keeps the last few, encrypted like all others. A value
-belongs to the token and the folder from which it came. The machine does not count, since CI has a new one for each run.
-Somebody else's release changes it without consent only if it comes from git or from a script's command line, and
-does not return to an earlier value.
+Theory: most env files and secrets are not in git, so a person's copy may be out of date, or meant for development, and
+so may a variable of a shell. A value therefore belongs to the token and the folder from which it came. The machine does
+not count, since CI has a new one for each run. A value from git belongs to everybody, because commits are compared.
 """
 
-from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from daemon.model.job import Job
-from daemon.model.releases.encrypted_env import value_key
 from daemon.model.releases.encrypted_files import secret_ids
-from daemon.model.releases.history import GivenValue, ReleaseHistory, ReleaseWish
+from daemon.model.releases.history import GivenValue, ReleaseNote, ReleaseWish, Source
 from daemon.model.releases.lost_values import is_setting
 from daemon.model.releases.recipes import Read, variable_id
-
-#: of the values that are no longer in force.
-_KEPT_BY_NAME = 5
-_KEPT_MAX = 200
-
-
-def given_keys(history: ReleaseHistory) -> set[str]:
-    """The keys of the stored values that it needs."""
-    return {value_key(history.namespace, history.job_id, each.value_id) for each in history.given}
 
 
 def _in_force(job: Job | None) -> set[tuple[str, str]]:
@@ -40,43 +27,55 @@ def _in_force(job: Job | None) -> set[tuple[str, str]]:
 
 
 def after_release(
-    earlier: Sequence[GivenValue], before: Job | None, after: Job, folder: str
+    earlier: Sequence[GivenValue], versions: Sequence[Job], job: Job, note: ReleaseNote
 ) -> tuple[GivenValue, ...]:
-    """The records to keep, the newest first."""
-    had, has = _in_force(before), _in_force(after)
+    """The records for `job`, and for the versions before it, to which it may return. `versions`: newest first."""
+    if note.origin is None:
+        return tuple(earlier)
+    known = {each.pair for each in earlier}
     # a value from before these records goes to whoever releases it next
-    added = has - (had & {each.pair for each in earlier})
-    new = [
-        GivenValue(name=name, value_id=value_id, user=after.submitted_by, folder=folder)
+    added = _in_force(job) - (_in_force(versions[0]) & known if versions else set())
+    new = (
+        GivenValue(
+            name=name,
+            value_id=value_id,
+            user=job.submitted_by,
+            folder=note.origin.folder,
+            is_from_git=note.sources.get(name) is Source.GIT,
+        )
         for name, value_id in sorted(added)
-    ]
-    # a failed release returns to the values before it
-    needed = had | has
-    counts = Counter[str]()
-    kept = []
-    for each in (*new, *(each for each in earlier if each.pair not in added)):
-        if each.pair not in needed:
-            counts[each.name] += 1
-        if each.pair in needed or (counts[each.name] <= _KEPT_BY_NAME and counts.total() <= _KEPT_MAX):
-            kept.append(each)
-    return tuple(kept)
+    )
+    kept = set[tuple[str, str]]().union(*map(_in_force, versions)) - added
+    return (*new, *(each for each in earlier if each.pair in kept))
 
 
-def overwritten(
-    given: Sequence[GivenValue], before: Job, after: Job, wish: ReleaseWish, read: Read
-) -> Iterator[GivenValue]:
-    """The values of others that `after` may replace only with consent. Raises what `read` raises."""
+def doubtful(
+    given: Sequence[GivenValue], before: Job | None, after: Job, wish: ReleaseWish, read: Read
+) -> Iterator[tuple[str, str]]:
+    """The names whose new values need consent, each with what would happen. Raises what `read` raises."""
+    if not wish.sources or wish.origin is None:
+        return
     had, has = _in_force(before), _in_force(after)
-    gone, added = had - has, has - had
-    giver = (after.submitted_by, wish.origin.folder if wish.origin is not None else "")
-    for number, current in enumerate(given):
-        if current.pair not in gone or (current.user, current.folder) == giver:
+    owners = {each.pair: each for each in given if each.pair in had}
+    own = {pair for pair, each in owners.items() if each.is_by(after.submitted_by, wish.origin.folder)}
+    is_newcomer = before is not None and not own and bool(owners or before.env_overrides)
+    added, gone = _by_name(has - had), _by_name(had - has)
+    for name in sorted(added.keys() & wish.sources.keys()):
+        source, values = wish.sources[name], set(map(read, added[name]))
+        replaced = [(name, value_id) for value_id in gone.get(name, ()) if read(value_id) not in values]
+        if name in gone and not replaced:
             continue
-        name = current.name
-        successors = {read(value_id) for other, value_id in added if other == name}
-        if not successors or read(current.value_id) in successors:
-            continue
-        is_personal = wish.has_personal_values or name in wish.inherited_names
-        older = (each for each in given[number:] if each.name == name)
-        if is_personal or any(read(each.value_id) in successors for each in older):
-            yield current
+        foreign = [owners[pair] for pair in replaced if pair in owners and pair not in own]
+        if foreign and not (source is Source.GIT and foreign[0].is_from_git):
+            yield name, f"replace what {foreign[0].user} has released from {foreign[0].folder}"
+        elif source is Source.SHARED:
+            yield name, "take a secret that other environments may take too"
+        elif source is Source.FILE and is_newcomer and not replaced:
+            yield name, "add values from a file that is not in git"
+
+
+def _by_name(pairs: set[tuple[str, str]]) -> dict[str, list[str]]:
+    ids: dict[str, list[str]] = {}
+    for name, value_id in sorted(pairs):
+        ids.setdefault(name, []).append(value_id)
+    return ids

@@ -25,6 +25,17 @@ class Cause(StrEnum):
     REPEAT = "repeat"
 
 
+class Source(StrEnum):
+    """Where a command has found a value that its command line does not give."""
+
+    GIT = "git"
+    #: one that is not in git.
+    FILE = "file"
+    #: such a file of a secret, in a project with several environments.
+    SHARED = "shared"
+    SHELL = "shell"
+
+
 class Origin(Wire, frozen=True, kw_only=True):
     """Where the files of a release were."""
 
@@ -115,6 +126,10 @@ class GivenValue(Wire, frozen=True, kw_only=True):
     #: who has made that release, and from where.
     user: str
     folder: str
+    is_from_git: bool = False
+
+    def is_by(self, user: str, folder: str) -> bool:
+        return (self.user, self.folder) == (user, folder)
 
     @property
     def pair(self) -> tuple[str, str]:
@@ -129,7 +144,6 @@ class ReleaseHistory(Wire, frozen=True, kw_only=True):
     #: from where the job was submitted, the latest first. They outlast a purge, as the job's data does.
     origins: tuple[Origin, ...] = ()
     lock: ReleaseLock | None = None
-    #: the newest first.
     given: tuple[GivenValue, ...] = ()
 
 
@@ -139,10 +153,8 @@ class ReleaseWish(Wire, frozen=True, kw_only=True):
     origin: Origin | None = None
     #: the job has its name only from its folder, so it may be somebody else's.
     is_named_by_folder: bool = False
-    #: its values may be a person's own: somebody is there to ask, or it has read a file that is not in git.
-    has_personal_values: bool = False
-    #: the names whose values the command has found in its environment, where they may be meant for a test.
-    inherited_names: tuple[str, ...] = ()
+    #: by the name of a value. The user means those that are not listed.
+    sources: dict[str, Source] = {}
     subject: str = ""
     commit_time_s: int = 0
     builds: dict[str, dict[str, str]] = {}
@@ -162,6 +174,7 @@ class ReleaseNote(Wire, frozen=True, kw_only=True):
 
     user_name: str = ""
     origin: Origin | None = None
+    sources: dict[str, Source] = {}
     subject: str = ""
     commit_time_s: int = 0
     builds: dict[str, dict[str, str]] = {}

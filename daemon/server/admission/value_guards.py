@@ -1,15 +1,15 @@
 """The steps of admission that keep a release from losing a value, or from using one that cannot be filled in."""
 
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import cache
 
 from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
 from daemon.model.job import Job
 from daemon.model.releases.enclosure import Enclosure, TaskValues
 from daemon.model.releases.encrypted_env import value_problems
-from daemon.model.releases.given_values import overwritten
-from daemon.model.releases.history import GivenValue, ReleaseWish
+from daemon.model.releases.given_values import doubtful
+from daemon.model.releases.history import ReleaseWish
 from daemon.model.releases.lost_values import lost_names
 from daemon.model.releases.recipes import RECIPES_SINCE, WORD_BREAK, WORDS_PART, Read, Values, shown_name
 from daemon.model.wording import some_names
@@ -77,47 +77,48 @@ def refuse_older_command(submission: Submission) -> None:
 
 
 def _loss(submission: Submission) -> Conflict | None:
-    """The refusal of a release that loses the cluster's values: it removes them, or overwrites those of others."""
+    """The refusal of a release that removes the cluster's values, or brings doubtful ones."""
     job, enclosure = submission.job, submission.enclosure
+    if isinstance(submission.request, RehearsedUpgrade) or not may_compare(submission):
+        return None
     before = next(iter(submission.state.versions_with_values(*job.key)), None)
-    if before is None or isinstance(submission.request, RehearsedUpgrade) or not may_compare(submission):
+    wish = enclosure.release or ReleaseWish()
+    if before is None and not wish.sources:
         return None
     read, is_older = cache(reader(submission)), _is_of_older_command(enclosure)
     given = submission.state.releases(*job.key).history.given
     try:
-        removed = lost_names(before, job, read, knows_variables=not is_older)
-        of_others = list(overwritten(given, before, job, enclosure.release or ReleaseWish(), read))
+        lost = lost_names(before, job, read, knows_variables=not is_older) if before is not None else []
+        doubts = {name: harm for name, harm in doubtful(given, before, job, wish, read) if name not in lost}
     except InvalidInput, NotFound, Unavailable:
         # a damaged value must be replaceable
         return None
-    removed = [name for name in removed if name not in submission.unset]
-    of_others = [each for each in of_others if each.name not in (*submission.unset, *removed)]
-    return _refusal(job.id, removed, of_others, is_older=is_older) if removed or of_others else None
+    removed = [name for name in lost if name not in submission.unset]
+    return _refusal(job.id, removed, doubts, is_older=is_older) if removed or doubts else None
 
 
-def _refusal(job_id: str, removed: list[str], of_others: list[GivenValue], *, is_older: bool) -> Conflict:
+def _refusal(job_id: str, removed: list[str], doubts: dict[str, str], *, is_older: bool) -> Conflict:
     harms, remedies = [], []
     if removed:
         harms.append(f"remove or empty the value of {', '.join(removed)}")
-        remedies.append("give it to the command, or store it with `encamp env set`")
-    if of_others:
-        names = ", ".join(sorted({each.name for each in of_others}))
-        harms.append(
-            f"replace the value of {names}, which {of_others[0].user} has released from {of_others[0].folder}"
-        )
         remedies.append(
-            "move your own env file or secret out of the folder, or take the variable out of your environment"
+            "To keep it, give it to the command, or store it with `encamp env set`; to let it go, "
+            f"{'upgrade the command, and ' * is_older}add {_options('-unset', removed)}"
         )
-    lost = sorted({*removed, *(each.name for each in of_others)})
-    options = " ".join(f"-unset {shlex.quote(name)}" for name in lost)
-    harm = f'this release of "{job_id}" would {", and ".join(harms)}'
-    return Conflict(
-        f"{harm}. To keep the cluster's value, {'; '.join(remedies)}; "
-        f"to let it go, {'upgrade the command, and ' * is_older}add {options}",
-        reason="lost_values",
-        names=lost,
-        harm=harm,
-    )
+    for harm in dict.fromkeys(doubts.values()):
+        harms.append(f"{harm}: {', '.join(name for name in doubts if doubts[name] == harm)}")
+    if doubts:
+        remedies.append(
+            "To keep what the cluster has, move your own env file or secret out of the folder, or take the variable "
+            f"out of your shell; to release yours, add {_options('-mine', doubts)}"
+        )
+    warning = f'this release of "{job_id}" would {", and ".join(harms)}'
+    message = ". ".join((warning, *remedies))
+    return Conflict(message, reason="lost_values", names=removed, doubtful=list(doubts), harm=warning)
+
+
+def _options(option: str, names: Iterable[str]) -> str:
+    return " ".join(f"{option} {shlex.quote(name)}" for name in names)
 
 
 def refuse_lost_values(submission: Submission) -> None:

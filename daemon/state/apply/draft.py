@@ -16,7 +16,6 @@ from daemon.model.networking.service import Health, ServiceInstance
 from daemon.model.node import Node
 from daemon.model.releases.deployment import Deployment
 from daemon.model.releases.encrypted_env import value_keys
-from daemon.model.releases.given_values import given_keys
 from daemon.model.scheduling.evaluation import Evaluation
 from daemon.state import since
 from daemon.state.allocs.deployment_counts import DeploymentDelta, counted
@@ -112,8 +111,6 @@ class Draft(PlainDraft):
         for group_name in job.schedules:
             self.remove(self.tables.schedules, (*job.key, group_name))
         self.forget_values(job, (job, *(self.tables.old_versions.pop(job.key) or ())))
-        if history is not None:
-            self.forget_unused(job.key, given_keys(history))
         self.tables.sources.pop(job.key)
         self._summary.forget(job.key)
         if self.tables.summaries.pop(job.key) is not None:
@@ -373,17 +370,11 @@ class Draft(PlainDraft):
                 tables.sources.put(key, {number: text for number, text in sources.items() if number in live})
 
     def forget_values(self, job: Job, versions: Collection[Job]) -> None:
-        """Remove the encrypted values of these versions, unless they are still needed."""
-        if len(self.tables.encrypted_values):
-            self.forget_unused((job.namespace, job.value_owner_id), value_keys(versions))
-
-    def forget_unused(self, owner: tuple[str, str], keys: set[str]) -> None:
-        """Remove these values of a job, unless its history, a version, run, launch or purged job needs them."""
+        """Remove the encrypted values of these versions, unless a version, run, launch or purged job needs them."""
         tables = self.tables
-        if (history := tables.release_histories.get(owner)) is not None:
-            keys -= given_keys(history)
-        if not keys:
+        if not len(tables.encrypted_values) or not (keys := value_keys(versions)):
             return
+        owner = (job.namespace, job.value_owner_id)
         users = [tables.jobs.get(owner), *(tables.old_versions.get(owner) or ())]
         users += [run for run in tables.runs_of(owner) if run.status is not JobStatus.DEAD]
         if (waiting := tables.waiting_env.get(owner)) is not None:

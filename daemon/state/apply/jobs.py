@@ -64,6 +64,10 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
         if spec.env_file_tasks not in (None, stored.env_file_tasks):
             job = replace(stored, env_file_tasks=spec.env_file_tasks, modify_index=draft.index)
             draft.put_job(job)
+        if note.commit_time_s and spec.commit != job.commit:
+            # as after an amendment or a squash, whose earlier commit no clone will have
+            job = replace(job, commit=spec.commit, modify_index=draft.index)
+            draft.put_job(job)
         if spec.files_id not in (None, job.files_id):
             job = _with_new_files(draft, job, spec, command.values or ())
         latest = draft.tables.deployments.latest(job.key)

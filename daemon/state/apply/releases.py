@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from daemon.model.errors import NotFound
 from daemon.model.job import Job
-from daemon.model.releases.given_values import after_release, given_keys
+from daemon.model.releases.given_values import after_release
 from daemon.model.releases.history import PolicyChange, ReleaseNote
 from daemon.state import since
 from daemon.state.apply.backup_policies import return_policies
@@ -34,16 +34,13 @@ def record_version(draft: Draft, before: Job | None, job: Job, note: ReleaseNote
     records = (
         each for each in history.records if each.version > oldest or each.version in kept or each is highest
     )
-    given = history.given
-    if note.origin is not None:
-        given = after_release(given, before, job, note.origin.folder)
+    given = after_release(history.given, draft.tables.versions(job.key), job, note)
     draft.put(draft.tables.release_histories, replace(history, records=(new, *records), given=given))
-    draft.forget_unused(job.key, given_keys(history))
 
 
 def record_submission(draft: Draft, job: Job, note: ReleaseNote, policies: tuple[PolicyChange, ...]) -> None:
     """Add what counts even if the submission has made no version."""
-    if note.origin is None and not (note.restored or note.builds or policies):
+    if note.origin is None and not (note.restored or note.builds or note.commit_time_s or policies):
         return
     stored = history = Releases(draft.tables, job.key).history
     if note.origin is not None:
@@ -52,6 +49,8 @@ def record_submission(draft: Draft, job: Job, note: ReleaseNote, policies: tuple
         history = replace(history, origins=origins[:_ORIGINS_KEPT])
     newest, *older = history.records
     newest = replace(newest, restored=newest.restored | note.restored, builds=note.builds or newest.builds)
+    if note.commit_time_s:
+        newest = replace(newest, commit=job.commit, subject=note.subject, commit_time_s=note.commit_time_s)
     newest = replace(newest, policies=(*policies, *newest.policies)[:_POLICIES_KEPT])
     history = replace(history, records=(newest, *older))
     if history != stored:

@@ -7,7 +7,7 @@ from daemon.cli import job_file
 from daemon.cli.connection import connect
 from daemon.cli.framework import command, current_console, current_settings, option, verbose_option
 from daemon.cli.release.dry_run import DryRun
-from daemon.cli.release.lost_values import unset_option
+from daemon.cli.release.lost_values import value_options
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.views import plan as view
 
@@ -17,7 +17,7 @@ FAILED = 255
 
 @command("plan", example="encamp job plan web.hcl", error_code=FAILED)
 @job_file.file_options
-@unset_option
+@value_options
 @job_file.discard_option
 @job_file.share_data_option
 @option("-diff/-no-diff", "diff", default=True, help="Show the changes to the job. Default: yes.")
@@ -33,7 +33,9 @@ def plan(file: str, diff: bool, json_output: bool, verbose: bool, **given: Any) 
     """
     settings = current_settings()
     console = current_console()
-    options = ReleaseOptions(is_dry=True, shares_data=given.pop("shares_data"), unset=given.pop("unset"))
+    options = ReleaseOptions(
+        is_dry=True, shares_data=given.pop("shares_data"), unset=given.pop("unset"), mine=given.pop("mine")
+    )
     loaded = job_file.load(console, settings, file=file, **given)
     with connect.session(settings, console) as session:
         run = DryRun(session, loaded, options)

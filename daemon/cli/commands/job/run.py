@@ -19,7 +19,7 @@ from daemon.cli.framework import (
 )
 from daemon.cli.project_folder import any_branch_option
 from daemon.cli.release.choice import release_of
-from daemon.cli.release.lost_values import unset_option
+from daemon.cli.release.lost_values import value_options
 from daemon.cli.release.options import ReleaseOptions
 from daemon.cli.release.submission import submit
 from daemon.model.errors import InvalidInput
@@ -60,7 +60,7 @@ from daemon.model.errors import InvalidInput
 @option("-build", is_flag=True, help="Compose: build images even if your engine has them.")
 @option("-pin", is_flag=True, help="Record what the names of the images stand for. Compose: always done.")
 @job_file.pull_option
-@unset_option
+@value_options
 @job_file.discard_option
 @job_file.share_data_option
 @job_file.prefer_option
@@ -118,6 +118,7 @@ def run(
         follows=not wishes["detach"],
         shares_data=shares_data,
         unset=wishes.pop("unset"),
+        mine=wishes.pop("mine"),
         yes=yes,
     )
     # scripts may read the lines about evaluations and allocations

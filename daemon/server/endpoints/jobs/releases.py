@@ -32,6 +32,7 @@ def note_of(state: State, job: Job, wish: ReleaseWish | None, user_name: str) ->
     return ReleaseNote(
         user_name=user_name,
         origin=wish.origin,
+        sources=wish.sources,
         subject=wish.subject[:_SUBJECT_CHARS_MAX],
         commit_time_s=wish.commit_time_s,
         builds=wish.builds,

@@ -5,8 +5,11 @@ import json
 import pytest
 
 from daemon.cli.connection import connect
-from daemon.cli.release.environments import require_branch
+from daemon.cli.git import commit_of
+from daemon.cli.release.environments import require_branch, require_files_of
 from daemon.compose.environments import Environment
+from daemon.compose.project import Options
+from daemon.compose.read import read_compose
 from daemon.model.errors import Conflict
 from tests.support.cli.repository import commit, git
 from tests.support.cli.two_regions import regions
@@ -63,6 +66,32 @@ def test_a_checkout_that_is_behind_the_images_is_told_to_catch_up(folder):
     commit(folder, "Begin")
     with pytest.raises(Conflict, match=r"check that commit out .*`git pull`; or add -any-branch"):
         require_branch(Environment("production", "shop", branch="main"), folder, "a" * 40)
+
+
+def test_a_secret_reaches_no_other_environment_unasked(encamp, regions, folder):
+    project = json.loads((folder / "compose.yaml").read_text()) | {"secrets": {"key": {"file": "key.txt"}}}
+    project["services"]["web"]["secrets"] = ["key"]
+    (folder / "compose.yaml").write_text(json.dumps(project))
+    release = ("deploy", "-detach", "-now", "-to", "staging")
+    for content in ("of staging", "of production"):
+        (folder / "key.txt").write_text(content)
+        assert "add -mine key" in encamp(*release, "-yes").err
+        assert encamp(*release, "-mine", "key").code == encamp(*release).code == 0
+
+
+@pytest.mark.parametrize("file", ["compose.yaml", "app.json"])
+def test_a_promotion_takes_no_files_of_a_later_commit(folder, file):
+    write(folder, {}, volumes=["./app.json:/app.json:ro"])
+    (folder / "app.json").write_text("{}")
+    commit(folder, "Begin")
+    tried = commit_of(folder)
+    plan = read_compose((folder / "compose.yaml").read_bytes(), "compose.yaml", Options(to="staging")).plan
+    (folder / "main.js").write_text("only in the image")
+    commit(folder, "Go on")
+    require_files_of(tried, folder, plan)
+    (folder / file).write_text("# untried")
+    with pytest.raises(Conflict, match=f"{file} has changed since"):
+        require_files_of(tried, folder, plan)
 
 
 def write(folder, staging, **web):

@@ -216,6 +216,15 @@ def test_a_checkout_that_lacks_the_running_commit_is_asked(shop, tmp_path):
     assert shop.run("deploy", "-detach", "-yes", str(tmp_path / "behind")).code == 0
 
 
+def test_an_amended_commit_is_recorded_without_a_new_version(shop):
+    commit(shop.folder, "Begin")
+    shop.deploy("two")
+    git(shop.folder, "commit", "-a", "--amend", "-m", "Begin well")
+    assert [shop.deploy("two", *words).code for words in ((), ("-yes",), ())] == [1, 0, 0]
+    shop.run("job", "scale", "-detach", "shop", "2")
+    assert shop.deploy("three").code == 0 and shop.encamp("releases", "shop").out.count("Begin well") == 3
+
+
 def test_a_repeated_run_of_ci_undoes_no_later_commit(shop, tmp_path, monkeypatch):
     for day, code in enumerate(("early", "late"), 1):
         monkeypatch.setenv("GIT_COMMITTER_DATE", f"2020-01-0{day}T12:00:00Z")

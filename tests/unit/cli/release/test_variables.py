@@ -169,9 +169,9 @@ def test_a_personal_file_replaces_no_value_of_a_colleague(project, colleague, na
     assert colleague.release({}, web=web | {"image": "app:2"}).code == 0
 
     refused = colleague.release(own, "-yes", web=web)
-    assert refused.code == 1 and f"replace the value of {name}" in refused.err and project.version == 2
+    assert refused.code == 1 and f"add -mine {name}" in refused.err and project.version == 2
     assert colleague.release({file: text.format("rotated")}, web=web).code == 0
-    assert colleague.release(own, "-unset", name, web=web).code == 0
+    assert colleague.release(own, "-mine", name, web=web).code == 0
     assert colleague.release({file: text.format("their next")}, web=web).code == 0
 
 
@@ -179,7 +179,7 @@ def test_a_personal_file_replaces_no_value_of_a_colleague(project, colleague, na
 def test_a_variable_for_the_tests_of_ci_replaces_no_value(project, colleague, monkeypatch, web):
     project.release({".env": "KEY=real"}, web=web)
     monkeypatch.setenv("KEY", "for-tests")
-    assert "replace the value of KEY" in colleague.release({}, web=web).err and project.version == 0
+    assert "add -mine KEY" in colleague.release({}, web=web).err and project.version == 0
     assert colleague.release({}, "-var", "KEY=meant", web=web).code == 0
 
 
@@ -187,36 +187,31 @@ def test_a_value_is_guarded_although_another_service_has_the_old_one(project, co
     services = {"web": {"env_file": ".env"}, "db": DB}
     project.release({".env": "PASSWORD=old"}, **services)
     assert colleague.release({}, "-var", "PASSWORD=new", **services).code == 0
-    assert "replace the value of PASSWORD" in project.release({".env": "PASSWORD=old"}, **services).err
+    assert "add -mine PASSWORD" in project.release({".env": "PASSWORD=old"}, **services).err
 
 
-def test_a_script_changes_values_but_brings_no_replaced_one_back(project, colleague):
-    web = {"command": "serve ${KEY}"}
-    project.release({".env": "KEY=leaked"}, web=web)
-    # more releases than versions are kept
-    for number in range(9):
-        assert project.release({".env": "KEY=rotated"}, web=web | {"image": f"app:{number}"}).code == 0
-        project.regions.sleep(2)
-    assert "replace the value of KEY" in colleague.release({}, "-var", "KEY=leaked", web=web).err
-    assert colleague.release({}, "-var", "KEY=new", web=web).code == 0
+def test_committed_settings_change_with_their_commits(project, colleague):
+    def release(who, text):
+        (who.folder / "settings.env").write_text(text)
+        services = {"web": {"image": "app:1", "env_file": "settings.env"}}
+        (who.folder / "compose.yaml").write_text(json.dumps({"name": "shop", "services": services}))
+        commit(who.folder, "Change a setting")
+        return who.encamp("job", "run", "-detach", str(who.folder)).code
 
-    (project.folder / ".env").write_text("KEY=committed")
-    commit(project.folder, "Share a setting")
-    assert project.encamp("deploy", "-detach", "-now", str(project.folder)).code == 0
+    assert [
+        release(*each) for each in ((project, "A=1"), (colleague, "A=2\nB=1"), (project, "A=1\nB=0"))
+    ] == [0] * 3
 
 
-def test_few_replaced_values_are_kept_and_none_after_a_purge(project, regions):
-    def stored():
-        return len(regions.hosts["east"].log.state.table("encrypted_values"))
-
-    counts = []
-    for number in range(15):
-        project.release({".env": f"KEY={number}"}, web={"env_file": ".env"})
-        regions.sleep(2)
-        counts.append(stored())
-    assert counts[-1] == counts[-4]
-    assert project.encamp("job", "stop", "-purge", "-volumes", "-yes", "shop").code == 0
-    assert stored() == 0
+def test_a_file_for_development_adds_no_value_unasked(project, colleague, terminal, monkeypatch):
+    web = {"env_file": [{"path": ".env", "required": False}]}
+    project.release({}, web=web)
+    project.set("shop", "KEY=real")
+    own = {".env": "KEY=dev\nSKIP_LOGIN=1"}
+    assert "not in git: SKIP_LOGIN" in colleague.release(own, web=web).err and project.version == 1
+    monkeypatch.setattr(click, "confirm", lambda *_, **__: True)
+    assert colleague.release(own, web=web).code == 0
+    assert colleague.release({".env": own[".env"] + "\nMORE=1"}, "-yes", web=web).code == 0
 
 
 def test_a_default_returns_when_the_stored_value_is_unset(project):
