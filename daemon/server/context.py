@@ -25,9 +25,8 @@ from daemon.rpc.dispatch import Call
 from daemon.rpc.timeouts import CATCH_UP_S
 from daemon.server.clock import Clock
 from daemon.server.waiters import Waiters
-from daemon.state import since
 from daemon.state.changes import Changes
-from daemon.state.commands import Command
+from daemon.state.commands import Command, JobRegister
 from daemon.state.job_index import JobKey
 from daemon.state.state import State
 
@@ -196,7 +195,7 @@ class ServerContext:
 
     def name_of(self, call: Call) -> str:
         """The bare name of the caller's token or key, for the records of releases; "": none, or no records yet."""
-        if self.state.feature_level < since.RELEASE_RECORDS:
+        if self.state.feature_level < JobRegister.newer["note"]:
             return ""
         if call.bearer is not None:
             return call.bearer.name if call.bearer.kind == "token" else ""
