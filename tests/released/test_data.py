@@ -1,5 +1,6 @@
 """What each release left on disk is opened by this version, whole: the archives that make.py has made."""
 
+import fcntl
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
@@ -47,8 +48,11 @@ def check_level_4(cluster: LocalCluster) -> None:
     assert said(cluster, "ingress", "ca") == (cluster.directory / "routes-ca.pem").read_text()
 
     host, port = WEBHOOK
-    with serving(Web({"/kept": b""}, host, Webhook, port)) as webhook:
-        said(cluster, "notifier", "test", "ops")
+    # all archives name this one address, so their tests take turns
+    with Path(__file__).open() as turn:
+        fcntl.flock(turn, fcntl.LOCK_EX)
+        with serving(Web({"/kept": b""}, host, Webhook, port)) as webhook:
+            said(cluster, "notifier", "test", "ops")
     assert "/kept" in webhook.paths
 
     def row() -> str:
