@@ -124,12 +124,10 @@ def apply(
     """
     settings = current_settings()
     console = current_console()
-    checks_while_watching = watch and check
-    lacks_watch = not watch and (heals or branch or path)
-    if checks_while_watching or lacks_watch:
-        raise InvalidInput("-check cannot be used with -watch, and -heal, -branch and -path need it")
-    if watch and (unset or mine):
-        raise InvalidInput("-mine and -unset are for one release, so they cannot be used with -watch")
+    if watch and (check or unset or mine):
+        raise InvalidInput("-check, -mine and -unset are for one run, and cannot be used with -watch")
+    if not watch and (heals or branch or path):
+        raise InvalidInput("-heal, -branch and -path need -watch")
     when = Prune.LAST if prune else Prune.NEVER
     if prune_first:
         when = Prune.FIRST

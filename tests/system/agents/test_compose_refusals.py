@@ -72,7 +72,8 @@ def test_the_policy_of_the_manual_lets_a_ci_system_deploy_a_project(project):
     [rules] = re.findall(r"(?s)`shop-ci.policy.hcl`:\n\n```hcl\n(.*?)```", page)
     for number, command in enumerate([("deploy",), ("job", "run")]):
         (project.folder / ".env").write_text(f"KEY={number}")
-        done = run_with(project, rules, command=command)
+        # each run has a new token
+        done = run_with(project, rules, "-mine", "KEY", command=command)
         assert done.returncode == 0, done.stdout + done.stderr
     project.agent.run("job", "stop", "-namespace", "shop", "-purge", "shop-blog")
 
