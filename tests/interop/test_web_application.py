@@ -187,6 +187,28 @@ def test_a_batch_run_shows_its_failed_input_and_retries_it(agent, page, tmp_path
     page.expect(page.locator(failures)).to_have_count(0)
 
 
+def test_a_value_and_a_new_start_repeat_no_finished_input(agent, page, tmp_path):
+    text = f'echo $ENCAMP_INPUT >>{tmp_path}/runs; test $ENCAMP_INPUT != b || {{ test "$KEY" && exec sleep 600; }}'
+    group = NO_RETRIES + 'inputs = ["a", "b", "c"]'
+    job = service("scan", type_="batch", args=script(text), group=group).replace("count = 1", "")
+    agent.run("job", "run", "-detach", agent.job(job))
+    page.goto(f"http://{agent.http}/ui/jobs/scan@default")
+    shows(page, "2 of 3 inputs done")
+    shows(page, "Failed inputs")
+
+    def await_runs(expected):
+        wait_for("the next run", lambda: len((tmp_path / "runs").read_text().split()) >= len(expected), 60)
+        assert "".join(sorted((tmp_path / "runs").read_text().split())) == expected
+
+    open_tab(page, "Environment")
+    set_variable(page, "KEY", "1")
+    await_runs("abbc")
+    open_tab(page, "Overview")
+    confirm(page, "Stop")
+    confirm(page, "Start")
+    await_runs("abbbc")
+
+
 @pytest.fixture
 def blog(tmp_path):
     if not all(map(shutil.which, PROGRAMS)):
@@ -301,6 +323,19 @@ def test_the_first_week_of_a_compose_project(blog, page):
     press(page, "Delete")
     shows(page, 'delete the volume "shop-blog-data"', "dialog")
     shows(page, "keep the snapshots in the backup target", "dialog")
+    page.get_by_role("dialog").locator("input").fill("shop-blog@shop")
+    # a colleague's job names the volume while the dialog is open
+    mounting = service(
+        "reader",
+        driver="exec",
+        group='network { mode = "bridge" }\nvolume "d" {\ntype = "host"\nsource = "shop-blog-data"\n}',
+    )
+    admin(agent, "job", "run", "-detach", "-namespace", "shop", agent.job(mounting))
+    page.get_by_role("dialog").get_by_role("button", name="Delete").click()
+    shows(page, "nothing was deleted", "dialog")
+    admin(agent, "job", "stop", "-purge", "-namespace", "shop", "reader")
+    page.reload()
+    press(page, "Delete")
     page.get_by_role("dialog").locator("input").fill("shop-blog@shop")
     answer(page, "Delete")
     shows(page, "There are no jobs")
