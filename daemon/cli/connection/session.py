@@ -32,7 +32,6 @@ lazy from daemon.model.storage.volume import DynamicVolume
 
 PAGE = 1000
 CALL_S = 15.0
-_OUTAGE_S = 30.0
 #: seconds for which a request is repeated while the leader is busy, at the times that the leader names.
 BUSY_S = 60.0
 #: a stale answer gets a warning when its server has not heard from the leader for so many seconds.
@@ -198,13 +197,18 @@ class Session:
                 return
 
     def watch[A](
-        self, method: Operation[Any, A], wait_s: float, limit_s: float = float("inf"), **fields: Any
+        self,
+        method: Operation[Any, A],
+        wait_s: float,
+        limit_s: float = float("inf"),
+        patience_s: float = 30,
+        **fields: Any,
     ) -> Iterator[A]:
         """The answer now, and after each change or `wait_s` without one, also across an outage, until `limit_s`."""
         until_s, index = time.monotonic() + limit_s, 0
         fields |= {"max_query_time_ns": int(wait_s * NS_PER_S), "timeout_s": wait_s + CALL_S}
         while time.monotonic() < until_s:
-            yield (answer := insist(partial(self.call, method, min_query_index=index, **fields), _OUTAGE_S))
+            yield (answer := insist(partial(self.call, method, min_query_index=index, **fields), patience_s))
             index = getattr(answer, "index", 0)
 
     def jobs(self, **fields: Any) -> list[JobStub]:

@@ -158,7 +158,7 @@ class _Lease:
     def _wait_free(self) -> None:
         """Return when the lock may be free."""
         path = self._path.strip("/")
-        for answer in self._session.watch(VARIABLE_LIST, _WAIT_S, prefix=path):
+        for answer in self._session.watch(VARIABLE_LIST, _WAIT_S, patience_s=0, prefix=path):
             found = next((each for each in answer.variables if each.path == path), None)
             if found is None or found.lock is None:
                 return
