@@ -44,6 +44,7 @@ def watch_responses(user):
     "run_for", ["8s", pytest.param("40s", marks=thorough), pytest.param("1h", marks=thorough)]
 )
 @story(UNCHECKED)
+@pytest.mark.thorough
 async def test_a_release_that_never_responds_leaves_a_good_instance(user, run_for):
     outages = watch_responses(user)
     await user.run_job(running_for(dataclasses.replace(user.app, is_broken=True), run_for))
@@ -64,6 +65,7 @@ async def test_the_message_about_a_release_that_never_responds_names_the_way_bac
 
 
 @story(UNCHECKED)
+@pytest.mark.thorough
 async def test_a_slow_start_without_a_check_is_awaited(user):
     outages = watch_responses(user)
     on_call = await OnCall.begin(user)
@@ -158,6 +160,7 @@ async def test_so_does_the_replacement_of_one_that_has_failed(user):
 
 
 @story(UNCHECKED)
+@pytest.mark.thorough
 async def test_a_restart_awaits_the_first_response_too(user):
     await user.deploy(user.app, start_s=40)
     await user.until_deployed()

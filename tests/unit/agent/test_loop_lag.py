@@ -4,6 +4,8 @@ import asyncio
 import gc
 import time
 
+import pytest
+
 from daemon.agent.loop_lag import WINDOW_S, LoopLag, Peak
 from tests.support.clusterkit import until
 
@@ -19,6 +21,7 @@ def test_a_peak_is_remembered_for_one_to_two_minutes() -> None:
     assert peak.recent_s(100.0 + 9 * WINDOW_S) == 0.0
 
 
+@pytest.mark.thorough
 async def test_what_blocks_the_loop_is_seen() -> None:
     beats = []
     loop_lag = LoopLag(lambda: beats.append(time.monotonic()))

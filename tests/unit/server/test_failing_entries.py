@@ -80,6 +80,7 @@ def status(network):
     return "\n".join(f"{each.text} {each.advice}" for each in findings(facts))
 
 
+@pytest.mark.thorough
 async def test_an_entry_that_fails_everywhere_is_refused_and_the_cluster_goes_on(network, bug):
     leader = await network.leader()
     await run(leader, "before")

@@ -337,6 +337,7 @@ class TestBackupsBesideScheduledRuns:
         await cluster.as_node(volume.node_id, api.NODE_REPORT_STEP, **step, has_ended=True, **fields)
 
     @pytest.mark.parametrize("hangs", [False, True])
+    @pytest.mark.thorough
     async def test_a_pause_waits_for_a_run_but_not_for_ever(self, cluster, hangs):
         run_id = (await cluster.call(api.PERIODIC_FORCE, job_id="shop", group="report")).job_id
         await self.back_up(cluster)
@@ -420,6 +421,7 @@ async def test_the_data_of_a_project_on_one_node_goes_home_only_by_choice(empty,
     assert set(empty.volumes().values()) == {"rented"}
 
 
+@pytest.mark.thorough
 async def test_a_release_stays_while_the_node_of_one_service_is_down_and_reaches_it_later(cluster):
     def library(image):
         placement = "{placement: {constraints: [node.hostname == home]}}"

@@ -122,6 +122,7 @@ async def test_a_job_is_watched_explained_and_stopped(kit):
 
 
 @pytest.mark.parametrize("kit", [WITH_ACLS], indirect=True)
+@pytest.mark.thorough
 async def test_a_token_is_offered_only_what_it_may_do(kit):
     await kit.until("the feature level", lambda: kit.server.context.state.feature_level > 1)
     node = await add_node(kit)
@@ -160,6 +161,7 @@ async def test_topology_and_lists_show_only_what_a_token_may_read(kit):
             assert "theirs" not in await live.shows(words)
 
 
+@pytest.mark.thorough
 async def test_a_variable_is_created_changed_and_deleted_without_undoing_another_change(kit):
     async def stored():
         return (await kit.call(api.VARIABLE_GET, api.VariableGetRequest(path="smtp"))).variable
@@ -219,6 +221,7 @@ async def test_a_suggested_command_has_the_namespace_of_its_page(kit):
         assert "`encamp job why -namespace shop web`" in live.app.page.content.plain
 
 
+@pytest.mark.thorough
 async def test_a_failed_deployment_is_tried_again_with_one_key(kit):
     def deployments():
         return list(kit.server.context.state.deployments())
@@ -332,6 +335,7 @@ async def test_servers_and_events(kit):
 
 
 @pytest.mark.parametrize("is_kept", [True, False])
+@pytest.mark.thorough
 async def test_events_begin_with_the_recent_ones_or_else_with_all_that_are_kept(kit, monkeypatch, is_kept):
     for name in ("early", "late"):
         await kit.node(name)
@@ -368,6 +372,7 @@ async def test_another_agent_is_found_when_this_one_comes_back(kit):
         await live.shows_no_more("no agent responds")
 
 
+@pytest.mark.thorough
 async def test_another_server_takes_over_as_soon_as_the_first_one_has_ended(kit, tmp_path, monkeypatch):
     known = (KnownServer(name="other", address=kit.address, status="alive"),)
     monkeypatch.setattr(Views, "_known_servers", lambda self: known)
@@ -384,6 +389,7 @@ async def test_another_server_takes_over_as_soon_as_the_first_one_has_ended(kit,
         assert app.runner.settings.address == kit.address
 
 
+@pytest.mark.thorough
 async def test_a_region_whose_servers_have_died_can_be_left(kit, tmp_path):
     west = Listener(kit.dispatcher)
     app = Tui(Settings(await west.start(Address("ipc", str(tmp_path / "west.sock"))), "operator.key"))

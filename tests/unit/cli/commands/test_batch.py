@@ -87,6 +87,7 @@ def result_files(servers):
     return [path for path in servers.files() if path.parent.name != "default"]
 
 
+@pytest.mark.thorough
 def test_results_outlast_the_leader_and_go_with_their_job(servers, encamp, project, tmp_path):
     worker = Worker(servers.start(3, level=LEVEL), tmp_path)
     assert encamp(*RUN, "-detach", "true").out == "work\n"

@@ -200,6 +200,7 @@ _NAMES = st.binary(min_size=1, max_size=200).filter(
 
 @settings(max_examples=examples(50, 3000), deadline=None)
 @given(files=st.dictionaries(_NAMES, st.sampled_from([0, 1, 511, 512, 513, 70_000]), max_size=8))
+@pytest.mark.thorough
 def test_the_parts_of_any_folder_join_to_its_archive(tmp_path_factory, files):
     folder = tmp_path_factory.mktemp("folder")
     contents = {os.fsdecode(name): noise(size) for name, size in files.items()}

@@ -159,6 +159,7 @@ def test_a_member_that_moves_is_no_conflict() -> None:
     assert again.up and not any(event.kind is EventKind.CONFLICT for host in hosts for event in host.events)
 
 
+@pytest.mark.thorough
 async def test_the_program_of_the_loser_sees_why_and_the_end() -> None:
     fabric = Fabric(Links(random.Random(1)))
     made: dict[str, Gossip] = {}

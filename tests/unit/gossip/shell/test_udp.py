@@ -267,6 +267,7 @@ async def test_joins_say_why_they_failed(members: list[Gossip]) -> None:
         members[0].user_event("e", b"x" * 600)
 
 
+@pytest.mark.thorough
 async def test_a_restart_with_the_same_name_and_a_new_address(members: list[Gossip]) -> None:
     """Without a lasting id: refused until its former life is buried and its name free; then back."""
     await start(members, config(0), config(1), config(2))
@@ -283,6 +284,7 @@ async def test_a_restart_with_the_same_name_and_a_new_address(members: list[Goss
     assert host == "127.0.1.77"
 
 
+@pytest.mark.thorough
 async def test_a_snapshot_brings_a_member_back_by_itself(members: list[Gossip], tmp_path: Path) -> None:
     path = str(tmp_path / "snapshot")
     await start(members, config(0), config(1, snapshot_path=path))

@@ -92,6 +92,7 @@ def sick(id_: str) -> DeviceGroup:
     return msgspec.structs.replace(GPU, devices=tuple(devices))
 
 
+@pytest.mark.thorough
 async def test_the_servers_learn_of_devices_and_of_each_change(data_dir):
     server = Server()
     async with running(data_dir, server, devices=[Gpus]):
@@ -159,6 +160,7 @@ async def test_a_broken_plugin_has_no_devices_and_harms_no_other(data_dir, monke
         assert words in caplog.text
 
 
+@pytest.mark.thorough
 async def test_a_plugin_that_hung_has_its_devices_again(data_dir, monkeypatch, caplog):
     monkeypatch.setattr(RemotePlugin, "limit_s", 0.2)
     released = threading.Event()

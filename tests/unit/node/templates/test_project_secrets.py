@@ -1,5 +1,7 @@
 """The external secrets of a Compose project, as its node renders them."""
 
+import pytest
+
 from tests.support.compose_projects import one, read
 from tests.support.nodekit import make_job, make_task, running, until
 from tests.support.templatekit import Sources, events, started, template
@@ -13,6 +15,7 @@ def external_secret(tmp_path):
     return server, converted
 
 
+@pytest.mark.thorough
 async def test_a_service_waits_for_a_missing_item_and_names_it(tmp_path):
     server, converted = external_secret(tmp_path)
     async with running(tmp_path, server) as agent:

@@ -164,6 +164,7 @@ JSON = st.recursive(
     | st.text()
     | st.integers(60, 100_000).map(lambda n: '{"data":' + "[" * n + "]" * n + "}")
 )
+@pytest.mark.thorough
 def test_any_answer_is_a_secret_or_a_failure(text):
     core = Core(Record(needs_token=False))
     core.want("a", [Call("secret", "a")], is_complete=True)

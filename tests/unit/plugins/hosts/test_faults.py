@@ -136,6 +136,7 @@ def test_no_plugin_starts_once_the_agent_is_stopping(tmp_path):
     assert hosts.open({"moody": "tests.support.third_party_plugins.moody"}) == {}
 
 
+@pytest.mark.thorough
 async def test_an_agent_that_is_stopping_does_not_wait_for_a_plugin_to_load(tmp_path, monkeypatch):
     began = tmp_path / "began"
     code = f"import signal\nopen({str(began)!r}, 'w').close()\nsignal.pause()\n"

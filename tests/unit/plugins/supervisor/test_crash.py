@@ -429,6 +429,7 @@ async def test_frozen_supervisor_is_bounded(tmp_path, monkeypatch):
         )
 
 
+@pytest.mark.thorough
 async def test_a_hung_supervisor_is_replaced_and_its_tasks_continue(tmp_path, monkeypatch):
     monkeypatch.setattr("plugins.helpers.watchdog.SAMPLE_S", 0.1)
     async with supervised(tmp_path) as client:

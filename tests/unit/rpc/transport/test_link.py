@@ -15,6 +15,7 @@ from daemon.rpc.transport.link import Link
 pytestmark = pytest.mark.real_time
 
 
+@pytest.mark.thorough
 async def test_messages_that_have_arrived_are_read_whole_after_the_server_has_closed() -> None:
     """ZeroMQ aborts the process if it discards the connection's queue between two parts of a message."""
     server_context = zmq.Context()

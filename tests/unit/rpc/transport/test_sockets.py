@@ -149,6 +149,7 @@ async def slow_line(target: int, bytes_a_second: int) -> asyncio.Server:
     return await asyncio.start_server(carry, "127.0.0.1", 0, limit=1 << 14)
 
 
+@pytest.mark.thorough
 async def test_a_large_answer_on_a_slow_line_is_not_idle(world: World) -> None:
     """It takes longer than a silent server is waited for."""
     world.word = "x" * 1_600_000

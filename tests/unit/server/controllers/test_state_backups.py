@@ -112,6 +112,7 @@ async def test_the_state_is_stored_once_a_snapshot_is_of_a_version_that_it_lacks
     assert await uploads_after(2, backs_up=True) == 1
 
 
+@pytest.mark.thorough
 async def test_a_target_that_names_no_interval_gets_the_state_every_hour(kit, storage):
     storage.is_full = False
     await add_target(kit, interval_s=0)

@@ -97,6 +97,7 @@ def test_a_blob_that_a_client_was_promised_outlasts_its_manifest(servers):
     transfer.commit(session, upload)
 
 
+@pytest.mark.thorough
 def test_a_server_that_is_cut_off_removes_nothing(servers):
     session = servers.start(3).session()
     absent = servers.followers[-1]

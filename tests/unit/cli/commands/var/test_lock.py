@@ -98,6 +98,7 @@ def test_kill_9_ends_all_processes(agent, tmp_path, whom):
         assert not holder.running() and not holder.at_release
 
 
+@pytest.mark.thorough
 def test_a_lost_lock_ends_all_processes(agent, tmp_path):
     def taken(_):
         raise Conflict("locked by somebody else now")
@@ -108,6 +109,7 @@ def test_a_lost_lock_ends_all_processes(agent, tmp_path):
         assert code == 1 and "the command was stopped" in output and not holder.running()
 
 
+@pytest.mark.thorough
 def test_the_guard_ends_the_command_at_the_deadline_also_if_it_ignores_sigterm(tmp_path):
     """`var lock` may be stopped, or wait for an answer."""
     ready = tmp_path / "ready"

@@ -63,6 +63,7 @@ async def test_a_template_renders_from_an_artifact_and_a_restart_downloads_nothi
         assert len(web.asked) == 1
 
 
+@pytest.mark.thorough
 async def test_a_long_download_tells_how_far_it_is_and_ends_when_the_task_is_stopped(
     tmp_path, web, monkeypatch
 ):

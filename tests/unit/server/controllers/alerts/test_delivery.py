@@ -124,6 +124,7 @@ async def test_a_retry_waits_as_asked_and_new_words_of_the_receiver_are_not_writ
     assert (await status(kit)).problem == "status 429, saying: request 1"
 
 
+@pytest.mark.thorough
 async def test_alerts_without_room_are_paged_and_closed_after_a_long_outage(kit, helper):
     names = [f"web{number}" for number in range(25)]
     await block(kit, "db")
