@@ -9,12 +9,15 @@ from daemon.config.generated import inherited, not_inherited
 from daemon.config.keys import split
 from daemon.config.settings import AgentConfig
 from daemon.node.config import NodeConfig
-lazy from daemon.server.config import ServerConfig
+from daemon.server.config import ServerConfig
+lazy from daemon.node.identity import boot_id
 
 
 def server_config(config: AgentConfig, data_dir: Path) -> ServerConfig:
     """Configuration of the server role. With `-dev`, the server keeps nothing on disk."""
     return ServerConfig(
+        # gossip has little room
+        boot_id=boot_id()[:8],
         dev=config.dev,
         data_dir=None if config.dev else data_dir / "server",
         region=config.region,

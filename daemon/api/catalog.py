@@ -45,6 +45,7 @@ from daemon.api.operator import *
 from daemon.api.outcomes import JOB_OUTCOME as JOB_OUTCOME
 from daemon.api.outcomes import JobOutcomeQuery as JobOutcomeQuery
 from daemon.api.outcomes import JobOutcomeResponse as JobOutcomeResponse
+from daemon.api.patching import *
 from daemon.api.pins import *
 from daemon.api.private_network import *
 from daemon.api.quotas import *

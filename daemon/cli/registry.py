@@ -37,6 +37,7 @@ TABLE: tuple[Entry, ...] = (
     Entry("cluster init", "cluster.setup:init", "Make this machine the first server of a secure cluster."),
     Entry("cluster join", "cluster.setup:join", "Add this machine to a cluster, with a join token."),
     Entry("cluster recover", "cluster.recover:recover", "Bring a lost cluster back from its backup target."),
+    Entry("cluster patch", "cluster.patch:patch", "Patch and reboot all machines, one at a time."),
     Entry("cluster remove", "cluster.remove:remove", "Retire a machine, running or dead."),
     Entry("cluster set-address", "cluster.address:set_address", "Follow the new address of a server."),
     Entry("cluster token", "cluster.access:token", "Create, list or revoke join tokens."),

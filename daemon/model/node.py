@@ -45,6 +45,10 @@ VOLUME_PROBLEM = "unique.storage.volume-problem."
 LEAVE_MARK = "leave"
 #: beside it: the machine was not shutting down, so an operator has taken the node out of service.
 BY_HAND_MARK = "by_hand"
+#: like LEAVE_MARK, for the drain of `cluster patch`.
+PATCH_MARK = "patch"
+#: an attribute that changes with each boot of the machine.
+BOOT_ID = "unique.kernel.boot-id"
 
 
 def failing_upstream(alloc_id: str, local_port: int, *, has_instances: bool) -> str:

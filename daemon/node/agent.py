@@ -33,7 +33,7 @@ from daemon.api.nodes import (
 from daemon.model.alloc import Allocation
 from daemon.model.errors import Unavailable
 from daemon.model.networking.service import ServiceInstance
-from daemon.model.node import Node
+from daemon.model.node import BOOT_ID, Node
 from daemon.node.access.endpoints import AccessEndpoints
 from daemon.node.addresses import LostAddresses
 from daemon.node.allocations import Allocations
@@ -54,7 +54,7 @@ from daemon.node.drivers.manager import DriverManager, SupervisorFactory
 from daemon.node.env.taskenv import host_environment
 from daemon.node.fingerprint import Fingerprints, make_node
 from daemon.node.heartbeat import DuplicateAgent, Heartbeat, NodeRemoved
-from daemon.node.identity import Identity
+from daemon.node.identity import Identity, boot_id
 from daemon.node.logs.endpoints import ArchiveEndpoints
 from daemon.node.logs.retention import LogRetention
 from daemon.node.machine import Machine
@@ -193,7 +193,8 @@ class NodeAgent:
         node = make_node(
             self.config, self.identity, self._probes, drivers.infos, drivers.attributes, devices, problems
         )
-        node = replace(node, meta=self._meta.current, attributes=node.attributes | self._vaults.attributes)
+        attributes = node.attributes | self._vaults.attributes | {BOOT_ID: boot_id()}
+        node = replace(node, meta=self._meta.current, attributes=attributes)
         node = self._addresses.advertise(self.volume_disks.advertise(self._space.advertise(node)))
         node = self._localities.advertise(node)
         node = self._mesh.advertise(node) if self._mesh is not None else node

@@ -57,3 +57,5 @@ class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
     cluster: ClusterConfig | None = None
     #: the newest schema of log entries that this version reads; tests make it older.
     feature_level: int = SCHEMA
+    #: changes with each boot of the machine.
+    boot_id: str = ""

@@ -52,6 +52,7 @@ from daemon.server.endpoints.machines.cluster import ClusterEndpoints
 from daemon.server.endpoints.machines.departures import Departures
 from daemon.server.endpoints.machines.diagnosis import DiagnosisEndpoints
 from daemon.server.endpoints.machines.gossip import GossipEndpoints
+from daemon.server.endpoints.machines.patching import PatchEndpoints
 from daemon.server.endpoints.machines.removal import RemovalEndpoints
 from daemon.server.endpoints.machines.servers import ServerEndpoints
 from daemon.server.endpoints.machines.snapshots import SnapshotEndpoints
@@ -251,6 +252,7 @@ class Server:
             self._diagnosis,
             servers,
             RemovalEndpoints(parts, servers),
+            PatchEndpoints(parts, self._in_pool, self.config.boot_id),
             SnapshotEndpoints(parts, self.without_services),
         )
         if self.bootstrap is not None:
@@ -264,7 +266,16 @@ class Server:
             refresh = self._transport.refresh if self._transport is not None else lambda: None
             if self.ports.gossip is not None:
                 seeds = self.directory.seeds
-                self.pool = GossipPool(self.ports.gossip, log_, self.peers, record, region, seeds, refresh)
+                self.pool = GossipPool(
+                    self.ports.gossip,
+                    log_,
+                    self.peers,
+                    record,
+                    region,
+                    seeds,
+                    refresh,
+                    boot_id=self.config.boot_id,
+                )
                 self.directory.pool = self.pool
             if self.ports.gossip_wan is not None:
                 make = self.ports.gossip_wan

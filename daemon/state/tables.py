@@ -28,6 +28,7 @@ from daemon.model.networking.intention import Intention
 from daemon.model.networking.private_network import EnabledNetwork, Member
 from daemon.model.networking.service import ServiceInstance
 from daemon.model.node import Node, RemovedNode
+from daemon.model.patching import Patching
 from daemon.model.releases.deployment import Deployment
 from daemon.model.releases.encrypted_env import EncryptedValue
 from daemon.model.releases.env_overrides import WaitingEnv
@@ -240,6 +241,7 @@ class Tables:
         self.disruptions = table("disruptions", JobDisruptions, _job_key, "disruptions")
         self.rebalance = table("rebalance", Rebalance, lambda row: "", "rebalance", _FEW)
         self.auto_rebalance = table("auto_rebalance", AutoRebalance, lambda row: "", "rebalance", _FEW)
+        self.patching = table("patching", Patching, lambda row: "", "nodes", _FEW)
         self.former_nodes = table("former_nodes", FormerNodes, _job_key, "former_nodes")
         self.volumes = table("volumes", DynamicVolume, lambda row: row.key, "volumes")
         self.reserved_room = table("reserved_room", ReservedRoom, lambda row: row.key, "volumes", _FEW)

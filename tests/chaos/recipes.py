@@ -37,7 +37,7 @@ def patch_all(cluster: Cluster) -> None:
         interrupts = ("worker", *cluster.bound_to(machine))
         with cluster.operation("patch", machine, interrupts=interrupts), cluster.out_of_dns(machine):
             pause(SLOW_REQUEST_S)
-            reader.follow(*blocks_of(cluster, "Patch all machines", swap_m3_with=machine.name))
+            reader.follow(*blocks_of(cluster, "Move the volumes first", swap_m3_with=machine.name))
     with cluster.operation("rebalance", interrupts=("worker",)):
         reader.follow(*blocks_of(cluster, "After the last machine"))
     expect("an instance of the shop on each machine", lambda: cluster.hosts_of("shop") == cluster.machines)

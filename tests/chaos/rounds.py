@@ -14,6 +14,7 @@ from tests.chaos import (
     home,
     membership,
     operations,
+    patching,
     recipes,
     self_hosting,
     shipping,
@@ -81,7 +82,7 @@ ENDURANCE = {
 }
 RECIPES = {
     **_actions(_EVERYTHING, recipes.patch_all, recipes.off_and_on, recipes.change_address),
-    **_actions(_EVERYTHING, recipes.replace_machine, recipes.remove_machine),
+    **_actions(_EVERYTHING, recipes.replace_machine, recipes.remove_machine, patching.cluster_patch),
     **_actions(_EVERYTHING, recipes.remove_user, recipes.rehearse, teams.invitation, teams.teams),
     **_actions(_EVERYTHING, shipping.first_deploy, shipping.ship, shipping.ship_and_lose, shipping.week),
     **_actions(_EVERYTHING, spreading.spread, home.behind_nat, self_hosting.self_hosting, batch.batch),

@@ -72,6 +72,7 @@ class GossipPool:
         on_change: Callable[[], None] = lambda: None,
         *,
         is_wide: bool = False,
+        boot_id: str = "",
     ) -> None:
         """`seeds`: RPC addresses at which other servers may be; `on_change`: called when the pool has changed;
         `is_wide`: this is the pool of all regions."""
@@ -81,6 +82,7 @@ class GossipPool:
         self._log = log_
         self._peers = peers
         self._record = record
+        self._boot_id = boot_id
         self._seeds = seeds
         self._on_change = on_change
         self._random = random.Random(record.id)
@@ -172,6 +174,7 @@ class GossipPool:
             self._region,
             is_faulty=is_faulty,
             is_leader=self._log.is_leader,
+            boot_id=self._boot_id,
         )
 
     async def _announce(self, gossip: Gossip) -> None:

@@ -31,6 +31,7 @@ class MemberInfo(NamedTuple):
     is_faulty: bool
     region: str
     is_leader: bool = False
+    boot_id: str = ""
 
     @property
     def is_here(self) -> bool:
@@ -45,6 +46,7 @@ def tags_of(
     *,
     is_faulty: bool = False,
     is_leader: bool = False,
+    boot_id: str = "",
 ) -> dict[str, str]:
     """What a server tells the others about itself."""
     tags = {
@@ -57,6 +59,7 @@ def tags_of(
         "build": record.version,
         "level": str(record.feature_level),
         "cluster": cluster_id,
+        "boot": boot_id,
         _FAULTY: "1" if is_faulty else "",
         _LEADER: "1" if is_leader else "",
     }
@@ -87,6 +90,7 @@ def info_of(member: Member) -> MemberInfo:
         _FAULTY in tags,
         tags.get("region", ""),
         _LEADER in tags,
+        tags.get("boot", ""),
     )
 
 

@@ -52,7 +52,7 @@ def find_machine(state: State, servers: Sequence[ServerHealth], text: str) -> Ma
     unfinished = {row.server_id for row in removed}
     found = [
         machine
-        for machine in _machines(state, servers)
+        for machine in all_machines(state, servers)
         if is_named(machine.name, *machine.ids) or unfinished.intersection(machine.ids)
     ]
     if len(found) > 1:
@@ -70,7 +70,7 @@ def find_machine(state: State, servers: Sequence[ServerHealth], text: str) -> Ma
     )
 
 
-def _machines(state: State, servers: Sequence[ServerHealth]) -> Iterator[Machine]:
+def all_machines(state: State, servers: Sequence[ServerHealth]) -> Iterator[Machine]:
     """The node in a server's process has that server's name, and no key of its own."""
     nodes = {node.id: node for node in (*state.nodes(), *_collected_nodes(state))}
     for server in servers:
@@ -150,7 +150,7 @@ def _colocated_replicas(state: State, jobs: Sequence[tuple[str, str]]) -> Iterat
 
 
 def _absent_nodes(state: State, servers: Sequence[ServerHealth], removed_id: str) -> tuple[str, ...]:
-    machines = (machine for machine in _machines(state, servers) if removed_id not in machine.ids)
+    machines = (machine for machine in all_machines(state, servers) if removed_id not in machine.ids)
     names = sorted(machine.name for machine in machines if machine.is_down and machine.server is None)
     return tuple(names[:_NAMES_MAX])
 

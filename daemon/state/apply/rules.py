@@ -19,6 +19,7 @@ from daemon.state.apply import (  # noqa: F401
     keys,
     launches,
     nodes,
+    patching,
     plan,
     private_network,
     purges,

@@ -3,12 +3,21 @@
 from typing import ClassVar
 
 from daemon.model.autopilot import AutopilotConfig
+from daemon.model.patching import Patching
 from daemon.model.server import AuthorityRecord, ServerRecord
 from daemon.state.commands.base import LEAP, Command
 
 
 class Noop(Command, frozen=True, kw_only=True):
     """Does nothing, but commits the entries before it."""
+
+
+class PatchingPut(Command, frozen=True, kw_only=True):
+    """Store the record of `cluster patch`, or with None remove it."""
+
+    since: ClassVar[int] = 7
+
+    run: Patching | None = None
 
 
 class EntryDiscard(Command, frozen=True, kw_only=True):

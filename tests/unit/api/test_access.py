@@ -274,6 +274,10 @@ Machine.PlanRemoval                 cluster:manage               operator
 Machine.PreflightRemoval            cluster:manage               operator
 Machine.WasRemoved                  -                            operator node stranger
 Machine.Remove                      cluster:manage               operator
+Machine.PlanPatch                   cluster:manage               operator
+Machine.BeginPatch                  cluster:manage               operator
+Machine.AdvancePatch                cluster:manage               operator
+Machine.CancelPatch                 cluster:manage               operator
 Node.LogOwners                      -                            node
 Node.FetchDisk                      -                            node
 Node.FetchVolumeFiles               -                            node

@@ -21,7 +21,7 @@ from daemon.model.errors import (
     PermissionDenied,
     Unavailable,
 )
-from daemon.model.node import BY_HAND_MARK, LEAVE_MARK, Node
+from daemon.model.node import BY_HAND_MARK, LEAVE_MARK, PATCH_MARK, Node
 from daemon.node.system_state import system_state
 
 #: after the deadline, tasks still have their kill timeouts.
@@ -79,6 +79,8 @@ def _drain(session: Session, node_id: str, deadline_s: float) -> int:
     get = partial(_get, session, node_id)
     node = _insist(get).node
     taking = node.drain_strategy is None and node.scheduling_eligibility == Eligibility.ELIGIBLE
+    # what its data keeps here must start after the boot, even if the user's `cluster patch` has ended by then
+    taking |= _was_marked(node, PATCH_MARK)
     length_s = deadline_s if _insist(partial(_has_others, session, node_id)) else -1.0
     spec = DrainSpec(deadline_ns=int(length_s * NS_PER_S))
     meta = drain_meta(took_work=taking, machine=system_state())
@@ -109,7 +111,7 @@ def _return(session: Session, node_id: str) -> int:
         if session.call(AGENT_SUSPEND, undo=True).was_suspended:
             session.console.line("The tasks of this node start again")
     node = insist(partial(_get, session, node_id), RETURN_S, POLL_S, errors=(NotFound, Unavailable)).node
-    if not _left(node):
+    if not _was_marked(node, LEAVE_MARK):
         session.console.line("The node was not drained by `node leave`: nothing to undo")
         return 0
     session.call(
@@ -119,10 +121,10 @@ def _return(session: Session, node_id: str) -> int:
     return 0
 
 
-def _left(node: Node) -> bool:
-    """Whether the last drain was a departure of a node that took new work before, and no operator has acted since."""
+def _was_marked(node: Node, mark: str) -> bool:
+    """Whether the last drain was of this kind, of a node that took new work before, and no operator has acted since."""
     drain = node.last_drain
-    if drain is None or drain.meta.get(LEAVE_MARK) != "true":
+    if drain is None or drain.meta.get(mark) != "true":
         return False
     return not node.was_eligibility_set_after(drain.updated_at_ns)
 

@@ -32,8 +32,8 @@ from daemon.model.monitoring.health import migrate_rules
 from daemon.model.node import LEAVE_MARK, Node
 from daemon.model.policies import START_FIRST
 from daemon.model.scheduling.disruption import Availability
-from daemon.model.storage.volume import bindings_in_force, data_nodes, source_of
 from daemon.scheduler.reconcile.reschedule import has_attempt
+from daemon.state.kept_by_data import is_kept_by_data
 from daemon.state.state import State
 
 #: when a deadline has passed, deadlines that are this close are handled with it.
@@ -267,29 +267,11 @@ def _immovable_at_shutdown(state: State, node: Node, live: list[Allocation], now
         job = state.job(alloc.namespace, alloc.job_id)
         if job is None or job.type != JobType.SERVICE or job.is_colocated_run:
             continue
-        if _is_kept_by_data(state, job, alloc) and not _awaits_other_instances(state, job, alloc, now_ns):
+        if is_kept_by_data(state, job, alloc) and not _awaits_other_instances(state, job, alloc, now_ns):
             found.append(alloc)
     keys = {(alloc.namespace, alloc.job_id) for alloc in found}
     runs = _colocated_runs(state, live)
     return found + [alloc for alloc, run in runs if run.is_one_off and (run.namespace, run.parent_id) in keys]
-
-
-def _is_kept_by_data(state: State, job: Job, alloc: Allocation) -> bool:
-    """Whether it, or its colocated job, needs host paths or a volume of its node. A busy volume may be moving."""
-    volumes = state.volumes.of_job(job)
-    if any(volume.step for volume in volumes if volume.node_id == alloc.node_id):
-        return False
-    bindings = state.volumes.bindings(*job.key)
-    if job.colocate:
-        return alloc.node_id in data_nodes(job, bindings, volumes)
-    group = job.group(alloc.task_group)
-    if group is None:
-        return False
-    bound = {(binding.index, binding.node_id) for binding in bindings_in_force(job, group, bindings)}
-    needed = {source_of(request, alloc.index) for request in group.volumes.values()}
-    elsewhere = {volume.name for volume in volumes if volume.node_id != alloc.node_id}
-    only_here = {volume.name for volume in volumes} - elsewhere
-    return (alloc.index, alloc.node_id) in bound or bool(needed & only_here)
 
 
 def _awaits_other_instances(state: State, job: Job, alloc: Allocation, now_ns: int) -> bool:

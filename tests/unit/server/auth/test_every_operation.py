@@ -29,6 +29,7 @@ LEAST = {
     "management": """ACL.Bootstrap ACL.DeletePolicy ACL.DeleteRole ACL.DeleteToken ACL.ListTokens ACL.UpsertPolicy
         ACL.BlockDescendants
         Machine.PlanRemoval Machine.PreflightRemoval Machine.Remove
+        Machine.PlanPatch Machine.BeginPatch Machine.AdvancePatch Machine.CancelPatch
         ACL.UpsertRole ACL.UpsertToken Key.Add Key.Revoke Operator.RaftRemovePeerByID Operator.Recover
         Operator.SnapshotRestore Operator.TransferLeadershipToPeer System.GarbageCollect
         Rebalance.Cancel Rebalance.Get Rebalance.Plan Rebalance.SetAuto Rebalance.Start

@@ -34,7 +34,7 @@ def member(record=RECORD, cluster="", status=Status.ALIVE, **more):
 
 def test_a_server_is_read_as_it_was_told():
     found = info_of(member(cluster="c1", region="west"))
-    assert found == (RECORD, "c1", Status.ALIVE, False, "west", False)
+    assert found == (RECORD, "c1", Status.ALIVE, False, "west", False, "")
     assert info_of(member(is_faulty=True)).is_faulty
     assert info_of(member(status=Status.SUSPECT)).is_here
     assert not info_of(member(status=Status.FAILED)).is_here
