@@ -25,8 +25,8 @@ PROBATION_S = 125
 thorough = pytest.mark.thorough
 
 
-def release(app, image, *, run_for="1000h", volumes=(), with_db=False, update=None, **changes):
-    """`image`: the content of its pin. `volumes`: those that the image declares."""
+def release(app, image, *, run_for="1000h", volumes=(), base=None, with_db=False, update=None, **changes):
+    """`image`: the content of its pin. `volumes`: those that the image declares. `base`: that of a build."""
     job = service_job(dataclasses.replace(app, **changes))
     [group] = job.task_groups
     [task] = group.tasks
@@ -34,7 +34,12 @@ def release(app, image, *, run_for="1000h", volumes=(), with_db=False, update=No
         task,
         config=task.config | {"run_for": run_for, "exit_code": 3},
         env=task.env | {"IMAGE": image},
-        image_pin=ImagePin(contents={"amd64": hashlib.sha256(image.encode()).hexdigest()}, volumes=volumes),
+        image_pin=ImagePin(
+            contents={"amd64": hashlib.sha256(image.encode()).hexdigest()},
+            volumes=volumes,
+            is_built=base is not None,
+            bases={"amd64": base} if base else {},
+        ),
     )
     [service] = group.services
     checks = tuple(
@@ -333,6 +338,28 @@ async def test_data_is_no_obstacle_if_the_image_is_the_same_or_the_job_says_so(u
 
 
 @thorough
+@pytest.mark.parametrize(
+    ("before", "after", "update", "running"),
+    [
+        ("node", "node", {}, "good"),
+        ("node", "newer node", {}, "bad"),
+        ("", "node", {}, "bad"),
+        ("node", None, {}, "bad"),
+        ("node", "node", {"auto_revert": False}, "bad"),
+    ],
+)
+@story(WITH_DATA)
+async def test_a_built_site_is_reverted_on_its_data_while_its_base_stays(
+    user, before, after, update, running
+):
+    await begin(user, base=before)
+    await user.run_job(release(WITH_DATA, "bad", base=after, is_broken=True, update=update))
+    await asyncio.sleep(60)
+    assert len(await failures(user)) == 1
+    assert images(user) == [running]
+
+
+@thorough
 @story(WITH_DATA)
 async def test_a_later_failure_does_not_revert_converted_data_either(user):
     await begin(user)
@@ -401,6 +428,14 @@ async def test_a_release_whose_front_page_fails_never_replaces_the_one_that_work
 @story(ONE)
 async def test_the_front_page_of_an_instance_that_has_stopped_first_is_remembered(user):
     await release_twice(user, {}, {"FRONT_PAGE": 500}, update={"prefer_start_first": False})
+    assert len(await failures(user)) == 1 and running_images(user) == ["old"]
+
+
+@thorough
+@pytest.mark.parametrize("pages", ["FRONT_PAGE", "OTHER_PAGES"])
+@story(WITH_DATA)
+async def test_a_built_site_with_data_that_responds_with_errors_is_reverted(user, pages):
+    await release_twice(user, {}, {pages: 500}, base="node")
     assert len(await failures(user)) == 1 and running_images(user) == ["old"]
 
 

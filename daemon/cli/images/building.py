@@ -11,13 +11,14 @@ import secrets
 import socket
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
 from daemon.api.pins import TaskImage
 from daemon.cli.compose.user_engine import TRANSFER_S, docker, inspect, run_visibly
 from daemon.cli.connection.session import Session
+from daemon.cli.images.base_image import base_of
 from daemon.cli.images.dockerfile import own_layers_max
 from daemon.cli.images.export import Exports, LocalImage
 from daemon.cli.images.leaks import EnvFiles, refusal
@@ -29,6 +30,7 @@ from daemon.compose.forms import is_remote
 from daemon.folders.env_files import env_files_below
 from daemon.model.errors import Conflict
 from daemon.model.releases.pins import ImagePin
+from plugins.docker_driver.content import layers_of
 from plugins.docker_driver.facts import engine_id
 from plugins.docker_driver.kept import HOST
 from plugins.fingerprint.cpu import ARCHES
@@ -95,6 +97,8 @@ class Built:
     tasks: list[TaskImage]
     #: it has further architectures than its variant, which go to a registry with it.
     is_multi_platform: bool = False
+    #: as in `ImagePin`. An image of an earlier build has none, since its Dockerfile may have changed.
+    bases: dict[str, str] = field(default_factory=dict)
 
     def pin(self, name: str, *, digest: str = "", upload: str = "") -> ImagePin:
         return ImagePin(
@@ -104,6 +108,7 @@ class Built:
             digest=digest,
             upload=upload,
             is_built=True,
+            bases=self.bases,
         )
 
 
@@ -150,7 +155,7 @@ class Builder:
             variants = [self._build_without_leaks(same, platform) for platform in wanted]
             self.fresh |= {build.image for build in same}
             names = [*dict.fromkeys(build.image for build in same)]
-            built.append(Built(names, variants, tasks, len(same[0].platforms) > 1))
+            built.append(Built(names, variants, tasks, len(same[0].platforms) > 1, _bases(same[0], variants)))
         return _merged(built)
 
     def _tasks(self, builds: list[Build]) -> list[TaskImage]:
@@ -274,6 +279,14 @@ class Builder:
 def _arch_of(platform: str) -> str:
     machine = platform.split("/")[1]
     return ARCHES.get(machine, machine)
+
+
+def _bases(build: Build, variants: list[LocalImage]) -> dict[str, str]:
+    base = base_of(dockerfile_of(build), build.options)
+    if base is None:
+        return {}
+    in_engine = layers_of(_inspected(base.name) or {})
+    return {image.facts.arch: base.identity(image.layers, in_engine) for image in variants}
 
 
 def _merged(built: list[Built]) -> list[Built]:

@@ -29,13 +29,22 @@ def names_file(instructions: str, path: str) -> bool:
 def own_layers_max(dockerfile: str, history: Sequence[str]) -> int:
     """How many of the topmost layers can have files of the project. `history`: the newest line first."""
     depths = [number for number, line in enumerate(history, 1) if _COPIED_FOLDER.search(line)]
-    return max([len(_MAKES_LAYER.findall(dockerfile)), *depths])
+    return max([layer_instructions(dockerfile), *depths])
+
+
+def layer_instructions(instructions: str) -> int:
+    """How many of them can make a layer."""
+    return len(_MAKES_LAYER.findall(instructions))
+
+
+def joined_lines(instructions: str) -> str:
+    """Each on one line, and without comments."""
+    return _CONTINUATION.sub("", _COMMENT.sub("", instructions))
 
 
 def _sources(instructions: str) -> Iterator[tuple[str, bool]]:
     """Each with whether it is in another stage or context."""
-    joined = _CONTINUATION.sub("", _COMMENT.sub("", instructions))
-    for flags, arguments in _COPY.findall(joined):
+    for flags, arguments in _COPY.findall(joined_lines(instructions)):
         words = [word.strip("\"'") for word in arguments.split()]
         if arguments.startswith("["):
             with suppress(ValueError):

@@ -4,6 +4,9 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from functools import cached_property
 
+from msgspec.structs import replace
+
+from daemon.api.autopilot import FEATURES
 from daemon.api.pins import IMAGE_HOSTS, ImageHostsResponse, TaskImage
 from daemon.api.prefetch import HOSTS_S, pins_of_revert
 from daemon.cli.connection.session import Session
@@ -138,7 +141,14 @@ class Shipment:
                     "without ${...} or `load`"
                 )
         pinner = Pinner(self._session, job, self._meanwhile, pulls=self._pulls)
-        return pinner.pin(ask_hosts(self._session, job).tasks, self._built)
+        return pinner.pin(ask_hosts(self._session, job).tasks, self._readable_pins())
+
+    def _readable_pins(self) -> dict[str, ImagePin]:
+        """A node of 0.6 would lose the containers of a group with a field that it does not know."""
+        has_bases = any(pin.bases for pin in self._built.values())
+        if has_bases and self._session.call(FEATURES).common_level < ImagePin.newer["bases"]:
+            return {name: replace(pin, bases={}) for name, pin in self._built.items()}
+        return self._built
 
 
 def ask_hosts(session: Session, job: Job, engine: str = "") -> ImageHostsResponse:

@@ -5,12 +5,16 @@ digest, or an upload. The content is a hash of the layers and the settings (plug
 image id, it is the same in all engines, and for two builds that have changed nothing.
 """
 
+from typing import ClassVar
+
 from daemon.model.base import Wire
 lazy from plugins.images import ImageOwner, PinnedImage
 
 
 class ImagePin(Wire, frozen=True, kw_only=True):
     """With neither `digest` nor `upload`, only the nodes that have the image can run it."""
+
+    newer: ClassVar[dict[str, int]] = {"bases": 7}
 
     #: the name in the task's `config`. The pin does not apply to any other.
     image: str = ""
@@ -28,6 +32,8 @@ class ImagePin(Wire, frozen=True, kw_only=True):
     node_id: str = ""
     #: the job's own submission has built it. What others push under its name is no update for it.
     is_built: bool = False
+    #: by architecture, what identifies the base image of that build; empty: it is not known.
+    bases: dict[str, str] = {}
 
     @property
     def short(self) -> str:
@@ -44,3 +50,7 @@ class ImagePin(Wire, frozen=True, kw_only=True):
             return True
         shared = self.contents.keys() & other.contents.keys()
         return bool(shared) and all(self.contents[arch] == other.contents[arch] for arch in shared)
+
+    def has_same_base(self, other: ImagePin) -> bool:
+        """Whether both were built by the job's submissions, and differ only in what those have added."""
+        return bool(self.bases) and self.bases == other.bases

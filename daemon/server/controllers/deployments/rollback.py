@@ -2,6 +2,8 @@
 
 Theory: without a probation, `auto_revert` alone decides. A release with one is reverted only if it is to blame. Nor is
 it reverted if a new image has started on protected data, which the old image may no longer be able to read.
+That does not hold for the data of a routed service that the job builds itself: its author controls both versions, as
+long as they have the same base image.
 """
 
 from collections.abc import Iterable, Iterator
@@ -62,7 +64,11 @@ def failure_command(
 
 def data_under_other_image(job: Job, earlier: Job) -> list[KeptData]:
     """The data on which a return to the earlier version would start another image, unless the job accepts that."""
-    exposed = (data for group, task, _ in _changed_tasks(job, earlier) for data in _data_of(job, group, task))
+    exposed = (
+        data
+        for group, task, old in _changed_tasks(job, earlier)
+        for data in _exposed(job, group, task, old, [task])
+    )
     return _without_accepted(job, exposed)
 
 
@@ -75,10 +81,40 @@ def _data_at_risk(state: State, release: Release, fallback: Job) -> list[KeptDat
         placed = (
             state.job_version(*job.key, number) for number in sorted(numbers) if number > fallback.version
         )
-        has_started = any(_has_other_image(old, _task_in(version, group, task)) for version in placed)
-        if has_started and group.update is not None and group.update.protect_data:
-            at_risk += _data_of(job, group, task)
+        forms = (_task_in(version, group, task) for version in placed)
+        started = [form for form in forms if _has_other_image(old, form)]
+        if started and group.update is not None and group.update.protect_data:
+            at_risk += _exposed(job, group, task, old, started)
     return _without_accepted(job, at_risk)
+
+
+def _exposed(job: Job, group: TaskGroup, task: Task, old: Task, later: list[Task]) -> list[KeptData]:
+    """The task's data that its `later` forms may have made unreadable for its `old` one."""
+    is_own_change = _reverts(group) and all(_has_same_base(old, form) for form in later)
+    own = _of_built_sites(job) if is_own_change else set()
+    return [data for data in _data_of(job, group, task) if (data.volume, data.path) not in own]
+
+
+def _of_built_sites(job: Job) -> set[tuple[str, str]]:
+    """The data that the job's own images write in its routed groups. A worker or a migration may share it."""
+    return {
+        (data.volume, data.path)
+        for group in job.task_groups
+        if group.routed and _reverts(group)
+        for task in group.tasks
+        if task.image_pin is not None and task.image_pin.is_built
+        for data in _data_of(job, group, task)
+    }
+
+
+def _reverts(group: TaskGroup) -> bool:
+    return group.update is not None and group.update.auto_revert
+
+
+def _has_same_base(old: Task, new: Task) -> bool:
+    return (
+        old.image_pin is not None and new.image_pin is not None and old.image_pin.has_same_base(new.image_pin)
+    )
 
 
 def _changed_tasks(job: Job, earlier: Job) -> Iterator[tuple[TaskGroup, Task, Task]]:
