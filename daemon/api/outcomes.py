@@ -109,6 +109,8 @@ class Outcome(Wire, frozen=True, kw_only=True):
     groups: tuple[Standing, ...] = ()
     #: a few, the newest first.
     ailing: tuple[AilingAllocation, ...] = ()
+    #: the ids of replaced allocations that are still using their grace period.
+    finishing: tuple[str, ...] = ()
     deployment_id: str = ""
     #: the deployment's status and its description.
     deployment_status: str = ""

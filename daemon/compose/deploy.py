@@ -7,7 +7,7 @@ from daemon.compose.service import Service
 from daemon.jobspec.source import Range
 from daemon.jobspec.writer import Writer
 from daemon.model.base import NS_PER_S
-from daemon.model.policies import START_FIRST, STOP_FIRST
+from daemon.model.policies import START_FIRST, STOP_FIRST, UpdateStrategy
 from plugins.durations import format_duration
 
 _CONSTRAINT = re.compile(r"\s*([\w.-]+)\s*(==|!=)\s*(\S.*)", re.ASCII)
@@ -76,6 +76,10 @@ def update(out: Writer, members: list[Service], count: int, *, once: bool, obsta
     if "parallelism" in config:
         values["max_parallel"] = config["parallelism"] or max(count, 1)
     values |= _start_order(members, config, is_start_first="order" in values)
+    # a node of 0.6 would lose the containers of a group with a key that it does not know
+    is_known = service.cluster.common_level >= UpdateStrategy.newer["start_while_stopping"]
+    if is_known and not obstacle and config.get("order") != STOP_FIRST:
+        values["start_while_stopping"] = True
     values |= _on_failure(config.get("failure_action"))
     if watched_ns := max(config.get("delay", 0), config.get("monitor", 0)):
         values["min_healthy_time"] = format_duration(watched_ns)

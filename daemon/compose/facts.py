@@ -45,6 +45,7 @@ class ClusterFacts:
     is_offline: bool = False
     #: as in `Features`.
     feature_level: int = LEVEL
+    common_level: int = LEVEL
     has_private_ports: bool = False
     guards_ports: bool = True
     has_public_nodes: bool = False

@@ -228,7 +228,18 @@ class Assessor:
             return False
         if self._group.once and not has_healthy_deadline(self._group):
             return True
-        return self._now_ns < condition.since_ns + self._rules.healthy_deadline_ns
+        return self._now_ns < self.starting_since_ns(alloc, condition) + self._rules.healthy_deadline_ns
+
+    def starting_since_ns(self, alloc: AllocOutline, condition: Condition) -> int:
+        """The grace period of its predecessor does not count, unless a route lacks an instance meanwhile."""
+        stop = alloc.predecessor_stop
+        if stop is None or self._is_routed or condition.cause is not Cause.LAUNCH:
+            return condition.since_ns
+        old = self._state.alloc(alloc.previous_allocation)
+        if old is None:
+            return condition.since_ns
+        ended_ns = old.modify_time_ns if old.client_terminal else stop.until_ns
+        return max(condition.since_ns, min(ended_ns, stop.until_ns))
 
     def _spec(self, alloc: AllocOutline) -> TaskGroup:
         """The group in the version that the allocation runs."""

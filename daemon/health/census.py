@@ -16,7 +16,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.monitoring import absence
-from daemon.model.monitoring.condition import Condition, Phase
+from daemon.model.monitoring.condition import Phase
 from daemon.model.policies import UpdateStrategy
 from daemon.model.releases.deployment import Deployment
 from daemon.model.runs.completion import stays_complete
@@ -128,16 +128,17 @@ class GroupCensus:
         for alloc in changing:
             if alloc.overlaps in live_ids:
                 continue  # it fills no gap, so it must not make up for another instance that fails
-            if self._is_expected(alloc, assessor.condition(alloc), is_group_down=not census.available):
+            if self._is_expected(alloc, assessor, is_group_down=not census.available):
                 census.expected += 1
             else:
                 census.failing.append(alloc)
 
-    def _is_expected(self, alloc: AllocOutline, condition: Condition, *, is_group_down: bool) -> bool:
+    def _is_expected(self, alloc: AllocOutline, assessor: Assessor, *, is_group_down: bool) -> bool:
         """Whether an instance that is stopping or starting is within its deadlines."""
+        condition = assessor.condition(alloc)
         deadlines_ns = [absence.excused_until_ns(alloc, condition, self._group)]
         if condition.phase is Phase.STARTING:
-            deadlines_ns.append(condition.since_ns + self._start_limit_ns)
+            deadlines_ns.append(assessor.starting_since_ns(alloc, condition) + self._start_limit_ns)
         # with `healthy_deadline` alone, a database that hangs after its move would be reported after six minutes
         deadlines_ns.append(absence.stalled_at_ns(alloc, condition, is_urgent=is_group_down))
         return not self._deadlines.has_passed(min(deadlines_ns))

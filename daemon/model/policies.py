@@ -4,6 +4,8 @@ The defaults of the structs are those of an empty block. `daemon.model.defaults`
 job's type.
 """
 
+from typing import ClassVar
+
 from daemon.model.base import NS_PER_S, Wire
 
 SECOND = NS_PER_S
@@ -56,6 +58,8 @@ class Spread(Wire, frozen=True, kw_only=True):
 class UpdateStrategy(Wire, frozen=True, kw_only=True):
     """How a changed group is rolled out. `max_parallel` 0 means that there is no update block."""
 
+    newer: ClassVar[dict[str, int]] = {"start_while_stopping": 7}
+
     stagger_ns: int = 30 * SECOND
     max_parallel: int = 1
     health_check: str = "checks"
@@ -71,6 +75,7 @@ class UpdateStrategy(Wire, frozen=True, kw_only=True):
     has_written_deadline: bool = False
     #: not in Nomad; see daemon/model/releases/start_order.py.
     prefer_start_first: bool = False
+    start_while_stopping: bool = False
     #: not in Nomad: start-first is allowed although both allocations write the same data.
     share_data: bool = False
     #: not in Nomad: crashes and checks fail the deployment at once, and until so long after its success.

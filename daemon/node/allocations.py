@@ -18,14 +18,14 @@ from daemon.model.networking.route_changes import shared_resource
 from daemon.model.networking.service import ServiceInstance
 from daemon.model.storage.host_paths import may_be_bound
 from daemon.model.storage.volume import DynamicVolume
-from daemon.node import ordering
+from daemon.node import ordering, succession
 from daemon.node.collector import Collector
 from daemon.node.report import Reporter
 from daemon.node.run_holds import RunHolds
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
 from daemon.node.runner.alloc_runner import AllocRunner
-from daemon.node.runner.deps import RunnerDeps
+from daemon.node.runner.deps import Awaited, RunnerDeps
 from daemon.node.runner.exclusive import allocs_to_await, exclusive
 from daemon.node.runner.records import AllocRecord
 from daemon.node.runner.taskconfig import Placed
@@ -132,7 +132,7 @@ class Allocations:
         origins = (handle.origin for handle in (core.record.handle, core.kept) if handle is not None)
         return str(core.record.attempt) == attempt or driver_id in origins
 
-    def predecessors(self, placed: Placed) -> list[asyncio.Event]:
+    def predecessors(self, placed: Placed) -> list[Awaited]:
         """Events that must be set before the allocation may start."""
         alloc = placed.alloc
         living = (runner for runner in self.runners.values() if not runner.done.is_set())
@@ -142,10 +142,20 @@ class Allocations:
         ids = allocs_to_await(
             alloc, ((each.placed.alloc, each.is_leaving or each.alloc_id in self._stops) for each in living)
         )
-        here = [self.runners[alloc_id].done for alloc_id in ids]
+        here = [self._leave_of(self.runners[alloc_id], placed) for alloc_id in ids]
         if may_be_bound(placed.group):
             here += [runner.done for runner in self.runners.values() if self._is_renamed_to(runner, placed)]
-        return here + self.handover.wait_events(alloc.id, placed.group.stop_limit_ns / NS_PER_S)
+        return [*here, *self.handover.wait_events(alloc.id, placed.group.stop_limit_ns / NS_PER_S)]
+
+    def _leave_of(self, old: AllocRunner, new: Placed) -> Awaited:
+        """Set when the old allocation is no longer in the way of the new one."""
+        if not succession.may_run_beside(new, old.placed):
+            return old.done
+
+        def fits() -> bool:
+            return succession.has_room(new.alloc, self.runners.values(), self.deps.view().memory_for_tasks_mb)
+
+        return succession.Finishing(old, fits)
 
     def _is_renamed_to(self, runner: AllocRunner, new: Placed) -> bool:
         """Whether it is stopping because the job no longer has its group, and still uses the new group's data."""
@@ -340,8 +350,10 @@ class Allocations:
     async def _stop_in_order(self, runner: AllocRunner) -> None:
         """This task begins after the other changes of the same response were handled."""
         others = ordering.siblings(runner, self.runners.values())
+        # the successor of such a one will use the successor of this one, so neither may wait for its work
+        unsucceeded = [each for each in others if not succession.is_succeeded(each, others)]
         await ordering.await_dependents(
-            runner, others, lambda each: each.is_leaving or each.alloc_id in self._stops
+            runner, unsucceeded, lambda each: each.is_leaving or each.alloc_id in self._stops
         )
         if (placed := self._stops.pop(runner.alloc_id, None)) is not None:
             runner.post(placed)

@@ -41,6 +41,7 @@ def cluster_facts(session: Session, namespace: str, name: str) -> ClusterFacts:
         job=job,
         is_hidden=is_hidden,
         feature_level=features.feature_level,
+        common_level=features.common_level,
         has_private_ports=features.has_private_ports,
         guards_ports=features.guards_ports,
         has_public_nodes=features.has_public_nodes,

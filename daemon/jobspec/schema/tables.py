@@ -175,6 +175,9 @@ UPDATE = job_block("update", UpdateStrategy, IN_PLACE,
     Key("prefer_start_first",
         "Use `start-first` if neither the old nor the new allocation has a static port, a device, or data that it "
         "writes.", ALLOWED, own=True),
+    Key("start_while_stopping",
+        "Start a replacement, also in a drain, as soon as the old allocation has begun to stop, if neither has a "
+        "static port, a device, or data that it writes.", ALLOWED, own=True),
     Key("share_data", "Allow `start-first` although both allocations write to the same volumes or host paths.",
         ALLOWED, own=True),
     Key("probation",

@@ -1,7 +1,7 @@
-"""Whether an update starts the replacement of an allocation before it stops the old one. Pure.
+"""Whether an update starts the replacement of an allocation before it stops the old one, or while it stops. Pure.
 
-Theory: with `prefer_start_first`, the job states only a wish, because what an image declares with VOLUME is known only
-from its pin. Both versions must allow it, since both run at the same time.
+Theory: with `prefer_start_first` and `start_while_stopping`, the job states only a wish, because what an image declares
+with VOLUME is known only from its pin. Both versions must allow it, since both run at the same time.
 """
 
 from collections.abc import Iterable
@@ -23,6 +23,14 @@ def starts_first(group: TaskGroup, replaced: Iterable[TaskGroup] = ()) -> bool:
         return True
     is_wanted = rules.prefer_start_first and rules.max_parallel > 0 and not group.once
     return is_wanted and not any(map(overlap_obstacle, (group, *replaced)))
+
+
+def starts_while_stopping(group: TaskGroup, replaced: TaskGroup) -> bool:
+    """Whether an allocation may start beside a predecessor that is finishing its work."""
+    rules = group.update
+    if rules is None or not rules.start_while_stopping or group.once or replaced.once:
+        return False
+    return rules.order == START_FIRST or not (overlap_obstacle(group) or overlap_obstacle(replaced))
 
 
 def overlap_obstacle(group: TaskGroup) -> str:

@@ -21,6 +21,7 @@ from daemon.node.network.plan import (
     addresses_of,
     bridge_addresses,
     default_routes,
+    inherited_address,
     mac_of,
     plug,
 )
@@ -112,6 +113,10 @@ def _inside(lease: Lease, inside: Kernel) -> Iterator[Drift]:
         yield Drift(f"the interface {INSIDE} is missing", needs_new_link=True)
         return
     yield from _of_interface(inside, INSIDE, f"the interface {INSIDE}", addresses_of(bridge, lease.address))
+    for address in lease.inherited:
+        if f"{address}/32" not in inside.interfaces[INSIDE].addresses:
+            command = inherited_address("replace", address)
+            yield Drift(f"the interface {INSIDE} lacks the address {address}", commands=(command,))
     if inside.interfaces[INSIDE].mac != mac:
         command = f"link set dev {INSIDE} address {mac}"
         yield Drift(f"the interface {INSIDE} has another MAC address", commands=(command,))

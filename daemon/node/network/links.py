@@ -4,6 +4,7 @@ Each function raises NetworkProblem or OSError, and may then be called again.
 """
 
 import os
+import socket
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from functools import partial
@@ -15,7 +16,9 @@ from daemon.node.network.plan import (
     Bridge,
     Lease,
     TaskSettings,
+    announcement,
     cable,
+    inherited_address,
     inside_links,
     namespace_name,
     plug,
@@ -88,6 +91,7 @@ def connect(bridge: Bridge, leases: Collection[Lease], settings: Mapping[str, Ta
     first = [quiet(INSIDE)] if has_ipv6 and not bridge.subnet_ipv6 else []
     for lease in leases:
         inside = [*first, *inside_links(bridge, lease.address)]
+        inside += [inherited_address("replace", address) for address in lease.inherited]
         programs.ip(inside, namespace=namespace_name(bridge, lease.alloc_id))
     kernel.in_namespaces(
         (namespace_of(lease), partial(_imitate_docker, lease, settings[lease.alloc_id])) for lease in leases
@@ -97,11 +101,35 @@ def connect(bridge: Bridge, leases: Collection[Lease], settings: Mapping[str, Ta
 def _imitate_docker(lease: Lease, settings: TaskSettings) -> None:
     """In the allocation's namespace. A task with NET_ADMIN owns the rules there, and may flush them."""
     kernel.allow_as_docker(settings.sysctls)
+    if lease.membership.name:
+        _announce(lease)
     if lease.membership.name and not settings.has_net_admin:
         programs.nft(resolver_rules(lease.bridge))
         # an agent in a container may have /proc/sys read-only
         with suppress(OSError):
             kernel.switch_on(f"net/ipv4/conf/{INSIDE}/route_localnet", lease.bridge)
+
+
+def _announce(lease: Lease) -> None:
+    """In the allocation's namespace. Without this, neighbours find an address that has moved only after a while."""
+    with suppress(OSError), socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as link:
+        for address in (lease.address, *lease.inherited):
+            link.sendto(announcement(lease, address), (INSIDE, 0))
+
+
+def add_inherited(lease: Lease) -> None:
+    """Let an allocation respond at the addresses that it has inherited. One without a link gets them with it."""
+    if is_connected(lease):
+        lines = [inherited_address("replace", address) for address in lease.inherited]
+        programs.ip(lines, namespace=namespace_name(lease.bridge, lease.alloc_id))
+        kernel.in_namespaces([(namespace_of(lease), partial(_announce, lease))])
+
+
+def remove_inherited(lease: Lease, address: str) -> None:
+    if is_connected(lease):
+        # `delete` fails for an address that is not there
+        lines = [inherited_address(verb, address) for verb in ("replace", "delete")]
+        programs.ip(lines, namespace=namespace_name(lease.bridge, lease.alloc_id))
 
 
 def disconnect(bridge: Bridge, leases: Collection[Lease]) -> None:

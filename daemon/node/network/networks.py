@@ -252,10 +252,12 @@ class Networks:
             self._leases[alloc_id] = msgspec.structs.replace(self._leases[alloc_id], membership=membership)
             self._follow_addresses(self._leases[alloc_id], ports)
             return self._leases[alloc_id]
-        taken = {each.address for each in self._leases.values()}
-        kept = next(
-            (at for at, name in self._released.items() if name == membership.name and at not in taken), ""
-        )
+        taken = self._addresses_in_use()
+        released = [at for at, name in self._released.items() if name == membership.name and at not in taken]
+        namesakes = self._namesakes(membership)
+        # so a name never has more addresses than it has had allocations at one time
+        spare = {at: each for each in namesakes for at in each.inherited}
+        kept = next(iter((*released, *spare)), "")
         address = (
             kept
             or free_address(self.bridge, taken | self._released.keys(), self._last)
@@ -275,12 +277,36 @@ class Networks:
                 self._check_free(port)
         mapped = self.planned(ports)
         lease = Lease(
-            alloc_id=alloc_id, address=address, mappings=mapped, bridge=self.bridge, membership=membership
+            alloc_id=alloc_id,
+            address=address,
+            mappings=mapped,
+            bridge=self.bridge,
+            membership=membership,
+            inherited=tuple(released[1:]),
+            generation=namesakes[-1].generation + 1 if namesakes else 0,
         )
+        if address in spare:
+            self._disinherit(spare[address], address)
         self._store(lease)
-        self._released.pop(address, None)
+        for at in (address, *lease.inherited):
+            self._released.pop(at, None)
         self._last = self._last if kept else address
         return lease
+
+    def _addresses_in_use(self) -> set[str]:
+        return {address for lease in self._leases.values() for address in (lease.address, *lease.inherited)}
+
+    def _namesakes(self, membership: Membership) -> list[Lease]:
+        """The allocations that share its addresses over time, the newest last."""
+        if not membership.name or membership.seal:
+            return []
+        found = (lease for lease in self._leases.values() if lease.membership.name == membership.name)
+        return sorted(found, key=lambda lease: lease.generation)
+
+    def _disinherit(self, lease: Lease, address: str) -> None:
+        links.remove_inherited(lease, address)
+        others = tuple(at for at in lease.inherited if at != address)
+        self._store(msgspec.structs.replace(lease, inherited=others))
 
     def planned(self, ports: Collection[AllocatedPort]) -> tuple[PortMapping, ...]:
         """The mappings of a new allocation."""
@@ -381,13 +407,29 @@ class Networks:
                 shutil.rmtree(self._directory / alloc_id)
 
     def _release(self, ended: Iterable[Lease]) -> None:
-        """Keep their addresses for their replacements, which may come after a restart of the agent."""
-        replaced = (lease for lease in ended if not lease.membership.seal)
-        if named := {each.address: each.membership.name for each in replaced if each.membership.name}:
+        """Give their addresses to their replacements, which may run already, or come after a restart of the agent."""
+        named: dict[str, str] = {}
+        for lease in ended:
+            addresses = (lease.address, *lease.inherited)
+            if namesakes := self._namesakes(lease.membership):
+                self._bequeath(namesakes[-1], addresses)
+            elif lease.membership.name and not lease.membership.seal:
+                named |= dict.fromkeys(addresses, lease.membership.name)
+        if named:
             self._released |= named
             replace_private_file(
                 self._directory / _RELEASED, msgspec.json.encode((self.bridge.subnet, self._released))
             )
+
+    def _bequeath(self, heir: Lease, addresses: Iterable[str]) -> None:
+        # an agent that has crashed here may have passed them on already
+        taken = self._addresses_in_use()
+        inherited = (*heir.inherited, *(address for address in addresses if address not in taken))
+        heir = msgspec.structs.replace(heir, inherited=inherited)
+        self._store(heir)
+        # first, so that no address is ever outside of its segment
+        self._isolate([heir])
+        links.add_inherited(heir)
 
     # what all allocations share
 

@@ -153,6 +153,10 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True):
     #: identifies its namespace if another program deletes that one's name; 0: not known.
     namespace_inode: int = 0
     has_legacy_port: bool = False
+    #: the IPv4 addresses of its predecessors, at which it responds too.
+    inherited: tuple[str, ...] = ()
+    #: higher than that of the others which had its name when it came.
+    generation: int = 0
 
     @property
     def port(self) -> str:
@@ -340,6 +344,19 @@ def inside_links(bridge: Bridge, address: str) -> list[str]:
         f"link set dev {INSIDE} address {mac_of(address)} up",
         *default_routes(bridge).values(),
     ]
+
+
+def inherited_address(verb: str, address: str) -> str:
+    """The line for `ip -batch` inside a namespace. Without a prefix, it is the source of no new connection."""
+    return f"address {verb} {address}/32 dev {INSIDE}"
+
+
+def announcement(lease: Lease, address: str) -> bytes:
+    """The ARP frame that tells the neighbours where one of its addresses is now. Source: RFC 5227."""
+    mac = bytes.fromhex(mac_of(lease.address).replace(":", ""))
+    packed = ipaddress.IPv4Address(address).packed
+    request = bytes.fromhex("0806 0001 0800 06 04 0001")
+    return b"\xff" * 6 + mac + request + mac + packed + bytes(6) + packed
 
 
 def default_routes(bridge: Bridge) -> dict[str, str]:

@@ -50,8 +50,8 @@ def _table(bridge: Bridge, family: str) -> str:
 
 
 def _bridged(bridge: Bridge, members: list[Lease], internal: list[Lease]) -> list[tuple[str, int, list[str]]]:
-    def forged(field: str, values: list[str]) -> str:
-        pairs = (f'"{each.port}" . {at}' for each, at in zip(members, values, strict=True))
+    def forged(field: str, values: dict[str, str]) -> str:
+        pairs = (f'"{port}" . {at}' for at, port in values.items())
         return f"iifname . {field} != {_set(pairs)} drop"
 
     # the other rules and the name server know a member by its address
@@ -62,7 +62,10 @@ def _bridged(bridge: Bridge, members: list[Lease], internal: list[Lease]) -> lis
         guard += [
             f"iifname {_ports(internal)} ip6 saddr != fe80::/10 {forged('ip6 saddr', own['ip6 saddr'])}"
         ]
-    own |= {"arp saddr ip": own["ip saddr"], "ether saddr": [mac_of(each.address) for each in members]}
+    own |= {
+        "arp saddr ip": own["ip saddr"],
+        "ether saddr": {mac_of(each.address): each.port for each in members},
+    }
     guard += [f"{field} {_set(values)} {forged(field, values)}" for field, values in own.items()]
     segments = defaultdict(list)
     for each in members:
@@ -92,8 +95,11 @@ def _routed(bridge: Bridge, members: list[Lease], internal: list[Lease]) -> list
     return [("prerouting", -90, mapped), ("forward", -10, forward)]
 
 
-def _addresses(bridge: Bridge, ip: str, leases: list[Lease]) -> list[str]:
-    return [each.address if ip == "ip" else bridge.ipv6_of(each.address) for each in leases]
+def _addresses(bridge: Bridge, ip: str, leases: list[Lease]) -> dict[str, str]:
+    """Each with its interface."""
+    if ip == "ip":
+        return {address: each.port for each in leases for address in (each.address, *each.inherited)}
+    return {bridge.ipv6_of(each.address): each.port for each in leases}
 
 
 def _ports(leases: list[Lease]) -> str:

@@ -5,7 +5,7 @@ import random
 import socket
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 import msgspec
 
@@ -40,6 +40,14 @@ if TYPE_CHECKING:
 
 #: takes over the listening socket of a task, and returns a function that closes it.
 ServeApi = Callable[[socket.socket], Callable[[], None]]
+
+
+class Awaited(Protocol):
+    """The side of an event on which one waits."""
+
+    def is_set(self) -> bool: ...
+
+    async def wait(self) -> object: ...
 
 
 class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
@@ -80,7 +88,7 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     workspaces: Callable[[], WorkspaceCache]
     results: Callable[[], ResultSender]
     #: events that must be set before the allocation may start.
-    predecessors: Callable[[Placed], list[asyncio.Event]]
+    predecessors: Callable[[Placed], list[Awaited]]
     #: None: the operator has set none.
     max_kill_timeout_ns: int | None
     #: the machine was rebooted since the agent last ran.

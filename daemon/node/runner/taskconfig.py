@@ -50,6 +50,7 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     facts: NodeFacts
     host_ip: str = "127.0.0.1"
     cpu_total_mhz: int = 0
+    memory_for_tasks_mb: int = 0
     host_volumes: dict[str, HostVolume] = {}
     #: variables of the agent's environment for tasks in the host's file system.
     host_env: dict[str, str] = {}
@@ -66,6 +67,7 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
             facts=NodeFacts.of(node, region),
             host_ip=host_ip,
             cpu_total_mhz=node.node_resources.cpu_shares,
+            memory_for_tasks_mb=node.node_resources.memory_mb - node.reserved.memory_mb,
             host_volumes=node.host_volumes,
             host_env=host_env,
         )

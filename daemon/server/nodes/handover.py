@@ -4,7 +4,7 @@ Theory: each node knows which names its own allocations still use (`daemon/node/
 servers know this of all nodes. A new allocation is held while another one with its name is ending on another node. Its
 node learns this with the list of its allocations, and is woken when the name is free. An allocation with the status
 unknown does not hold its name, and neither does one of a system job, which has the same name on every node. A server
-that has just started holds nothing.
+that has just started holds nothing. With `start_while_stopping`, it suffices that the other node has begun the stop.
 """
 
 from array import array
@@ -12,6 +12,9 @@ from collections.abc import Callable, Iterator
 
 from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.enums import ClientStatus, JobType
+from daemon.model.job import TaskGroup
+from daemon.model.monitoring.condition import Phase
+from daemon.model.releases.start_order import starts_while_stopping
 from daemon.state.changes import Changes
 from daemon.state.state import State
 
@@ -21,17 +24,13 @@ _SYSTEM_TYPES = (JobType.SYSTEM, JobType.SYSBATCH)
 
 
 class _Slot:
-    """One name: allocations that are ending under it, and those that wait for it, each as id -> node."""
+    """One name: allocations that are ending under it, and those that wait for it, each by its id."""
 
     __slots__ = ("ending", "waiting")
 
     def __init__(self) -> None:
-        self.ending: dict[str, str] = {}
-        self.waiting: dict[str, str] = {}
-
-    def is_taken(self, node_id: str) -> bool:
-        """True when an allocation on another node is still ending under this name."""
-        return any(other != node_id for other in self.ending.values())
+        self.ending: dict[str, Allocation] = {}
+        self.waiting: dict[str, Allocation] = {}
 
 
 class Handover:
@@ -58,7 +57,7 @@ class Handover:
         fresh = []
         for before, after in changes.allocs:
             if after is not None and _is_ending(after):
-                self._note_ending(after)
+                self._note_ending(after, changes.index)
             elif before is None and after is not None:
                 fresh.append(after)
             elif before is not None and _group(before) in self._slots:
@@ -69,12 +68,14 @@ class Handover:
             for alloc in fresh:
                 self._hold_if_taken(alloc)
 
-    def _note_ending(self, alloc: Allocation) -> None:
+    def _note_ending(self, alloc: Allocation, index: int) -> None:
         """Note that an ending allocation still uses its name."""
         job = self._state.job(alloc.namespace, alloc.job_id)
         if job is not None and job.type not in _SYSTEM_TYPES:
             slots = self._slots.setdefault(_group(alloc), {})
-            slots.setdefault(alloc.index, _Slot()).ending[alloc.id] = alloc.node_id
+            slot = slots.setdefault(alloc.index, _Slot())
+            slot.ending[alloc.id] = alloc
+            self._release_waiting(slot, index)
 
     def _successors(self, block: AllocBlock) -> Iterator[Allocation]:
         """The allocations of a block whose names are still in use. No row is made for the others."""
@@ -87,8 +88,8 @@ class Handover:
     def _hold_if_taken(self, alloc: Allocation) -> None:
         """Hold a new allocation, if its name is still in use on another node."""
         slot = self._slots.get(_group(alloc), {}).get(alloc.index)
-        if slot is not None and slot.is_taken(alloc.node_id):
-            slot.waiting[alloc.id] = alloc.node_id
+        if slot is not None and self._is_taken(slot, alloc):
+            slot.waiting[alloc.id] = alloc
             self._held.setdefault(alloc.node_id, {})[alloc.id] = None  # an ordered set
 
     def _free_name(self, alloc: Allocation, index: int) -> None:
@@ -97,15 +98,34 @@ class Handover:
         slot = slots.get(alloc.index)
         if slot is None or slot.ending.pop(alloc.id, None) is None:
             return
-        for id_, node_id in list(slot.waiting.items()):
-            if not slot.is_taken(node_id):
-                del slot.waiting[id_]
-                self._release(id_, node_id)
-                self._wake(node_id, index)
+        self._release_waiting(slot, index)
         if not slot.ending:
             del slots[alloc.index]
         if not slots:
             del self._slots[_group(alloc)]
+
+    def _is_taken(self, slot: _Slot, new: Allocation) -> bool:
+        """True when an allocation on another node is still in the way of this one."""
+        elsewhere = (old for old in slot.ending.values() if old.node_id != new.node_id)
+        return not all(self._has_made_way(old, new) for old in elsewhere)
+
+    def _has_made_way(self, old: Allocation, new: Allocation) -> bool:
+        # an instance that was failing keeps that phase while it stops
+        if old.condition is None or old.condition.phase not in (Phase.STOPPING, Phase.FAILING):
+            return False
+        group, replaced = self._spec(new), self._spec(old)
+        return group is not None and replaced is not None and starts_while_stopping(group, replaced)
+
+    def _spec(self, alloc: Allocation) -> TaskGroup | None:
+        job = self._state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
+        return job.group(alloc.task_group) if job is not None else None
+
+    def _release_waiting(self, slot: _Slot, index: int) -> None:
+        for alloc in list(slot.waiting.values()):
+            if not self._is_taken(slot, alloc):
+                del slot.waiting[alloc.id]
+                self._release(alloc.id, alloc.node_id)
+                self._wake(alloc.node_id, index)
 
     def _release(self, alloc_id: str, node_id: str) -> None:
         held = self._held[node_id]

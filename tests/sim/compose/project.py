@@ -54,6 +54,9 @@ class Project:
     start_period_s: int = 20
     #: of the worker.
     stop_grace_period_s: int = 1800
+    worker_order: str = ""
+    worker_memory_mb: int = 0
+    worker_needs_web: bool = False
     #: 0: none.
     migration_timeout_s: int = 0
     migration: Program = Program(run_s=5)
@@ -94,11 +97,7 @@ def compose_file(project):
             "x-encamp": timeout,
         },
         "web": {"image": image, "depends_on": migrated, **_routed_service(project)},
-        "worker": {
-            "image": image,
-            "depends_on": migrated,
-            "stop_grace_period": f"{project.stop_grace_period_s}s",
-        },
+        "worker": {"image": image, **_worker(project, migrated)},
     }
     return {
         "name": NAME,
@@ -120,6 +119,20 @@ def _routed_service(project):
             "update_config": {key: value for key, value in update.items() if value},
         },
         "x-encamp": {"route": {"host": HOST, "port": 80, "tls": "none"}},
+    }
+
+
+def _worker(project, needs):
+    deploy = {}
+    if project.worker_order:
+        deploy["update_config"] = {"order": project.worker_order}
+    if project.worker_memory_mb:
+        deploy["resources"] = {"reservations": {"memory": f"{project.worker_memory_mb}m"}}
+    web = {"web": {"condition": "service_healthy"}} if project.worker_needs_web else {}
+    return {
+        "depends_on": needs | web,
+        "stop_grace_period": f"{project.stop_grace_period_s}s",
+        "deploy": deploy,
     }
 
 

@@ -22,17 +22,16 @@ _START_PERIOD_S = _HEALTHY_DEADLINE_S + 60
 
 
 async def busy_worker(user):
-    """Its job lasts longer than the progress deadline. The release may wait for it, or fail."""
+    """Its job lasts longer than the progress deadline. The release does not wait for it."""
     _occupy_worker(user, _LONG_S)
     await user.ship()
-    status = await user.outcome(_LONG_S + USUAL_S)
-    await asyncio.sleep(_LONG_S - PROGRESS_DEADLINE_S)
-    if status == "successful":
-        await user.expect_running(1)
+    await user.expect("successful", USUAL_S)
+    await asyncio.sleep(_LONG_S)
+    await user.expect_running(1)
 
 
 async def rollback_behind_a_busy_worker(user):
-    """The deployment of the rollback reaches its own progress deadline."""
+    """Its job lasts longer than the progress deadline of the rollback."""
     worker = _occupy_worker(user, _LONG_S + _SHORT_S)
     await user.ship(web=Program(start_s=inf))
     await user.expect("failed", user.project.start_period_s + USUAL_S)

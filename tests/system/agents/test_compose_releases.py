@@ -160,6 +160,36 @@ def test_a_failing_healthcheck_and_a_crash_after_the_deployment_are_rolled_back(
     wait_for("the old page", lambda: shop.page() == "good", 60)
 
 
+def test_a_worker_finishes_beside_its_successor_which_then_gets_its_address(shop):
+    def release(word):
+        script = (
+            f"mkdir /w; echo {word} >/w/index.html; hostname -i >/w/address; httpd -h /w; "
+            "trap 'until wget -q http://client/done; do sleep 0.2; done; exit' TERM; while sleep 0.2; do :; done"
+        )
+        worker = service(script, stop_signal="SIGTERM", stop_grace_period="10m")
+        client = service(f"mkdir /w; exec {SERVE}")
+        return shop.run({"worker": worker, "client": client}, "-timeout", "60s")
+
+    def in_client(command):
+        words = ("alloc", "exec", "-i=false", "-task", "client", "-job", "shop", "sh", "-c", command)
+        return shop.agent.run(*words, check=False).stdout.strip()
+
+    def page(host, path=""):
+        return in_client(f"timeout 2 wget -qO- http://{host}/{path}")
+
+    assert release("one")[0] == 0
+    addresses = []
+    for old, new in (("one", "two"), ("two", "three")):
+        addresses.append(page("worker", "address"))
+        in_client("rm -f /w/done")
+        exit_code, output = release(new)
+        assert exit_code == 0 and 'Still finishing its work: "worker"' in output
+        assert (page("worker"), page(addresses[-1])) == (new, old)
+        in_client("touch /w/done")
+        wait_for("the old addresses", lambda new=new: {page(address) for address in addresses} == {new}, 20)
+    assert page("worker", "address") == addresses[0]
+
+
 def test_a_release_fails_when_the_engine_gives_up_on_the_healthcheck_of_its_image(shop, private_engine):
     with closing(api(private_engine.endpoint)) as client:
         check = "HEALTHCHECK --interval=1s --retries=2 CMD false"

@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 
-from daemon.node.runner.deps import RunnerDeps
+from daemon.node.runner.deps import Awaited, RunnerDeps
 from daemon.node.runner.elsewhere import DRIVER_GRACE_S, may_run_elsewhere
 from daemon.node.runner.taskconfig import Placed
 from plugins.driver import DriverError
@@ -33,7 +33,7 @@ async def await_predecessors(placed: Placed, deps: RunnerDeps, report: Callable[
             outage_s += _POLL_S
 
 
-async def _is_set_within(event: asyncio.Event, limit_s: float) -> bool:
+async def _is_set_within(event: Awaited, limit_s: float) -> bool:
     with suppress(TimeoutError):
         async with asyncio.timeout(limit_s):
             await event.wait()

@@ -44,6 +44,7 @@ from daemon.server.controllers.deployments.rules import (
     next_deadline_ns,
     with_successors_deadlines,
 )
+from daemon.server.controllers.deployments.slow_stops import with_deadlines_after_stops
 from daemon.server.controllers.subscriptions import Changed, Subscription, on_allocs, on_deployments
 from daemon.state.allocs.task_packing import mentions_restart
 from daemon.state.commands import (
@@ -215,6 +216,7 @@ class DeploymentController(Controller):
         if job is not None and job.has_migrations:
             row = with_migrations_deadlines(state, row, job, now_ns)
         if job is not None and row.has_probation:
+            row = with_deadlines_after_stops(state, row, job, now_ns)
             row = with_deadlines_after_outages(state, row)
         return self._with_handovers(row)
 

@@ -1,0 +1,133 @@
+"""The queue of a Compose project keeps moving while an old worker finishes a long job."""
+
+import asyncio
+from math import inf
+
+import pytest
+
+from daemon.api import catalog as api
+from daemon.model.node import LEAVE_MARK
+from tests.sim.compose.developer import USUAL_S, Developer
+from tests.sim.compose.project import NAME, Program, Project, release_of
+from tests.sim.guarantees.observer import Observer
+from tests.sim.mixed.scenario import INSTALL_S, add_proxies
+from tests.sim.plan import PLANS
+from tests.sim.run import Cluster, running
+from tests.sim.world import World
+
+pytestmark = pytest.mark.thorough
+
+#: longer than every deadline, and shorter than the worker's grace period.
+JOB_S = 700
+#: for how long no worker may take new jobs.
+GAP_MAX_S = 8
+
+
+class Team(Developer):
+    """Also sees for how long the queue stands, and which alerts there are."""
+
+    def __init__(self, cluster, project):
+        add_proxies(cluster, [])
+        super().__init__(Observer(cluster, [NAME]), project)
+        self.longest_gap_s = 0.0
+        self._worked_s = inf
+        self.observer.on_sample.append(self._watch_queue)
+
+    def _watch_queue(self):
+        if any(task.responds and task.signalled_s is None for task in self.containers("worker")):
+            self._worked_s = self.observer.now_s
+        self.longest_gap_s = max(self.longest_gap_s, self.observer.now_s - self._worked_s)
+
+    def occupy_worker(self):
+        [worker] = [task for task in self.containers("worker") if task.signalled_s is None]
+        worker.works_until_s = self.observer.now_s + JOB_S
+        return worker
+
+    async def outlast(self, worker):
+        """Its job must be completed, and alarm nobody."""
+        while worker.is_running:
+            assert not (await self.call(api.ALERT_LIST, api.ALERT_LIST.request())).alerts
+            await asyncio.sleep(20)
+        assert worker.ended_s >= worker.works_until_s
+
+
+def tell(story, **settings):
+    world = World(1, story=True)
+    cluster = Cluster(world, PLANS["compose_alone"])
+    outcomes = []
+
+    async def main():
+        await user.begin()
+        outcomes.extend(await asyncio.gather(story(user), return_exceptions=True))
+        await asyncio.Event().wait()
+
+    with running(world):
+        cluster.boot()
+        user = Team(cluster, Project(**settings))
+        world.at(INSTALL_S, world.machine("developer").boot, main)
+        while not (outcomes or world.violations):
+            world.run_until(world.loop.time() + 1)
+    print("\n".join(world.story))
+    assert not [*world.violations, *world.broken_guarantees]
+    if outcomes != [None]:
+        raise outcomes[0]
+
+
+@pytest.mark.parametrize("is_spread", [False, True])
+def test_two_releases_and_a_rollback_pass_the_workers_that_are_finishing(is_spread):
+    async def story(user):
+        first = user.occupy_worker()
+        await user.ship()
+        await user.expect("successful", USUAL_S)
+        outcome = (await user.call(api.JOB_OUTCOME, api.JobOutcomeQuery(id=NAME, skips_routes=True))).outcome
+        assert first.config.alloc_id in outcome.finishing and '"worker" of version 0' in str(outcome.details)
+
+        second = user.occupy_worker()
+        await user.ship(web=Program(run_s=40, exit_code=1))
+        await asyncio.sleep(3 * USUAL_S)
+        assert await user.status() == "failed"
+        assert first.is_running and second.is_running
+        assert [release_of(task) for task in user.containers("worker") if task.signalled_s is None] == [1]
+        assert [release_of(task) for task in user.checker.reached()] == [1]
+        assert user.longest_gap_s < GAP_MAX_S
+
+    tell(story, is_spread=is_spread, has_uploads=True, failure_action="rollback", worker_needs_web=True)
+
+
+@pytest.mark.parametrize("meta", [{}, pytest.param({LEAVE_MARK: "1"}, marks=pytest.mark.long)])
+def test_a_drain_or_a_shutdown_starts_the_next_worker_at_once(meta):
+    async def story(user):
+        def node_id(task):
+            return user.node_of_task(task).identity.node_id
+
+        [database] = user.containers("db")
+        with user.timeline.during("drain", NAME):
+            # so that the worker leaves the database, which cannot move
+            await user.call(
+                api.NODE_DRAIN, api.NodeDrainRequest(node_id=node_id(database), drain_spec=api.DrainSpec())
+            )
+            await asyncio.sleep(30)
+            await user.call(
+                api.NODE_DRAIN, api.NodeDrainRequest(node_id=node_id(database), mark_eligible=True)
+            )
+            await asyncio.sleep(USUAL_S)
+            worker = user.occupy_worker()
+            request = api.NodeDrainRequest(node_id=node_id(worker), drain_spec=api.DrainSpec(), meta=meta)
+            await user.call(api.NODE_DRAIN, request)
+            await user.outlast(worker)
+        assert user.longest_gap_s < GAP_MAX_S
+
+    tell(story, is_spread=True)
+
+
+@pytest.mark.parametrize("obstacle", [{"worker_order": "stop-first"}, {"worker_memory_mb": 5000}])
+def test_a_successor_that_must_wait_misses_no_deadline(obstacle):
+    async def story(user):
+        worker = user.occupy_worker()
+        await user.ship()
+        await user.outlast(worker)
+        await user.expect("successful", USUAL_S)
+        [successor] = user.containers("worker")
+        assert successor.started_s >= worker.ended_s
+
+    tell(story, **obstacle)
