@@ -1,6 +1,6 @@
 """Messages about the data of dynamic host volumes: moves, backups, restores, exports and imports. Pure."""
 
-from typing import Annotated, Any
+from typing import Annotated, Any, ClassVar
 
 from msgspec import Meta
 
@@ -41,8 +41,12 @@ class VolumeMoveRequest(VolumeWrite, frozen=True, kw_only=True):
 class VolumeRestoreRequest(VolumeMoveRequest, frozen=True, kw_only=True):
     """Replace the data of a volume by a snapshot; "": the newest. `force`: also if its node is unreachable."""
 
+    newer: ClassVar[dict[str, int]] = {"from_copies": 7}
+
     snapshot: str = ""
     force: bool = False
+    #: with `force`: in place of snapshots, take the newer copies that a move of its application has left behind.
+    from_copies: bool = False
     #: with the other volumes of its application, from the same backup and in one switch.
     with_companions: bool = False
     #: the names of those among them that keep their data.

@@ -234,3 +234,35 @@ async def test_a_restore_that_meets_a_boot_does_not_wait_for_the_order_of_paused
 
     await asyncio.gather(reboot(), user.restore(DB, 0))
     await user.until(lambda: len(user.tasks) == 2, 60)
+
+
+@thorough
+@pytest.mark.parametrize("is_home_closed", [False, True])
+@story(DB)
+async def test_lost_volumes_get_the_newer_copies_that_their_move_has_left(user, is_home_closed):
+    (first,) = user.tasks
+    await user.back_up(DB, 0)
+    before_move = await restarted(user, first)
+    home_id, directories = user.node_id(before_move), before_move.volumes
+    await user.call(api.VOLUME_MOVE, api.VolumeMoveRequest(id=DATA))
+    moved = await restarted(user, before_move)
+    disks = user.world.volume_data.directories
+    rows = {volume: disks[directory] for volume, directory in directories.items()}
+    request = api.VolumeRestoreRequest(id=DATA, force=True, from_copies=True)
+    with pytest.raises(Refused, match="its node is up"):
+        await user.call(api.VOLUME_RESTORE, request)
+
+    user.observer.on_sample.clear()
+    lost_node = user.node_of(DB, 0)
+    lost_node.reboot()
+    if is_home_closed:
+        await close_node(user, home_id)
+    await asyncio.sleep(90)
+    await user.call(api.VOLUME_RESTORE, request)
+    returned = await restarted(user, moved, 60)
+    assert (user.node_id(returned) == home_id) != is_home_closed
+    assert {volume: disks[directory] for volume, directory in returned.volumes.items()} == rows
+
+    lost_node.boot()
+    await asyncio.sleep(60)
+    assert user.tasks == [returned]

@@ -300,6 +300,8 @@ def _result(latest: VolumeResponse, operation: VolumeOperation, node: str) -> li
     taken = f" of {iso(snapshots[snapshot])}" if snapshot in snapshots else ""
     done = "has moved to" if operation.kind == MOVE else f"is restored from snapshot {snapshot}{taken} on"
     lines = [f'Volume "{volume.name}" {done} node {node}, at {clean(volume.host_path)}.']
+    if operation.is_forced:
+        lines[0] += " What was written after that backup is lost."
     unfollowed = (job for job in operation.jobs if job != operation.reverted_job)
     lines += [f"`encamp job status {clean(job)}` shows the job starting there." for job in unfollowed]
     if latest.superseded:

@@ -188,7 +188,12 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
 class DynamicVolume(Wire, frozen=True, kw_only=True):
     """One volume. `capabilities`: the pairs of access mode and attachment mode that it supports."""
 
-    newer: ClassVar[dict[str, int]] = {"recorded_kind": 7, "recorded_owner": 7, "awaits_first_backup": 7}
+    newer: ClassVar[dict[str, int]] = {
+        "recorded_kind": 7,
+        "recorded_owner": 7,
+        "awaits_first_backup": 7,
+        "reinstated_from": 7,
+    }
 
     id: str
     name: str
@@ -227,6 +232,8 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
     superseded_by: str = ""
     #: if a move has left that data behind: the time of day until which it was in use.
     moved_ns: int = 0
+    #: the `superseded_by` that it had until that place was lost, and it became the volume again.
+    reinstated_from: str = ""
     #: see daemon/model/storage/directories.py. `adoption` asks the node for a new one.
     identity: str = ""
     adoption: Adoption = Adoption.NONE

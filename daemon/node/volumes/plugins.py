@@ -112,7 +112,7 @@ class VolumePlugins:
         """Mark a superseded volume, and refuse a marked one whose record says that it is current.
 
         The mark is a file on the node, because servers that were restored from an old snapshot do not know of the move
-        or restore that has superseded the data.
+        or restore that has superseded the data. Only servers that know of it can undo it.
         """
         mark = self._superseded_mark(volume.storage_id)
         if volume.superseded_by and not mark.exists():
@@ -121,7 +121,9 @@ class VolumePlugins:
                 folder.write(mark.name, volume.superseded_by.encode(), 0o600)
                 mounts.sync(folder)
         elif not volume.superseded_by and mark.exists():
-            raise VolumeProblem(outdated(mark.read_text()))
+            if (place := mark.read_text()) != volume.reinstated_from:
+                raise VolumeProblem(outdated(place))
+            mark.unlink()
 
     async def look_at(self, volume: DynamicVolume, path: str) -> Directory:
         """The identity of the volume's directory, and whether it is empty. Raises: OSError."""

@@ -71,7 +71,7 @@ class RoomRelease(Command, frozen=True, kw_only=True):
 
 
 class VolumeSwitch(Command, frozen=True, kw_only=True):
-    """Copies that were found on a node replace their volumes. All have the `modify_index` at which that was decided."""
+    """Copies that a node has already replace their volumes. All have the `modify_index` at which that was decided."""
 
     records: tuple[DynamicVolume, ...]
     evaluations: tuple[Evaluation, ...] = ()

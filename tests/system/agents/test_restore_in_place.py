@@ -290,6 +290,26 @@ def test_a_project_that_names_a_lost_machine_returns_at_its_paths_on_another(hom
 
 
 @pytest.mark.long
+def test_one_command_takes_the_newest_data_of_a_lost_machine(home):
+    home.run("node", "eligibility", "-disable", "m1")
+    home.machine("m2")
+    home.deploy(["named:/named"], settings=BACKUP)
+    home.shell("echo backup >/named/row")
+    home.run("volume", "backup", "-job", "photos")
+    home.shell("echo move >/named/row")
+    doomed = home.machine("m3")
+    home.run("volume", "move", "photos-named", "m3")
+    home.shell("echo later >/named/row")
+    home.lose(doomed)
+
+    output = home.run("volume", "restore", "-lost", "-force")
+    assert "which a move had left on m2. What was written after that is lost" in output
+    assert home.shell("cat /named/row") == ["move"]
+    home.run("volume", "backup", "-job", "photos")
+    home.run("cluster", "remove", "-yes", "m3")
+
+
+@pytest.mark.long
 def test_a_link_to_another_disk_is_never_followed_and_its_advice_works(home):
     pictures = home.root / "pictures"
     pictures.mkdir()

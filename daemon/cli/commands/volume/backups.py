@@ -24,8 +24,9 @@ from daemon.cli.terminal.confirm import confirm as confirm_step
 from daemon.cli.terminal.text import clean, iso, pairs
 from daemon.cli.views import volumes as view
 from daemon.cli.views.rehearsals import last_starts
+from daemon.cli.volumes.left_copies import newer_copy, take_copies
 from daemon.cli.volumes.vacant import vacant_ids
-from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, PermissionDenied
+from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.model.networking.private_network import PairState
 from daemon.model.storage.volume import BACKUP, DELETING, DynamicVolume, VolumeKind
 lazy from daemon.cli.volumes import backup_files
@@ -124,7 +125,8 @@ def confirm(session: Session, volume: str) -> None:
 @option(
     "-lost",
     is_flag=True,
-    help="All volumes of the nodes that are down or gone, in all namespaces. Needs -force.",
+    help="All volumes of the nodes that are down or gone, in all namespaces. Each gets its backup, or a newer copy "
+    "that a move has left. Needs -force.",
 )
 @option(
     "-with-linked",
@@ -238,7 +240,13 @@ def _fetch_file(session: Session, volume: str, path: str, folder: Path, options:
 
 
 def _restore_set(
-    session: Session, options: dict[str, Any], volume: DynamicVolume, *, yes: bool, detach: bool
+    session: Session,
+    options: dict[str, Any],
+    volume: DynamicVolume,
+    *,
+    yes: bool,
+    detach: bool,
+    from_copies: bool = False,
 ) -> None:
     """Restore a volume and those that are backed up with it."""
     with ExitStack() as stack:
@@ -258,6 +266,9 @@ def _restore_set(
             "namespace": volume.namespace,
             "node_id": node_id,
         }
+        if from_copies:
+            take_copies(session, fields, _summaries_with_copies(session, volume.namespace), detach=detach)
+            return
         session.call(api.VOLUME_RESTORE, with_companions=True, **fields)
         follow(session, volume.id[:8], detach=detach, namespace=volume.namespace)
 
@@ -476,8 +487,8 @@ def _nodes_in_tunnels(session: Session) -> set[str]:
     return {pair.peer_id for node in nodes for pair in node.pairs if pair.state is PairState.CONNECTED}
 
 
-def _why_not_restored(lost: VolumeSummary, summaries: Iterable[VolumeSummary], running: set[str]) -> str:
-    """Why the backup of a lost volume may not be the best data that is left; or "". `running`: ids of nodes."""
+def _why_not_gone(lost: VolumeSummary, running: set[str]) -> str:
+    """Why the data of a lost volume may return; or "". `running`: ids of nodes."""
     if lost.volume.node_id in running:
         return (
             f"its node {clean(lost.node_name)} is running: it responds in the private network, but reaches no "
@@ -488,13 +499,18 @@ def _why_not_restored(lost: VolumeSummary, summaries: Iterable[VolumeSummary], r
             f"its node {clean(lost.node_name)} was drained or shut down, and may only be rebooting. If it will not "
             f"return, use {_FORCED}"
         )
-    copies = [each for each in summaries if each.volume.is_copy_of(lost.volume) and not each.is_lost]
-    newest = max(copies, key=lambda each: each.volume.moved_ns, default=None)
-    if newest is None or newest.volume.moved_ns <= lost.last_backup_ns:
+    return ""
+
+
+def _why_not_restored(lost: VolumeSummary, summaries: Iterable[VolumeSummary], running: set[str]) -> str:
+    """Why the backup of a lost volume may not be the best data that is left; or ""."""
+    if why := _why_not_gone(lost, running):
+        return why
+    if (newest := newer_copy(lost, summaries)) is None:
         return ""
     why = (
         f"a move has left the copy {newest.volume.id[:8]} on {clean(newest.node_name)}, with the data of "
-        f"{iso(newest.volume.moved_ns)}. `encamp help operations` shows how to use it"
+        f"{iso(newest.volume.moved_ns)}, which could not be taken"
     )
     if lost.last_backup_ns:
         why += f". For the older backup of {iso(lost.last_backup_ns)}, use {_FORCED}"
@@ -529,19 +545,47 @@ def _how_to_give_up(volumes: Sequence[DynamicVolume]) -> str:
     )
 
 
-def _restore_lost(
-    session: Session, restore_set: Callable[[DynamicVolume], None], excluded: Sequence[str]
-) -> None:
+def _lost_among(summaries: Iterable[VolumeSummary], excluded: Sequence[str] = ()) -> list[VolumeSummary]:
+    volumes = (summary for summary in summaries if not summary.volume.copy_of)
+    return [summary for summary in volumes if summary.is_lost and summary.volume.name not in excluded]
+
+
+def _take_newer_copies(
+    session: Session,
+    restore_set: Callable[..., None],
+    summaries: list[VolumeSummary],
+    excluded: Sequence[str],
+) -> list[str]:
+    """For the lost volumes of which a move has left newer data than their backups have. Returns the failures."""
+    candidates = [lost for lost in _lost_among(summaries, excluded) if newer_copy(lost, summaries)]
+    running = _nodes_in_tunnels(session) if candidates else set()
+    failures = []
+    for lost in (candidate for candidate in candidates if not _why_not_gone(candidate, running)):
+        # it may have returned together with an earlier one
+        if any(
+            each.volume.id == lost.volume.id
+            for each in _lost_among(_summaries(session, lost.volume.namespace))
+        ):
+            try:
+                restore_set(lost.volume, from_copies=True)
+            except (Conflict, NotFound, InvalidInput, PermissionDenied, Unavailable) as error:
+                failures.append(clean(error.message))
+    return [*dict.fromkeys(failures)]
+
+
+def _restore_lost(session: Session, restore_set: Callable[..., None], excluded: Sequence[str]) -> None:
     _await_node_statuses(session, "*")
     summaries = _summaries_with_copies(session, "*")
-    lost = [summary for summary in summaries if summary.is_lost and not summary.volume.copy_of]
+    lost = _lost_among(summaries)
     if unknown := sorted(set(excluded) - {summary.volume.name for summary in lost}):
         raise InvalidInput(f"-exclude takes only lost volumes, and these are not: {', '.join(unknown)}")
     if not lost:
         session.console.line("No volume is on a node that is down or gone.")
-    lost = [summary for summary in lost if summary.volume.name not in excluded]
+    failures = _take_newer_copies(session, restore_set, summaries, excluded)
+    summaries = _summaries_with_copies(session, "*")
+    lost = _lost_among(summaries, excluded)
     reasons = _reasons_to_skip(session, lost, summaries)
-    failures = [f'volume "{name}" was not restored, because {why}' for (_, name, _), why in reasons.items()]
+    failures += [f'volume "{name}" was not restored, because {why}' for (_, name, _), why in reasons.items()]
     volumes = [each.volume for each in lost if each.volume.key not in reasons]
     if without := [each.name for each in volumes if not each.backup]:
         failures.append(

@@ -187,7 +187,7 @@ class VolumeController(Controller):
         return True
 
     async def switch(self, records: tuple[DynamicVolume, ...]) -> int:
-        """Replace volumes by the copies that were found. `records` has both. Raises: Conflict."""
+        """Replace volumes by copies that exist already. `records` has both. Raises: Conflict."""
         command = VolumeSwitch(
             time_ns=self._context.clock.now_ns(), records=records, evaluations=self._evaluations(records)
         )

@@ -253,6 +253,12 @@ class Planner:
             for record in records
         )
 
+    def can_run_on(self, volume: DynamicVolume, node: Node) -> bool:
+        """Whether the jobs of a volume could start on another node, if that had their volumes."""
+        _, slots = together(self.state, volume)
+        with self._without_reserved(slots):
+            return node.ready and not any(self._obstacle_finder(slots)(self.fleet.row_of[node.id]))
+
     def _restoring_node(
         self, volumes: Sequence[DynamicVolume], node: Node | None, *, is_away: bool, force: bool
     ) -> Node:
@@ -509,6 +515,7 @@ def _empty_copy_on(volume: DynamicVolume, node: Node) -> DynamicVolume:
         is_unfilled=False,
         beside="",
         restored_in_place="",
+        reinstated_from="",
         modify_index=0,
     )
 

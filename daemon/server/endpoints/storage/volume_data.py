@@ -29,6 +29,7 @@ from daemon.model.storage.volume import (
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.controllers.volumes.found import accepted_with, record_for
+from daemon.server.controllers.volumes.left_copies import switch_to_copies
 from daemon.server.controllers.volumes.moves import backed_up_together, require_idle
 from daemon.server.controllers.volumes.placement import find_volume, out_of_reach
 from daemon.server.controllers.volumes.repositories import (
@@ -86,6 +87,8 @@ class VolumeDataEndpoints(Endpoints):
     async def restore(self, request: api.VolumeRestoreRequest, call: Call) -> Empty:
         """Begin a restore. Raises: NotFound, InvalidInput, Conflict."""
         volume = self._volume(request)
+        if request.from_copies:
+            return await self._take_copies(volume, request)
         controller = self._leader().volumes
         volumes = backed_up_together(self._context.state, volume) if request.with_companions else [volume]
         volumes = [each for each in volumes if each.id == volume.id or each.name not in request.excluded]
@@ -100,6 +103,28 @@ class VolumeDataEndpoints(Endpoints):
             repositories[each.name] = choose_snapshot(candidates[each.name], each, snapshot).key
         plan = controller.planner().restore(volumes, self._node(request.node_id), repositories, request)
         return Empty(index=await controller.begin(plan))
+
+    async def _take_copies(self, volume: DynamicVolume, request: api.VolumeRestoreRequest) -> Empty:
+        """A move follows, unless their jobs are to run where the copies are. Raises: InvalidInput, Conflict."""
+        if not request.force or request.snapshot:
+            raise InvalidInput("copies replace a volume only with force, and without a snapshot")
+        state, controller = self._context.state, self._leader().volumes
+        records = switch_to_copies(state, volume, request.excluded)
+        home, wanted = state.node(records[1].node_id), self._node(request.node_id)
+        assert home is not None
+        stays = wanted.id == home.id if wanted else controller.planner().can_run_on(volume, home)
+        # a separate task keeps this log entry from using up the write id of the client's request
+        index = await asyncio.ensure_future(controller.switch(records))
+        if stays:
+            return Empty(index=index)
+        returned = find_volume(state, volume.namespace, records[0].id)
+        try:
+            return Empty(index=await controller.begin(controller.planner().move(returned, wanted)))
+        except Conflict as error:
+            raise Conflict(
+                f'volume "{returned.name}" has the data of its copy on node {home.name} now, and later writes are '
+                f"lost. But its job has no place to run: {error.message}"
+            ) from None
 
     @handles(api.VOLUME_ACCEPT)
     async def accept(self, request: api.VolumeWrite, call: Call) -> Empty:

@@ -102,6 +102,7 @@ class VolumeEndpoints(Endpoints):
             copy_of="",
             superseded_by="",
             moved_ns=0,
+            reinstated_from="",
             beside="",
             restored_in_place="",
             identity="",

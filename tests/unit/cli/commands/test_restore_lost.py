@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.private_network import NETWORK_STATUS, NetworkNodeStatus, NetworkStatusResponse
-from daemon.model.errors import NotFound
+from daemon.model.errors import Conflict, NotFound
 from daemon.model.networking.private_network import PairState, PairStatus
 from daemon.model.storage.backup_policy import BackupPolicy
 from daemon.model.storage.snapshots import BackupWriter
@@ -53,7 +53,7 @@ def test_a_node_that_responds_in_its_tunnels_keeps_its_data(agent, encamp, backu
 @pytest.mark.parametrize(
     ("moved_ns", "is_copy_lost", "restores"), [(9, False, False), (9, True, True), (3, False, True)]
 )
-def test_a_copy_that_is_newer_than_the_backup_holds_back_the_whole_set(
+def test_a_newer_copy_that_cannot_be_taken_holds_back_the_whole_set(
     agent, encamp, moved_ns, is_copy_lost, restores
 ):
     copy = replace(VOLUME, id="c" * 36, name="pg.replaced", copy_of="pg", node_id="o", moved_ns=moved_ns)
@@ -67,9 +67,17 @@ def test_a_copy_that_is_newer_than_the_backup_holds_back_the_whole_set(
     agent.on(api.REPOSITORY_LIST, lambda request: api.RepositoryListResponse(writer=BackupWriter(id="ours")))
     restored = replace(VOLUME, operation=VolumeOperation(id="1", kind=RESTORE))
     agent.on(api.VOLUME_GET, lambda request: api.VolumeResponse(volume=restored, backed_up_with=("wal",)))
-    agent.on(api.VOLUME_RESTORE, lambda request: api.Empty())
+    from_backups = []
+
+    def restore(request):
+        if request.from_copies:
+            raise Conflict("wal has no copy")
+        from_backups.append(request.id)
+        return api.Empty()
+
+    agent.on(api.VOLUME_RESTORE, restore)
     result = encamp("volume", "restore", "-lost", "-force", "-detach")
-    assert bool(agent.called(api.VOLUME_RESTORE)) == restores, result.err
+    assert bool(from_backups) == restores, result.err
     assert ("the copy cccccccc on m2" in result.err) != restores
     assert ('volume "wal" was not restored' in result.err) != restores
 
