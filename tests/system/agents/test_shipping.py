@@ -283,6 +283,27 @@ def test_deploy_names_changed_values_and_takes_a_newer_base_only_with_pull(make_
     assert site.contents() == {"web": "new"}
 
 
+@pytest.mark.long
+def test_a_pin_records_whether_a_build_has_another_base(make_site):
+    site = make_site()
+    base = f"{REGISTRY}/base:latest"
+
+    def deploy(code, instructions, *options):
+        site.write(code, {"web": BUILT})
+        (site.project / "Dockerfile").write_text(f"FROM {base}\n{instructions}COPY content /content\n")
+        site.run("deploy", *options)
+        return re.findall(r'"Bases": {[^}]+}', site.run("job", "inspect", "shop"))
+
+    site.project.mkdir()
+    site.engines["n1"].build(base, "old", site.project.parent / "base")
+    site.engines["n1"].docker("push", base)
+    first = deploy("one", "")
+    assert first and deploy("two", "WORKDIR /app\nENV A=1\nCOPY content .\n") == first
+    site.engines["n1"].build(base, "new", site.project.parent / "base")
+    site.engines["n1"].docker("push", base)
+    assert deploy("two", "", "-pull") not in ([], first)
+
+
 @pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")
 def test_the_first_deployment_after_a_restore_repeats_the_migration(make_site, tmp_path):
     site = make_site()

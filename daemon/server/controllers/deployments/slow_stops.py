@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from daemon.model.alloc import AllocOutline
+from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
 from daemon.model.job import Job
 from daemon.model.releases.deployment import Deployment
@@ -11,7 +11,7 @@ from daemon.state.state import State
 
 def with_deadlines_after_stops(state: State, row: Deployment, job: Job, now_ns: int) -> Deployment:
     """A group's progress deadline begins when the predecessors of its new instances have ended."""
-    allocs = list(state.alloc_outlines(*job.key))
+    allocs = list(state.allocs_by_job(*job.key, brief=True))
     unproven = {
         alloc.name: alloc
         for alloc in allocs
@@ -30,7 +30,7 @@ def with_deadlines_after_stops(state: State, row: Deployment, job: Job, now_ns: 
     return replace(row, task_groups=groups)
 
 
-def _awaited_until_ns(state: State, old: AllocOutline, new: AllocOutline, job: Job, now_ns: int) -> int:
+def _awaited_until_ns(state: State, old: Allocation, new: Allocation, job: Job, now_ns: int) -> int:
     """0: the new one has started beside the old one."""
     if old.client_terminal:
         return state.whole_alloc(old).modify_time_ns
