@@ -213,7 +213,7 @@ class Allocations:
         return [runner for runner in self.runners.values() if not runner.done.is_set() and runner not in held]
 
     def first_to_stop(self, runners: Sequence[AllocRunner]) -> list[AllocRunner]:
-        return ordering.unneeded(runners)
+        return ordering.first_to_pause(runners)
 
     def colocated_with(self, runners: Sequence[AllocRunner]) -> list[AllocRunner]:
         """The other allocations of those jobs that stay on one node."""

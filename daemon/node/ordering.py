@@ -42,6 +42,14 @@ def unneeded(runners: Sequence[AllocRunner]) -> list[AllocRunner]:
     return found or list(runners)
 
 
+def first_to_pause(runners: Sequence[AllocRunner]) -> list[AllocRunner]:
+    """Of those that nothing needs, the ones that may take longest to stop. The routed ones serve until the end."""
+    free = unneeded(runners)
+    unrouted = [each for each in free if not each.placed.group.routed]
+    longest_ns = max((each.placed.group.stop_limit_ns for each in unrouted), default=0)
+    return [each for each in unrouted if each.placed.group.stop_limit_ns == longest_ns] or free
+
+
 def paused_with(paused: Sequence[AllocRunner], others: Sequence[AllocRunner]) -> list[AllocRunner]:
     """The services that depend on the paused ones, and that nothing would restart if they exited without them."""
     gone = {(each.placed.job.key, each.placed.group.name) for each in paused}

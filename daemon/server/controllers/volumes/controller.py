@@ -32,6 +32,7 @@ from daemon.server.controllers.launches.pauses import awaits_run
 from daemon.server.controllers.subscriptions import Changed, Subscription, on_nodes, on_topic
 from daemon.server.controllers.volumes import first_backups, rules
 from daemon.server.controllers.volumes.found import successor
+from daemon.server.controllers.volumes.migrations import awaits_migration
 from daemon.server.controllers.volumes.moves import Planner, backed_up_together, require_idle
 from daemon.server.controllers.volumes.placement import lacks_identity, out_of_reach
 from daemon.server.controllers.volumes.replacements import unmet_dependency
@@ -234,6 +235,12 @@ class VolumeController(Controller):
         assert operation is not None
         records = state.volumes.in_operation(operation.id)
         if not records or any(record.step is not Step.WAIT or record.step_to_perform for record in records):
+            return
+        try:
+            if awaits_migration(state, records, now_ns):
+                return
+        except Conflict as error:
+            await self.end_step(volume, step=None, error=error.message)
             return
         users = state.volumes.users(records, leaving=operation.kind == MOVE)
         is_overdue = operation.is_scheduled and now_ns - operation.modify_time_ns >= rules.BACKUP_WAIT_NS

@@ -5,12 +5,13 @@ likely to try it, to deploy again or to roll back, and the application may still
 backup waits until the jobs have been left alone for a while. It is tried once; the usual retries do the rest.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 from daemon.health.migrations import running_migrations
 from daemon.model.base import NS_PER_S
 from daemon.model.job import Job
 from daemon.model.storage.volume import READY, DynamicVolume
+from daemon.server.controllers.volumes.migrations import jobs_of
 from daemon.server.controllers.volumes.placement import out_of_reach
 from daemon.server.controllers.volumes.repositories import stored_repository
 from daemon.state.state import State
@@ -29,7 +30,7 @@ def is_due(state: State, volumes: Sequence[DynamicVolume], now_ns: int, wall_ns:
     # a project gets its schedule just before its release
     if any(wall_ns - volume.backup_tried_ns < _QUIET_NS for volume in volumes):
         return False
-    jobs = list(_jobs(state, volumes))
+    jobs = list(jobs_of(state, volumes))
     # without a job, a volume has no data yet, and an empty snapshot would take the place of the real one
     return bool(jobs) and all(_has_settled(state, job, now_ns) for job in jobs)
 
@@ -38,7 +39,7 @@ def awaits_release(state: State, volumes: Sequence[DynamicVolume], now_ns: int) 
     """Whether the pause of a first backup waits for a release that has begun during its first pass."""
     if any(_has_snapshots(state, volume) for volume in volumes):
         return False
-    return any(_is_releasing(state, job, now_ns) for job in _jobs(state, volumes))
+    return any(_is_releasing(state, job, now_ns) for job in jobs_of(state, volumes))
 
 
 def _can_have_first(state: State, volume: DynamicVolume, now_ns: int) -> bool:
@@ -53,14 +54,6 @@ def _has_snapshots(state: State, volume: DynamicVolume) -> bool:
     """A restore that gives the newest ones up begins anew: a cluster without that record would choose them."""
     row = stored_repository(state, volume)
     return row is not None and bool(row.snapshots) and row.listed[-1].id not in row.abandoned
-
-
-def _jobs(state: State, volumes: Sequence[DynamicVolume]) -> Iterator[Job]:
-    """The jobs that use these volumes, or have their data in them."""
-    job_ids = {user.job_id for user in state.volumes.users(volumes, leaving=False)}
-    job_ids.update(job_id for volume in volumes for job_id in state.volumes.bound_jobs(volume))
-    jobs = (state.job(volumes[0].namespace, job_id) for job_id in sorted(job_ids))
-    return (job for job in jobs if job is not None)
 
 
 def _is_releasing(state: State, job: Job, now_ns: int) -> bool:

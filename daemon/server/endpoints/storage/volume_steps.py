@@ -9,10 +9,14 @@ from daemon.model.storage.backup import DAY_NS
 from daemon.model.storage.volume import READY, RESTORE, DynamicVolume, Step, VolumeOperation
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
+from daemon.server.controllers.volumes.migrations import awaits_migration
 from daemon.server.controllers.volumes.orders import Members
 from daemon.server.controllers.volumes.replacements import arriving_tasks
 from daemon.server.endpoints.base import Endpoints
 from daemon.state.commands import BackupRepositoryUpdate
+
+#: these run a `before` action, take a snapshot, or lead to a stop.
+_NOT_IN_MIGRATIONS = (Step.CHECK, Step.BACKUP, Step.WAIT, Step.PAUSED_BACKUP)
 
 
 class VolumeStepEndpoints(Endpoints):
@@ -44,6 +48,8 @@ class VolumeStepEndpoints(Endpoints):
         assert record.operation is not None
         _require_performable(record.operation)
         state = self._context.state
+        if request.step in _NOT_IN_MIGRATIONS and self._awaits_migration(record.operation):
+            raise Unavailable("a migration is running", retry_after_s=0.5)
         access = self._repositories.access
         tasks: tuple[api.ArrivingTask, ...] = ()
         if request.step in (Step.COPY, Step.RESTORE):
@@ -62,6 +68,11 @@ class VolumeStepEndpoints(Endpoints):
             members.order(each, access(members.repository(each)), today) for each in members.records
         )
         return api.StepGrant(index=state.index, orders=orders, tasks=tasks, written=written)
+
+    def _awaits_migration(self, operation: VolumeOperation) -> bool:
+        """Raises: Conflict."""
+        state = self._context.state
+        return awaits_migration(state, state.volumes.in_operation(operation.id), self._context.clock.now_ns())
 
     def _to_swap(self, operation: VolumeOperation) -> dict[str, tuple[str, ...]]:
         volumes = self._context.state.volumes
