@@ -445,6 +445,13 @@ class Driver(ABC):
             f"the driver {self.name!r} does not support it; docker, podman, exec, java and raw_exec do"
         )
 
+    async def cgroups_to_freeze(self, task_id: str) -> list[str]:
+        """The directories of the cgroups with all processes of the task, which the node freezes for a backup.
+
+        Without it, a backup of the task's volumes needs `stop_tasks` or `before`. A `ProcessDriver` has it already.
+        """
+        raise DriverError(f"the driver {self.name!r} does not support it")
+
     async def image_digests(self, task_id: str) -> tuple[str, ...]:
         """What identifies the task's image in registries. Only built-in drivers can override it."""
         return ()

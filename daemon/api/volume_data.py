@@ -1,5 +1,6 @@
 """Messages about the data of dynamic host volumes: moves, backups, restores, exports and imports. Pure."""
 
+from enum import StrEnum
 from typing import Annotated, Any, ClassVar
 
 from msgspec import Meta
@@ -27,7 +28,7 @@ class VolumeWrite(Write, frozen=True, kw_only=True):
 
 
 class VolumeBackupRequest(VolumeWrite, frozen=True, kw_only=True):
-    """`with_companions`: with the other volumes of its application, which `stop_tasks` implies."""
+    """`with_companions`: with the other volumes of its application, which a freeze or a stop implies."""
 
     with_companions: bool = False
 
@@ -109,6 +110,8 @@ class ReleaseRequest(Write, frozen=True, kw_only=True):
 class StepReport(Write, frozen=True, kw_only=True):
     """The progress or the end of a step on a node."""
 
+    newer: ClassVar[dict[str, int]] = {"is_unfrozen": 7}
+
     node_id: str
     secret_id: str
     operation_id: str
@@ -118,11 +121,44 @@ class StepReport(Write, frozen=True, kw_only=True):
     error: Text = ""
     #: a restart of the agent has caused the error.
     is_interrupted: bool = False
+    #: the error is that no freeze has succeeded, so a stop may.
+    is_unfrozen: bool = False
     done_bytes: Size = 0
     total_bytes: Size = 0
     #: by storage id.
     listings: dict[Text, Annotated[tuple[Snapshot, ...], Meta(max_length=SNAPSHOTS_LISTED)]] = {}
     warning: Text = ""
+
+
+class Meeting(StrEnum):
+    """How far a node is in one attempt to freeze."""
+
+    READY = "ready"
+    FROZEN = "frozen"
+    DONE = "done"
+
+
+class FreezeVote(Write, frozen=True, kw_only=True):
+    """A node has come to a meeting. `run_id` changes when its agent begins the step anew."""
+
+    node_id: str
+    secret_id: str
+    operation_id: str
+    volume_id: str
+    run_id: Text
+    attempt: Annotated[int, Meta(ge=0, le=100)] = 0
+    meeting: Meeting = Meeting.READY
+    problem: Text = ""
+
+
+class FreezeVerdict(Answer, frozen=True, kw_only=True):
+    """All nodes of the backup have come to the meeting, unless there is a `problem`."""
+
+    problem: str = ""
+    #: the backup has no other node.
+    is_alone: bool = False
+    #: by storage id, the tags of a snapshot of this moment.
+    tags: dict[str, tuple[str, ...]] = {}
 
 
 class RepositoryOrder(Wire, frozen=True, kw_only=True):
@@ -329,6 +365,8 @@ CHECK_SEED = Operation(
     needs=_OF_NODE, http=None)
 NODE_BEGIN_STEP = Operation("Node.BeginVolumeStep", StepReport, StepGrant, Kind.IDEMPOTENT, needs=OwnNode(), http=None)
 NODE_REPORT_STEP = Operation("Node.ReportVolumeStep", StepReport, Empty, Kind.IDEMPOTENT, needs=OwnNode(), http=None)
+NODE_MEET_FOR_FREEZE = Operation(
+    "Node.MeetForFreeze", FreezeVote, FreezeVerdict, Kind.IDEMPOTENT, needs=OwnNode(), http=None)
 NODE_ADD_VOLUME = Operation(
     "Node.AddAnonymousVolume", AnonymousVolumeRequest, Empty, Kind.IDEMPOTENT, needs=OwnNode(), http=None)
 NODE_REPORT_UNLISTED = Operation(

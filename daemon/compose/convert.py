@@ -146,6 +146,14 @@ def _names_of_paths(project: Project, services: list[Service]) -> set[str]:
     }
 
 
+def _had_stop(project: Project, cluster: ClusterFacts) -> bool:
+    """Whether a backup of the project's volumes may stop its tasks so far."""
+    return any(
+        policy.may_stop and project.name in (policy.project, cluster.owners.get(name))
+        for name, policy in cluster.backups.items()
+    )
+
+
 def _backup(project: Project, cluster: ClusterFacts) -> BackupPolicy | None:
     if (value := project.section("x-encamp").get("backup")) is None:
         return None
@@ -153,7 +161,10 @@ def _backup(project: Project, cluster: ClusterFacts) -> BackupPolicy | None:
     given["cron"] = stored_cron(given.get("cron"))
     if cluster.feature_level >= BackupPolicy.newer["project"]:
         given["project"] = project.name
-    policy = BackupPolicy(**given, stop_tasks=True)
+        given["stops_if_unfrozen"] = "stop_tasks" not in given and _had_stop(project, cluster)
+    else:
+        given["stop_tasks"] = True  # these servers know no freeze
+    policy = BackupPolicy(**given)
     sample = DynamicVolume(
         id=str(UUID(int=0)),
         name="a",

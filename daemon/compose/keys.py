@@ -199,7 +199,9 @@ SERVICE: dict[str, Form] = {
         | forms(f.text, "cron time_zone")
     ),
 }
-_BACKUP = keyed(forms(f.text, "target cron time_zone rehearse") | {"keep": named(f.integer)})
+_BACKUP = keyed(
+    forms(f.text, "target cron time_zone rehearse") | {"keep": named(f.integer), "stop_tasks": f.flag}
+)
 _SHARED: dict[str, Form] = {
     **forms(f.text, "name driver"),
     **forms(f.anything, "labels driver_opts"),

@@ -44,8 +44,9 @@ def _register_command(name: str, node_id: str, path: str, policy: BackupPolicy, 
         "cron": policy.cron or NEVER,
         "time_zone": policy.time_zone,
         "keep": policy.keep,
+        "stop_tasks": policy.stop_tasks,
     }
-    backup = {key: value for key, value in settings.items() if value} | {"stop_tasks": True}
+    backup = {key: value for key, value in settings.items() if value}
     file = json.dumps(
         {"name": name, "node_id": node_id, "host_path": path, "backup": backup}, ensure_ascii=False
     )

@@ -56,6 +56,8 @@ _OLD_WORDS = {
 }
 #: the only tag of a snapshot that merely uploads data, and its time, so that restic's `latest` is never one of these.
 _UPLOAD, _UPLOAD_TIME = "not-a-backup=", "2000-01-01 00:00:00"
+#: followed by the id of the upload that stands for a backup as the parent of the next one.
+FIRST_UPLOAD_TAG = "first-pass="
 #: a storage that refuses deletions makes each attempt slow.
 _FORGET_S = 15.0
 _ANY_STORAGE = ExpectedStorage()
@@ -105,6 +107,8 @@ class _Run:
     files_done: int = 0
     #: the path whose entry in a listing becomes the result, whatever follows it.
     sought: str = ""
+    #: takes each entry of a comparison.
+    on_change: Callable[[dict[str, Any]], None] | None = None
 
     def printed(self, line: bytes) -> None:
         value = _json(line)
@@ -114,6 +118,8 @@ class _Run:
                 self.progress(
                     value.get("bytes_done") or value.get("bytes_restored", 0), value.get("total_bytes", 0)
                 )
+        elif self.on_change and isinstance(value, dict) and value.get("message_type") == "change":
+            self.on_change(value)
         elif self.sought:
             if isinstance(value, dict) and value.get("path") == self.sought:
                 self.result = value
@@ -215,8 +221,13 @@ class Restic:
         return without_repeated_images(_backups(await self._listed())[-SNAPSHOTS_LISTED:])
 
     async def newest_of(self, folder: str, cluster: str) -> Snapshot | None:
-        """This cluster's last backup of a directory."""
-        found = _backups(each for each in await self._listed() if each["paths"] == [folder])
+        """This cluster's last backup of a directory. One that was read from a copy has the id of its first pass."""
+        listed = await self._listed()
+        own = {FIRST_UPLOAD_TAG + each["id"][:8]: each for each in listed if each["paths"] == [folder]}
+        copied = (
+            each | {"id": own[tag]["id"]} for each in listed for tag in each.get("tags") or () if tag in own
+        )
+        found = _backups([*own.values(), *copied])
         return next((each for each in reversed(found) if each.cluster in (cluster, UNNAMED)), None)
 
     async def tags_of(self, snapshot_id: str) -> list[str]:
@@ -262,19 +273,39 @@ class Restic:
             raise ResticError(f"restic could not read all files: {run.unread}")
         return stored
 
-    async def upload(self, folder: str, parent: str, cluster: str, progress: Progress) -> str:
-        """Store the files in a snapshot that is no backup, but a parent for the next. Returns its id."""
+    async def upload(
+        self, folder: str, parent: str, cluster: str, progress: Progress, *, is_copy: bool = False
+    ) -> str:
+        """Store the files in a snapshot that is no backup, but a parent for the next. Returns its id.
+
+        `is_copy`: a file with the size and the mtime of the parent's is not read.
+        """
         run = _Run(folder=folder, progress=progress)
-        return (await self._back_up(run, parent, f"--tag={_UPLOAD}{cluster}", f"--time={_UPLOAD_TIME}")).id
+        options = [f"--tag={_UPLOAD}{cluster}", f"--time={_UPLOAD_TIME}"]
+        if is_copy:
+            options.append("--ignore-inode")
+        return (await self._back_up(run, parent, *options)).id
+
+    async def first_changed(self, older: str, newer: str, counts: Callable[[list[str]], bool]) -> str:
+        """A file that is new or has other contents, and that `counts` by its names in the volume; or ""."""
+        found: list[str] = []
+
+        def note(change: dict[str, Any]) -> None:
+            names = change["path"].split("/")[2:]
+            if not found and names and set(change["modifier"]) & set("+MT") and counts(names):
+                found.append("/".join(names))
+
+        await self._run(_Run(on_change=note), "diff", "--no-lock", older, newer)
+        return found[0] if found else ""
 
     async def forget(self, snapshots: Sequence[str]) -> None:
         """Their data stays until the next `prune`."""
         if snapshots:
             await self._run(_Run(stall_s=_FORGET_S), "forget", *snapshots)
 
-    async def forget_uploads(self, cluster: str) -> None:
+    async def forget_uploads(self, cluster: str, spared: str = "") -> None:
         own = [each["id"] for each in await self._listed() if each.get("tags") == [_UPLOAD + cluster]]
-        await self.forget(own[:SNAPSHOTS_LISTED])
+        await self.forget([each for each in own if each[:8] != spared][:SNAPSHOTS_LISTED])
 
     async def back_up_file(self, name: str, file: IO[bytes], tags: Iterable[str]) -> None:
         """Store a snapshot with one file."""

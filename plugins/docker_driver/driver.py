@@ -57,7 +57,7 @@ from plugins.docker_driver.launch import Launcher
 from plugins.docker_driver.leftovers import Leftovers
 from plugins.docker_driver.logpump import LogPump
 from plugins.docker_driver.pins import Pins
-from plugins.docker_driver.process import process_of
+from plugins.docker_driver.process import freezer_of, process_of
 from plugins.docker_driver.settings import DockerSettings
 from plugins.docker_driver.store import AHEAD_S, DockerImageStore
 from plugins.docker_driver.stream import Address, EngineDown, EngineError, default_endpoint
@@ -696,6 +696,13 @@ class DockerDriver(Driver):
 
     async def task_view(self, task_id: str, user: str) -> TaskView:
         return view_of(await self.engine.inspect(self._tracked(task_id).state.container_id))
+
+    async def cgroups_to_freeze(self, task_id: str) -> list[str]:
+        """Not the engine's `pause`, which only the engine could end, and which makes a container unhealthy."""
+        view = await self.task_view(task_id, "")
+        if cgroup := freezer_of(self._tracked(task_id).state.container_id, view.pid):
+            return [cgroup]
+        raise DriverError("the agent has no right to freeze the container's cgroup")
 
     async def image_digests(self, task_id: str) -> tuple[str, ...]:
         return await self.images.digests(self._tracked(task_id).state.image_id)

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import msgspec
 
+from plugins.cgroups.freezer import with_freezer
 from plugins.supervisor.kernel import read_stat
 
 _CGROUPS = "/sys/fs/cgroup"
@@ -50,6 +51,14 @@ def process_of(container_id: str, pid: int) -> Process | None:
             if pid in _members(cgroup):
                 return Process(pid=pid, start=stat.start, cgroup=cgroup)
     return None
+
+
+def freezer_of(container_id: str, pid: int) -> str:
+    """The container's cgroup that the agent can freeze, or ""."""
+    try:
+        return with_freezer(each for each in _cgroups_named(container_id, pid) if pid in _members(each))
+    except OSError:
+        return ""
 
 
 def _cgroups_named(container_id: str, pid: int) -> list[str]:

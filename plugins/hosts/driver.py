@@ -334,6 +334,10 @@ class HostedDriver(Driver):
         """Resource usage of a task."""
         return await self.plugin.hosts.here(self._ask_about(task_id, "stats", TaskStats))
 
+    async def cgroups_to_freeze(self, task_id: str) -> list[str]:
+        """What the node freezes for a backup."""
+        return await self.plugin.hosts.here(self._ask_about(task_id, "cgroups_to_freeze", list[str]))
+
     async def exec(
         self, task_id: str, argv: list[str], *, tty: bool, io: ExecIO, env: dict[str, str] | None = None
     ) -> ExitResult:

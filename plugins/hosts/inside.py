@@ -43,6 +43,7 @@ _FORMS: dict[str, Any] = {
     "destroy": tuple[str, str],
     "signal": tuple[str, str, str],
     "stats": tuple[str, str],
+    "cgroups_to_freeze": tuple[str, str],
     "exec": tuple[str, str, list[str], bool, int, dict[str, str] | None],
 }
 

@@ -191,6 +191,10 @@ class MockDriver(Driver):
             raise DriverError(mock.script.signal_error)
         mock.signals.append(signal)
 
+    async def cgroups_to_freeze(self, task_id: str) -> list[str]:
+        """A mock has no process."""
+        return []
+
     async def stats(self, task_id: str) -> TaskStats:
         """Return fixed values."""
         self._known(task_id)

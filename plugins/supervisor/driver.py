@@ -8,6 +8,7 @@ import asyncio
 from collections.abc import Sequence
 from typing import Any
 
+from plugins.cgroups.freezer import with_freezer
 from plugins.cgroups.sample import Sampler
 from plugins.common import DriverError, ExitResult, TaskNotFound
 from plugins.driver import Driver, DriverContext, TaskHandle, TaskStats
@@ -85,6 +86,13 @@ class SupervisedDriver(Driver):
         number = signal_number(signal)
         self.known(task_id)
         await self.supervisor.signal(task_id, number)
+
+    async def cgroups_to_freeze(self, task_id: str) -> list[str]:
+        """The task's own cgroup. One that its job names may have other processes."""
+        layout = self.known(task_id).state.get("cgroup")
+        if not layout or not (cgroup := with_freezer(layout["dirs"])):
+            raise DriverError("it has no cgroup of its own with a freezer")
+        return [cgroup]
 
     async def stats(self, task_id: str) -> TaskStats:
         """The current resource usage."""

@@ -171,7 +171,8 @@ def follow(session: Session, name: str, *, detach: bool, namespace: str = "") ->
     _report_success(session, initial, latest, operation)
     if followed.reverted_job:
         return  # the rollback follows its deployment
-    if {Step.STOP, Step.PAUSED_BACKUP} & set(followed.steps):
+    has_fallen_back = followed.freezes and not operation.freezes
+    if has_fallen_back or {Step.STOP, Step.PAUSED_BACKUP} & set(followed.steps):
         await_users(session, initial.allocations)
     elif followed.is_forced:
         await_lost_jobs(session, namespace, initial.bound_jobs)

@@ -211,6 +211,8 @@ def _method(snapshot: Snapshot) -> str:
     if not snapshot.backup_id:
         return "-"
     method = "offline" if snapshot.was_paused else "online"
+    if snapshot.was_frozen:
+        method = "frozen"
     return f"{method}, with before" if snapshot.ran_before else method
 
 

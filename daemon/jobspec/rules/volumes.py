@@ -103,8 +103,3 @@ def _check_backup(policy: BackupPolicy, report: Report) -> None:
     for key, count in policy.keep.items():
         report.need(key in KEEP_KEYS, "keep", f'keep has no key "{key}"', f"it has {', '.join(KEEP_KEYS)}")
         report.need(0 < count < 10**6, "keep", f"keep.{key} must be a number of snapshots from 1 to 999999")
-    if not (policy.before or policy.stop_tasks):
-        report.warn(
-            "target",
-            "files that are copied while a database writes may be unusable; set `before` or `stop_tasks`",
-        )

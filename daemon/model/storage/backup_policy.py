@@ -10,7 +10,7 @@ from daemon.model.base import Wire
 class BackupPolicy(Wire, frozen=True, kw_only=True):
     """The `backup` block of a volume."""
 
-    newer: ClassVar[dict[str, int]] = {"project": 7}
+    newer: ClassVar[dict[str, int]] = {"project": 7, "stops_if_unfrozen": 7}
 
     target: str = ""
     #: "": only on request.
@@ -21,6 +21,8 @@ class BackupPolicy(Wire, frozen=True, kw_only=True):
     #: an action of a job that uses the volume.
     before: str = ""
     stop_tasks: bool = False
+    #: for a project that had `stop_tasks`: a backup that cannot freeze stops the tasks.
+    stops_if_unfrozen: bool = False
     #: when the jobs that write to the volume are rehearsed, as a cron expression; "": only on request.
     rehearse: str = ""
     #: the Compose project whose file has set it; "": a volume file has, or that is not known.
@@ -30,9 +32,35 @@ class BackupPolicy(Wire, frozen=True, kw_only=True):
     def schedule(self) -> tuple[str, str]:
         return self.cron, self.time_zone
 
+    @property
+    def freezes(self) -> bool:
+        return not (self.before or self.stop_tasks)
+
+    @property
+    def may_stop(self) -> bool:
+        return self.stop_tasks or self.stops_if_unfrozen
+
+    @property
+    def is_of_one_moment(self) -> bool:
+        """Whether a backup has all volumes of the application, as they were at the same time."""
+        return self.stop_tasks or self.freezes
+
     def taken_like(self, other: BackupPolicy) -> BackupPolicy:
         """With the place and the way in which the other one takes a backup."""
-        return replace(self, target=other.target, before=other.before, stop_tasks=other.stop_tasks)
+        if other.stops_if_unfrozen and self.may_stop:
+            return replace(self, target=other.target)  # the release brings the freeze
+        return replace(
+            self,
+            target=other.target,
+            before=other.before,
+            stop_tasks=other.stop_tasks,
+            stops_if_unfrozen=other.stops_if_unfrozen,
+        )
+
+    def only_softens(self, earlier: BackupPolicy) -> bool:
+        """Whether it is the earlier block of a project, with a freeze before that one's stop."""
+        softened = replace(earlier, stop_tasks=False, stops_if_unfrozen=True, project=self.project)
+        return earlier.stop_tasks and self == softened
 
     @property
     def capabilities(self) -> list[str]:
@@ -40,7 +68,7 @@ class BackupPolicy(Wire, frozen=True, kw_only=True):
         needed = []
         if self.before:
             needed.append("alloc-exec")
-        if self.stop_tasks:
+        if self.may_stop:
             needed.append("alloc-lifecycle")
         return needed
 

@@ -7,7 +7,7 @@ that has written after a takeover is alive, and keeps its snapshots.
 
 from collections.abc import Mapping, Sequence
 from datetime import UTC
-from typing import Annotated
+from typing import Annotated, ClassVar
 lazy from urllib.parse import quote, unquote
 
 from msgspec import Meta
@@ -22,8 +22,8 @@ from daemon.model.wording import iso
 UNNAMED = "0.4"
 #: the tag of a snapshot that follows its own volume's `cron` and `keep`.
 OWN_SCHEDULE = "schedule=own"
-#: the tasks were paused; the action of `before` has run.
-PAUSED, RAN_BEFORE = "paused", "before"
+#: the tasks did not run; that was by a freeze; the action of `before` has run.
+PAUSED, FROZEN, RAN_BEFORE = "paused", "frozen", "before"
 #: half the size is a sharp drop only if at least this much is missing.
 _DROP_BYTES = 1 << 20
 
@@ -78,6 +78,8 @@ class Release(Wire, frozen=True, kw_only=True):
 class Snapshot(Wire, frozen=True, kw_only=True):
     """`id`: the short one. `time_ns`: the time of day. The sizes are None while they are unknown."""
 
+    newer: ClassVar[dict[str, int]] = {"was_frozen": 7}
+
     id: _Word
     time_ns: int
     size_bytes: int | None = None
@@ -86,6 +88,7 @@ class Snapshot(Wire, frozen=True, kw_only=True):
     #: the same in the snapshots that one backup has taken of several volumes.
     backup_id: _Word = ""
     was_paused: bool = False
+    was_frozen: bool = False
     ran_before: bool = False
     #: its writer has not restored another's state, and so has also written the snapshots without tags.
     is_original: bool = False
@@ -103,6 +106,7 @@ class Snapshot(Wire, frozen=True, kw_only=True):
             cluster=values.get("cluster", UNNAMED),
             backup_id=values.get("backup", ""),
             was_paused=PAUSED in values,
+            was_frozen=FROZEN in values,
             ran_before=RAN_BEFORE in values,
             is_original="original" in values,
             took_over_ns=min(int(took_over_s), 2**33) * NS_PER_S if took_over_s.isdecimal() else 0,

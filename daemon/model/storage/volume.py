@@ -145,6 +145,8 @@ class OperationResult(Wire, frozen=True, kw_only=True):
 class VolumeOperation(Wire, frozen=True, kw_only=True):
     """A move, restore or backup; see daemon/state/apply/volume_operations.py."""
 
+    newer: ClassVar[dict[str, int]] = {"freezes": 7}
+
     id: str
     kind: str
     #: the current step and those after it; (): it has ended.
@@ -165,7 +167,9 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
     is_scheduled: bool = False
     #: the users keep their allocations until the switch.
     pauses: bool = False
-    #: the id of the record that runs restic for all of them.
+    #: its step `backup` reads the volumes as they were in one freeze of their writers.
+    freezes: bool = False
+    #: the id of the record that runs restic for all of them, or for those of its node if a backup has several.
     performer: str = ""
     #: the writer whose snapshots are restored.
     cluster: str = ""

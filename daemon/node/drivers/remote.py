@@ -124,6 +124,9 @@ class RemoteDriver:
     async def view(self, task_id: str, user: str) -> TaskView:
         return await self._host.call(self._driver.task_view(task_id, user), timeout_s=10.0)
 
+    async def cgroups_to_freeze(self, task_id: str) -> list[str]:
+        return await self._host.call(self._driver.cgroups_to_freeze(task_id), timeout_s=10.0)
+
     async def image_digests(self, task_id: str) -> tuple[str, ...]:
         return await self._host.call(self._driver.image_digests(task_id), timeout_s=_SHORT_S)
 

@@ -81,6 +81,8 @@ class AllocRunner:
         self._inputs: deque[i.AllocInput | Placed] = deque()
         self._woken = asyncio.Event()
         self._timers = Timers(self._on_timer)
+        #: ends the freeze of its tasks; None: there is none.
+        self._thaw: Callable[[], None] | None = None
         self._make_parts()
         self._reported: tuple[Allocation, tuple[ServiceInstance, ...] | None] | None = None
         #: the last state that was written to the agent's log. For a restored allocation, an earlier agent has logged
@@ -213,6 +215,39 @@ class AllocRunner:
 
     def is_paused_by(self, key: str) -> bool:
         return key in self.core.pauses and self._is_idle
+
+    @property
+    def live_attempts(self) -> dict[str, int]:
+        """The current attempt of each task that runs."""
+        records = {name: task.record for name, task in self.core.tasks.items()}
+        return {name: record.attempt for name, record in records.items() if record.phase in _ALIVE}
+
+    @property
+    def is_in_transition(self) -> bool:
+        """Whether a task may have processes that its driver cannot name now."""
+        return any(map(self._is_in_transition, self.core.tasks))
+
+    def _is_in_transition(self, task: str) -> bool:
+        record = self.core.tasks[task].record
+        runner = self._task_runners.get(task)
+        if record.phase in _ALIVE:
+            return runner is None or not runner.is_attached
+        if record.phase is Phase.STARTING:
+            return runner is None or runner.begun_attempt == record.attempt
+        return record.phase in (Phase.ABORTING, Phase.ENDING)
+
+    @property
+    def is_frozen(self) -> bool:
+        return self._thaw is not None
+
+    def note_freeze(self, thaw: Callable[[], None]) -> None:
+        """A backup freezes its tasks. `thaw` is called before anything is done to one of them."""
+        self._thaw = thaw
+        self.checks.suspend()
+
+    def note_thaw(self) -> None:
+        self._thaw = None
+        self.checks.resume(self._deps.now_ns())
 
     def _on_timer(self, task: str, timer: Timer) -> None:
         if timer is Timer.GROUP_DELAY and self.core.spec.drains_requests:
@@ -388,6 +423,8 @@ class AllocRunner:
     async def _do(self, effect: Effect) -> None:
         match effect:
             case TaskEffect():
+                if self._thaw is not None:
+                    self._thaw()
                 self._task_runners[effect.task].do(effect)
             case SetTimer():
                 self._timers.set(effect.task, effect.timer, (effect.at_ns - self._deps.now_ns()) / 1e9)

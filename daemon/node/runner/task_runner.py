@@ -108,6 +108,8 @@ class TaskRunner:
         self._stderr_start: Place | None = None
         #: the attempt whose launch has been answered.
         self._answered_attempt = 0
+        #: the last attempt that the driver was told to start.
+        self.begun_attempt = self._inherited_attempt
         #: the last attempt that was called off.
         self._aborted_attempt = 0
         scope.spawn(self._work(), f"{context.name}/effects")
@@ -119,6 +121,11 @@ class TaskRunner:
             if self._launch is not None:
                 self._launch.cancel()
         self._queue.put_nowait(effect)
+
+    @property
+    def is_attached(self) -> bool:
+        """Whether the driver has the current attempt, which after a restart of the agent takes a moment."""
+        return self._waiter is not None
 
     def driver(self) -> RemoteDriver:
         """The task's driver, whatever its health. Raises DriverError when the node does not have it (any more)."""
@@ -332,6 +339,7 @@ class TaskRunner:
     async def _start_in_driver(
         self, driver: RemoteDriver, config: TaskConfig, attempt: int
     ) -> i.Launched | i.LaunchFailed:
+        self.begun_attempt = attempt
         try:
             if self._attached is None:
                 handle = await driver.start(config)

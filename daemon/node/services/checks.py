@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from daemon.model.base import NS_PER_S
 from daemon.model.monitoring.condition import Cause
 from daemon.model.networking.service import Check, CheckRestart, Health, check_title
 from daemon.node.runner.inputs import CheckFailed
@@ -21,6 +22,9 @@ from daemon.node.services.registrations import ServiceCheck
 
 #: what a container engine says when a full disk keeps it from starting a command.
 _NOT_LAUNCHED = re.compile(r"OCI runtime exec failed: .*no space left on device")
+#: after a freeze, a task has requests to catch up with. An engine keeps its verdict until its own next check.
+_CATCH_UP_S = 2.0
+_ENGINE_CATCH_UP_S = 60.0
 
 # Decides when a failing check restarts its task (`check_restart`).
 #
@@ -114,6 +118,22 @@ class Checks:
         self._states: dict[str, _CheckState] = {}
         #: the changes of status that the owner has yet to take.
         self.changes: list[CheckChange] = []
+        self._is_suspended = False
+        self._resumed_ns: int | None = None
+
+    def suspend(self) -> None:
+        """The tasks are frozen, so a failure says nothing about them."""
+        self._is_suspended = True
+
+    def resume(self, now_ns: int) -> None:
+        self._is_suspended = False
+        self._resumed_ns = now_ns
+
+    def _may_have_met_freeze(self, spec: ServiceCheck, now_ns: int) -> bool:
+        if self._is_suspended or self._resumed_ns is None:
+            return self._is_suspended
+        catch_up_s = _ENGINE_CATCH_UP_S if spec.check.from_image else _CATCH_UP_S
+        return now_ns < self._resumed_ns + (spec.probe.timeout_s + catch_up_s) * NS_PER_S
 
     def set_checks(self, checks: Iterable[ServiceCheck], now_ns: int, listed: Collection[str] = ()) -> None:
         """Run exactly these checks from now on. `listed`: ids of the checks whose instances are listed already."""
@@ -136,6 +156,8 @@ class Checks:
         """Record a result. Returns the input for the core if tasks must restart."""
         state = self._states.get(check_id)
         if state is None:
+            return None
+        if not result.good and self._may_have_met_freeze(state.spec, now_ns):
             return None
         check, status = state.spec.check, result.status
         if check.type == "script" and state.result is not None and _NOT_LAUNCHED.match(result.output):

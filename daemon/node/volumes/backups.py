@@ -21,16 +21,18 @@ from daemon.model.storage.backup import not_removed
 from daemon.model.storage.directories import INNER_DISK_ADVICE, is_inner_copy
 from daemon.model.storage.local_data import data_paths
 from daemon.model.storage.path_mounts import written_subpaths
-from daemon.model.storage.snapshots import PAUSED, RAN_BEFORE, Snapshot
+from daemon.model.storage.snapshots import FROZEN, PAUSED, RAN_BEFORE, Snapshot
 from daemon.model.storage.volume import DynamicVolume, Step, VolumeOperation
-from daemon.node.volumes import directories
+from daemon.node.volumes import directories, still
 from daemon.node.volumes.actions import run_action
+from daemon.node.volumes.freeze import require_freezable
 from daemon.node.volumes.inner_disks import inner_disks
 from daemon.node.volumes.mirror import TICK_NS
+from daemon.node.volumes.moment import Meet, Moment, in_pass
 from daemon.node.volumes.pause import Volumes
 from daemon.node.volumes.site import Site
 from daemon.node.volumes.spare_room import require_spare_room
-from daemon.restic.client import MissingRepository, Progress, Restic, ResticError
+from daemon.restic.client import FIRST_UPLOAD_TAG, MissingRepository, Progress, Restic, ResticError
 from plugins.mounts import mount_point_of
 
 log = logging.getLogger("encamp.volumes")
@@ -43,6 +45,8 @@ _PASSES_MAX = 3
 #: a page may have been dirty for this long before a snapshot began.
 _DIRTY_NS = 600 * NS_PER_S
 _AT_ONCE = 3
+#: a volume with no more bytes and files is copied whole for a freeze, which is faster than a first pass.
+_SMALL_VOLUME = 128 << 20, 5000
 #: followed by the mount point of a registered directory.
 _DISK_TAG = "disk="
 #: followed by the subpath at which it has another disk.
@@ -57,6 +61,8 @@ class _Member:
     order: RepositoryOrder
     restic: Restic
     first_pass: str = ""
+    #: the snapshot of the stand-ins in its still.
+    outline: str = ""
     ran_before: bool = False
     inner_disks: Sequence[str] = ()
     stored: Snapshot | None = None
@@ -67,10 +73,13 @@ class _Member:
 class Backups:
     """One for each operation. `listings` and `warnings` are the results of the last step, also if that has failed."""
 
-    def __init__(self, site: Site, volumes: Volumes, operation: VolumeOperation, progress: Progress) -> None:
+    def __init__(
+        self, site: Site, volumes: Volumes, operation: VolumeOperation, progress: Progress, meet: Meet
+    ) -> None:
         self._site = site
         self._volumes = volumes
         self._operation = operation
+        self._meet = meet
         self._progress = progress
         self._members: dict[str, _Member] = {}
         self._may_pause = False
@@ -92,6 +101,10 @@ class Backups:
             member = self._members.setdefault(order.storage_id, _Member(record, order, restic))
             member.order = order
             member.restic = restic
+        if step is Step.BACKUP and self._operation.freezes:
+            await self._back_up_frozen()
+            await self._for_each_volume(self._list)
+            return
         if step in (Step.PAUSED_BACKUP, Step.RESTORE) or record.copy_of:
             # stopped jobs and restores do not wait for other backups
             await self._perform(step)
@@ -285,7 +298,7 @@ class Backups:
 
     async def _back_up(self, step: Step, member: _Member) -> None:
         path = await self._path(member)
-        tags = list(member.order.tags)
+        tags = [*member.order.tags, *await self._own_tags(member, path)]
         if step is Step.PAUSED_BACKUP:
             path = await asyncio.to_thread(os.path.realpath, path)
             parent = member.first_pass
@@ -293,15 +306,78 @@ class Backups:
         else:
             path = await asyncio.to_thread(directories.flush, path)
             parent = await self._parent_snapshot(member, path)
-        if member.ran_before:
-            tags.append(RAN_BEFORE)
-        if not member.record.plugin_id:
-            tags.append(_DISK_TAG + quote(await asyncio.to_thread(mount_point_of, path)))
-            tags += (_INNER_DISK_TAG + quote(subpath) for subpath in member.inner_disks)
         stall_s = 0.0 if step is Step.BACKUP else _OFFLINE_STALL_S
         member.stored = await member.restic.back_up(
             path, parent, tags, partial(self._note_progress, member), stall_s
         )
+
+    async def _own_tags(self, member: _Member, path: str) -> list[str]:
+        """What only the node knows of a snapshot."""
+        tags = [RAN_BEFORE] if member.ran_before else []
+        if not member.record.plugin_id:
+            tags.append(_DISK_TAG + quote(await asyncio.to_thread(mount_point_of, path)))
+            tags += (_INNER_DISK_TAG + quote(subpath) for subpath in member.inner_disks)
+        return tags
+
+    async def _back_up_frozen(self) -> None:
+        """Make a still of each volume in one freeze, and store those. Raises: NotFrozen, Conflict."""
+        records = [member.record for member in self._members.values()]
+        await require_freezable(self._site, records)
+        place = str(self._site.stills / os.urandom(8).hex())
+        stills = {}
+        for storage_id, member in self._members.items():
+            path = await asyncio.to_thread(os.path.realpath, await self._path(member))
+            stills[storage_id] = still.Still(path, f"{place}/{storage_id}")
+        try:
+            await asyncio.to_thread(os.makedirs, place, 0o700)
+            async with self._site.backups:
+                await self._for_each_volume(lambda each: self._outline(each, stills[each.record.storage_id]))
+            # not in turn with other backups: two of them could each wait for the other's node
+            moment = Moment(self._site, self._volumes, records, list(stills.values()), self._meet)
+            tags = (await moment.capture()).tags
+
+            async def store(member: _Member) -> None:
+                storage_id = member.record.storage_id
+                await self._store_still(member, stills[storage_id], tags[storage_id])
+
+            async with self._site.backups:
+                await self._for_each_volume(store)
+        except Conflict, OSError:
+            await self._for_each_volume(self._forget_stored)
+            raise
+        finally:
+            await in_thread(still.remove, place)
+
+    async def _outline(self, member: _Member, copy: still.Still) -> None:
+        """Upload a large volume while the tasks run, and make restic take the still's stand-ins for those files."""
+        if not await asyncio.to_thread(still.is_larger, copy.source, *_SMALL_VOLUME):
+            return
+        parent = await self._parent_snapshot(member, copy.source)
+        # the files that were just marked for reading must not count as changing
+        await asyncio.sleep(TICK_NS / NS_PER_S)
+        settled_ns = time.time_ns() - TICK_NS
+        await in_pass(copy.outline)
+        upload = partial(
+            member.restic.upload, cluster=member.order.cluster, progress=partial(self._note_progress, member)
+        )
+        member.first_pass = await upload(copy.source, parent)
+        await asyncio.to_thread(directories.mark_for_reading, copy.source, settled_ns)
+        member.outline = await upload(copy.path, member.first_pass, is_copy=True)
+
+    async def _store_still(self, member: _Member, copy: still.Still, tags: Sequence[str]) -> None:
+        """Raises: Conflict, also if restic has read a stand-in, which has only zeros."""
+        await in_thread(copy.seal)
+        tags = [*tags, *await self._own_tags(member, copy.source), PAUSED, FROZEN]
+        if member.outline:
+            tags.append(FIRST_UPLOAD_TAG + member.first_pass)
+        progress = partial(self._note_progress, member)
+        member.stored = await member.restic.back_up(copy.path, member.outline, tags, progress)
+        if not member.outline:
+            return
+        if path := await member.restic.first_changed(member.first_pass, member.stored.id, copy.is_stand_in):
+            raise Conflict(
+                f"the first pass has missed {path!r}, which may have been moved meanwhile; try again"
+            )
 
     async def _check(self, member: _Member) -> None:
         try:
@@ -315,9 +391,11 @@ class Backups:
         An empty volume may be a disk that is not mounted, and its snapshot must not displace those with data.
         """
         order = member.order
-        if member.first_pass and not order.append_only:
+        freezes = self._operation.freezes
+        if (member.first_pass or freezes) and not order.append_only:
             try:
-                await member.restic.forget_uploads(order.cluster)
+                # a still has other inodes, so only its first pass spares the next backup from reading all files
+                await member.restic.forget_uploads(order.cluster, member.first_pass if freezes else "")
             except ResticError as error:
                 log.warning("the first pass of volume %s was not removed: %s", member.record.name, error)
         directory = await asyncio.to_thread(directories.look_at, await self._path(member))

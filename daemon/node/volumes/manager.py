@@ -61,6 +61,7 @@ from daemon.model.storage.volume import (
 )
 from daemon.node.disk.volumes import CreatedVolume
 from daemon.node.store import NodeStore
+from daemon.node.volumes.freeze import thaw_recorded
 from daemon.node.volumes.in_place import InPlace
 from daemon.node.volumes.inner_disks import InnerDisks
 from daemon.node.volumes.pause import Pause
@@ -69,6 +70,7 @@ from daemon.node.volumes.site import Site
 from daemon.rpc.timeouts import NODE_REPORT_CALL_S
 from plugins.driver import DriverError
 lazy from daemon.node.volumes.directories import has_only_folders
+lazy from daemon.node.volumes.still import remove as remove_stills
 
 if TYPE_CHECKING:
     from daemon.node.volumes.steps import Steps
@@ -151,6 +153,9 @@ class VolumeManager:
 
     async def start(self) -> None:
         """Find the plugins, and begin to make the volumes of the local state again."""
+        await asyncio.to_thread(thaw_recorded, self._site.config.state_path)
+        for place in await asyncio.to_thread(list, self._site.stills.glob("*")):
+            self._scope.spawn(asyncio.to_thread(remove_stills, str(place)), "stills of an earlier agent")
         self._attributes = await self._plugins.find()
         self.heard(await self._store.load_volumes(), 0)
         for volume in self._volumes.values():
@@ -491,6 +496,9 @@ class VolumeManager:
         if step is not None:
             from daemon.node.volumes.steps import Steps
 
+            # a backup begins anew when it falls back to a stop
+            if step is Step.CHECK:
+                volume.steps = None
             volume.steps = volume.steps or Steps(self._site, self, record)
             volume.work = Scope(f"volume {record.name}")
             volume.work.keep("volume operation", partial(volume.steps.perform, step), record.id)

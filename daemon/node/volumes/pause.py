@@ -112,6 +112,10 @@ class Pause:
             await asyncio.sleep(_POLL_S)
         self.is_complete = True
 
+    def keep_out(self) -> None:
+        """In place of `begin`, for a freeze: stop no task, but let none start."""
+        self.is_complete = True
+
     async def _await_prestart_tasks(self) -> None:
         """Wait until no user runs a prestart task. Raises: Conflict.
 

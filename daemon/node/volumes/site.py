@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import count
+from pathlib import Path
 from typing import Any, Protocol
 
 from daemon.model.storage.volume import DynamicVolume
@@ -46,6 +47,19 @@ class User(Protocol):
 
     def is_paused_by(self, key: str) -> bool: ...
 
+    @property
+    def live_attempts(self) -> dict[str, int]: ...
+
+    @property
+    def is_in_transition(self) -> bool: ...
+
+    @property
+    def is_frozen(self) -> bool: ...
+
+    def note_freeze(self, thaw: Callable[[], None]) -> None: ...
+
+    def note_thaw(self) -> None: ...
+
 
 class Order(Protocol):
     """Keeps the order of `depends_on` among users."""
@@ -81,6 +95,11 @@ class Site:
     #: few pages are on their way here at a time, so that the responses to heartbeats do not wait behind many.
     pages: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(3))
     backups: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(2))
+
+    @property
+    def stills(self) -> Path:
+        """Where backups keep their local copies."""
+        return self.config.state_path / "stills"
 
     def users_of(self, volumes: Sequence[DynamicVolume]) -> list[User]:
         return list(dict.fromkeys(user for volume in volumes for user in self.users(volume)))

@@ -6,6 +6,7 @@ After a restart, an agent repeats the step from its beginning; only a paused bac
 
 import asyncio
 import logging
+import os
 import shlex
 import sqlite3
 from collections.abc import Iterator
@@ -30,6 +31,7 @@ from daemon.model.errors import (
 from daemon.model.storage.volume import DynamicVolume, Step
 from daemon.node.preflight import require_startable
 from daemon.node.volumes.backups import Backups
+from daemon.node.volumes.freeze import NotFrozen
 from daemon.node.volumes.mirror import Mirror, batches
 from daemon.node.volumes.pause import Volumes, await_batch_jobs, check_replaceable
 from daemon.node.volumes.site import Site
@@ -58,7 +60,8 @@ class Steps:
         self._record = record
         self._operation = record.operation
         self._volumes = volumes
-        self._backups = Backups(site, volumes, record.operation, self._progress)
+        self._backups = Backups(site, volumes, record.operation, self._progress, self._meet)
+        self._run_id = os.urandom(8).hex()
         self._mirror: Mirror | None = None
         self._has_copied = False
         self._report: api.StepReport
@@ -83,6 +86,7 @@ class Steps:
         except (EncampError, DriverError, OSError, ValueError, sqlite3.Error) as error:
             why = f"on node {self._site.config.name}: {error}"
             is_interrupted = isinstance(error, EncampError) and "interrupted" in error.details
+            self._report = replace(self._report, is_unfrozen=isinstance(error, NotFrozen))
         except Exception as error:
             # a bug must not keep the volume's jobs stopped
             log.exception("the step %s of volume %s has failed", step, self._record.name)
@@ -104,6 +108,19 @@ class Steps:
                 if is_page and asyncio.get_running_loop().time() > until_s:
                     raise
             await asyncio.sleep(AGAIN_S)
+
+    async def _meet(self, attempt: int, meeting: api.Meeting, problem: str) -> api.FreezeVerdict:
+        vote = api.FreezeVote(
+            node_id=self._report.node_id,
+            secret_id=self._report.secret_id,
+            operation_id=self._operation.id,
+            volume_id=self._record.id,
+            run_id=self._run_id,
+            attempt=attempt,
+            meeting=meeting,
+            problem=problem[:1000].encode(errors="replace").decode(),
+        )
+        return await self._call(api.NODE_MEET_FOR_FREEZE, vote)
 
     def _progress(self, done: int, total: int) -> None:
         self._report = replace(self._report, done_bytes=done, total_bytes=max(done, total))

@@ -148,13 +148,18 @@ def _segments(job: Job) -> set[tuple[str, bool]]:
 
 
 def warn_of_separate_backups(submission: Submission) -> Iterator[str]:
-    """A colocated project is backed up in one pause, and its user expects no less after adding `spread`."""
+    """A colocated project is stopped once for its backup, and its user expects no less after adding `spread`."""
     job, current = submission.job, submission.current
     was_spread = current is not None and current.uses_private_network
     if not job.is_project or not job.uses_private_network or was_spread:
         return
-    names = sorted(volume.name for volume in submission.state.volumes.of_job(job) if volume.backup)
-    together = circle_of(job, names[0]).volumes if names else frozenset()
+    policies = {
+        volume.name: volume.backup for volume in submission.state.volumes.of_job(job) if volume.backup
+    }
+    if all(policy.freezes for policy in policies.values()):
+        return
+    names = sorted(policies)
+    together = circle_of(job, names[0]).volumes
     if others := [name for name in names if name not in together]:
         yield (
             f'with spread, the volumes "{names[0]}" and "{others[0]}" are backed up at different moments. If they '

@@ -138,7 +138,10 @@ def _with_result(record: DynamicVolume, command: VolumeStepEnd) -> DynamicVolume
     """A record of the operation, with what a successful step has reported."""
     if record.id == command.volume_id:
         record = record.operating(is_step_done=True)
-    if command.snapshots:
+    operation = record.operation
+    assert operation is not None
+    is_of_other_node = operation.kind == BACKUP and operation.performer not in ("", command.volume_id)
+    if command.snapshots and not is_of_other_node:
         record = record.operating(snapshot=command.snapshots[record.copy_of or record.name])
     if command.warning:
         record = record.operating(warning=command.warning)

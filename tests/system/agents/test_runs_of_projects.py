@@ -234,7 +234,7 @@ def test_a_backup_does_not_stop_the_database_under_a_scheduled_run(make_site, tm
     }
     script = "for n in $$(seq 150); do wget -qO- 127.0.0.1:8099/row || exit 1; sleep 0.1; done"
     report = SLEEPER | {"command": ["sh", "-c", script], "x-encamp": {"cron": "@yearly"}}
-    backup = {"x-encamp": {"backup": {"target": "nas"}}}
+    backup = {"x-encamp": {"backup": {"target": "nas", "stop_tasks": True}}}
     site.write("", {"db": db, "report": report}, volumes={"data": {}}, **backup)
     site.run("deploy")
     site.run("job", "periodic", "force", "shop/report")

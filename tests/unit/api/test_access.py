@@ -256,6 +256,7 @@ Namespace.GetNamespace              self:read                    operator reader
 Namespace.ListNamespaces            self:read                    operator reader
 Namespace.UpsertNamespace           cluster:manage               operator
 Node.AddAnonymousVolume             -                            node
+Node.MeetForFreeze                  -                            node
 Node.BeginVolumeStep                -                            node
 Node.Deregister                     node:write                   operator
 Node.Diagnose                       node:read                    operator reader

@@ -10,6 +10,7 @@ from daemon.compose.facts import ClusterFacts, Registered
 from daemon.jobspec.diagnostics import render
 from daemon.jobspec.volume_file import read_volume
 from daemon.model.releases.pins import ImagePin
+from daemon.model.storage.backup_policy import BackupPolicy
 from tests.support.compose_projects import one, read
 
 BACKUP = "name: p\nx-encamp: {backup: {target: nas, cron: '0 3 * * *', keep: {daily: 7}}}"
@@ -49,7 +50,7 @@ def test_the_advice_for_a_host_path_is_a_complete_volume_file(tmp_path):
     text = shlex.split(warning.suggestion.partition(": echo ")[2])[0]
     volume, problems = read_volume(text.encode(), "file", new_id=NODE_ID, register=True)
     assert not problems and (volume.node_id, volume.host_path) == (NODE_ID, "/mnt/data/pictures")
-    assert (volume.backup.target, volume.backup.keep, volume.backup.stop_tasks) == ("nas", {"daily": 7}, True)
+    assert (volume.backup.target, volume.backup.keep, volume.backup.freezes) == ("nas", {"daily": 7}, True)
 
 
 @pytest.mark.parametrize(
@@ -71,3 +72,24 @@ def test_the_warning_ends_when_a_volume_backs_the_path_up(tmp_path, volume, advi
 def test_a_volume_of_one_node_does_not_end_the_warning_for_a_project_that_may_run_on_another(tmp_path):
     volume = Registered(NODE_ID, "/mnt/data", has_backup=True)
     assert "only if the project runs on node 3c9e0000" in render(warnings(tmp_path, (), pics=volume))
+
+
+@pytest.mark.parametrize(
+    ("key", "stored", "owner", "level", "stops", "falls_back"),
+    [
+        ("", {}, "p", 7, False, False),
+        ("", {"stop_tasks": True}, "p", 7, False, True),
+        ("", {"stops_if_unfrozen": True}, "p", 7, False, True),
+        ("", {"stop_tasks": True}, "another", 7, False, False),
+        ("stop_tasks: false", {"stop_tasks": True}, "p", 7, False, False),
+        ("stop_tasks: true", {}, "p", 7, True, False),
+        ("", {}, "p", 6, True, False),
+    ],
+)
+def test_a_backup_freezes_and_only_a_project_that_had_a_stop_falls_back_to_it(
+    tmp_path, key, stored, owner, level, stops, falls_back
+):
+    deployed = ClusterFacts(backups={"v": BackupPolicy(**stored)}, owners={"v": owner}, feature_level=level)
+    text = one("", f"name: p\nx-encamp: {{backup: {{target: nas, {key}}}}}")
+    policy = read(tmp_path, text, lambda *_: deployed).plan.backup
+    assert (policy.stop_tasks, policy.stops_if_unfrozen) == (stops, falls_back)

@@ -41,6 +41,7 @@ ATTRIBUTES = {
 }
 DB = 'db: {image: db, restart: always, volumes: ["data:/data"]}'
 BACKUP = ', backup: {target: offsite, cron: "@yearly"}'
+STOPPING_BACKUP = ', backup: {target: offsite, cron: "@yearly", stop_tasks: true}'
 
 
 def web(image="web", replicas=2, keys=""):
@@ -273,9 +274,10 @@ async def test_a_network_that_a_colocated_project_has_too_is_warned_of(cluster):
 @pytest.mark.parametrize(
     ("mounts", "top", "is_warned"),
     [
-        ('"media:/m"', "spread: true" + BACKUP, True),
-        ('"media:/m", "data:/d"', "spread: true" + BACKUP, False),
-        ('"media:/m"', "spread: false" + BACKUP, False),
+        ('"media:/m"', "spread: true" + STOPPING_BACKUP, True),
+        ('"media:/m"', "spread: true" + BACKUP, False),
+        ('"media:/m", "data:/d"', "spread: true" + STOPPING_BACKUP, False),
+        ('"media:/m"', "spread: false" + STOPPING_BACKUP, False),
         ('"media:/m"', "spread: true", False),
     ],
 )
@@ -316,7 +318,7 @@ class TestBackupsBesideScheduledRuns:
     @pytest.fixture
     async def cluster(self, cluster):
         await cluster.deploy(
-            DB, 'report: {image: r, x-encamp: {cron: "*/10 * * * *"}}', top="spread: true" + BACKUP
+            DB, 'report: {image: r, x-encamp: {cron: "*/10 * * * *"}}', top="spread: true" + STOPPING_BACKUP
         )
         return cluster
 

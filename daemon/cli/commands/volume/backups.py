@@ -49,7 +49,8 @@ _detach_option = option("-detach", is_flag=True, help="Do not wait for the resul
 def backup(session: Session, volume: str, job: str, detach: bool) -> None:
     """Back up a volume, or those of a job, as their `backup` blocks say.
 
-    With `stop_tasks`, all volumes of an application are read in one pause, and replicas take turns.
+    All volumes of an application are read as they were in one short freeze of its tasks. With `stop_tasks`, the tasks
+    stop instead, and replicas take turns.
     """
     if bool(volume) == bool(job):
         raise InvalidInput("specify either a volume or -job")
@@ -65,11 +66,19 @@ def backup(session: Session, volume: str, job: str, detach: bool) -> None:
 
 def back_up_job(session: Session, job: str, namespace: str, *, detach: bool = False) -> None:
     """Raises: NotFound, Conflict."""
+    begun: set[str] = set()
+
+    def last_operation(volume: DynamicVolume) -> str:
+        operation = session.call(VOLUME_GET, id=volume.id, namespace=volume.namespace).volume.operation
+        return operation.id if operation is not None else ""
 
     def back_up(volume: DynamicVolume) -> None:
+        if begun and last_operation(volume) in begun:
+            return  # it was frozen together with the volumes of another node
         if not detach:
             await_backup(session, volume.id, volume.namespace)
         session.call(api.VOLUME_BACKUP, id=volume.id, namespace=volume.namespace, with_companions=True)
+        begun.add(last_operation(volume))
         follow(session, volume.id[:8], detach=detach, namespace=volume.namespace)
 
     _run_one_at_a_time(_one_of_each_set(session, _backed_up_volumes_of(session, job, namespace)), back_up)

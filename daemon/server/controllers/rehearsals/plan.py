@@ -236,7 +236,9 @@ def _common_snapshot(
     state: State, originals: Sequence[DynamicVolume], repositories: dict[str, BackupRepository]
 ) -> str:
     """Volumes that are backed up in one pause come from one backup, as in a real restore of them."""
-    if len(repositories) == 1 or not any(volume.backup and volume.backup.stop_tasks for volume in originals):
+    stops = any(volume.backup and volume.backup.may_stop for volume in originals)
+    has_frozen = any(newest.was_frozen for row in repositories.values() for newest in row.listed[-1:])
+    if len(repositories) == 1 or not (stops or has_frozen):
         return ""
     if any(row.shrunk for row in repositories.values()):
         return ""  # a snapshot that is named is not checked for its size

@@ -30,8 +30,9 @@ from daemon.server.controllers.base import Controller
 from daemon.server.controllers.disruptions.grants import Grants
 from daemon.server.controllers.launches.pauses import awaits_run
 from daemon.server.controllers.subscriptions import Changed, Subscription, on_nodes, on_topic
-from daemon.server.controllers.volumes import first_backups, rules
+from daemon.server.controllers.volumes import first_backups, freezes, rules
 from daemon.server.controllers.volumes.found import successor
+from daemon.server.controllers.volumes.meetings import Meetings
 from daemon.server.controllers.volumes.migrations import awaits_migration
 from daemon.server.controllers.volumes.moves import Planner, backed_up_together, require_idle
 from daemon.server.controllers.volumes.placement import lacks_identity, out_of_reach
@@ -84,6 +85,8 @@ class VolumeController(Controller):
         self._grants = grants
         #: operation id and step -> volume id -> bytes done and in all. Only this leader knows them.
         self.progress: dict[tuple[str, Step | None], dict[str, tuple[int, int]]] = {}
+        #: by operation id, for the backups that freeze.
+        self.meetings: dict[str, Meetings] = {}
         #: operation id -> the revert that its switch applies. It was admitted with the rights of its caller.
         self._reverts: dict[str, JobRegister] = {}
         #: operation id -> when its reservation ends.
@@ -106,10 +109,13 @@ class VolumeController(Controller):
         volumes = state.volumes.all()
         current = {(each.operation.id, each.step) for each in volumes if each.operation and each.step}
         self.progress = {key: value for key, value in self.progress.items() if key in current}
+        self.meetings = {key: value for key, value in self.meetings.items() if (key, Step.BACKUP) in current}
         self._unidentified = {each.node_id for each in volumes if not (each.identity or each.copy_of)}
         waits = [await self._release_room()]
-        # a backup with `stop_tasks` includes the application's other volumes, so it must begin before their own
-        pausing_first = sorted(volumes, key=lambda volume: not (volume.backup and volume.backup.stop_tasks))
+        # a freeze or a stop includes the application's other volumes, so it must begin before their own backups
+        pausing_first = sorted(
+            volumes, key=lambda volume: not (volume.backup and volume.backup.is_of_one_moment)
+        )
         for listed in pausing_first:
             await self._attempt_for(_subject(listed), self._take_step, listed, waits)
         node_ids = sorted({volume.node_id for volume in volumes})
@@ -330,9 +336,9 @@ class VolumeController(Controller):
             raise InvalidInput(
                 f'volume "{volume.name}" has no backup block; `encamp help backups` shows how to add one'
             )
-        if not (with_companions or volume.backup.stop_tasks):
+        if not (with_companions or volume.backup.is_of_one_moment):
             return [volume]
-        return backed_up_together(state, volume)
+        return freezes.with_other_nodes(state, backed_up_together(state, volume))
 
     def _new_local_operation(
         self, volume: DynamicVolume, kind: str, steps: tuple[Step, ...]
@@ -354,19 +360,35 @@ class VolumeController(Controller):
         first = volumes[0]
         state.volumes.writer.require_real("takes no backups")
         operation = self._new_local_operation(first, BACKUP, rules.backup_steps(state, volumes))
-        operation = replace(operation, is_scheduled=is_scheduled)
+        operation = freezes.with_method(state, volumes, replace(operation, is_scheduled=is_scheduled))
+        performers: dict[str, str] = {}
         records = []
         for volume in volumes:
             assert volume.backup is not None and first.backup is not None
             require_idle(state, volume)
             row = await self._repositories.ensure(repository_of(volume, volume.backup.target))
-            record = replace(
-                volume, operation=replace(operation, repository=row.key), awaits_first_backup=False
+            own = replace(
+                operation,
+                repository=row.key,
+                performer=performers.setdefault(volume.node_id, volume.id),
+                source_node_id=volume.node_id,
+                target_node_id=volume.node_id,
             )
+            record = replace(volume, operation=own, awaits_first_backup=False)
             if volume.backup.schedule == first.backup.schedule:
                 record = replace(record, backup_tried_ns=self._context.clock.wall_ns())
             records.append(record)
         return await self.begin(tuple(records))
+
+    async def end_unfrozen(self, record: DynamicVolume, why: str) -> int:
+        """No freeze has succeeded: fail the backup, or begin it anew with a stop. Returns the index of the entry."""
+        assert record.operation is not None
+        records = self._context.state.volumes.in_operation(record.operation.id)
+        if not freezes.may_stop(records):
+            return await self.end_step(record, Step.BACKUP, f"{why}. {freezes.ADVICE}")
+        log.warning("the backup of volume %s stops its tasks: %s", record.name, why)
+        now_ns = self._context.clock.now_ns()
+        return await self.begin(tuple(freezes.with_stop(each, why, now_ns) for each in records))
 
     async def end_step(
         self,

@@ -39,6 +39,8 @@ class Members:
         self._operation: VolumeOperation = performer.operation
         self._all = state.volumes.in_operation(self._operation.id)
         self.records = [each for each in self._all if bool(each.copy_of) == bool(performer.copy_of)]
+        if self._operation.kind == BACKUP:
+            self.records = [each for each in self.records if each.node_id == performer.node_id]
 
     def repository(self, record: DynamicVolume) -> BackupRepository:
         assert record.operation is not None
@@ -63,18 +65,23 @@ class Members:
             order,
             expected=expected_storage(self._state, target, row),
             cluster=writer.id,
-            tags=(
-                *writer.tags(target.name),
-                f"backup={self._operation.id[:8]}",
-                schedule,
-                *self._release_tags(record),
-            ),
+            tags=self.tags(record),
             parts=row.due_parts(today) if verifies else (),
             checks_with_cache=not verifies,
             append_only=target.append_only,
             keep=keep if self._may_remove() else {},
             removable=writer.removable(target.name, row.listed, schedule),
             spared=self._for_rollbacks(row, today),
+        )
+
+    def tags(self, record: DynamicVolume) -> tuple[str, ...]:
+        """Those of a snapshot that is taken now."""
+        schedule, _ = self._retention(record)
+        return (
+            *self._state.volumes.writer.tags(self.repository(record).target),
+            f"backup={self._operation.id[:8]}",
+            schedule,
+            *self._release_tags(record),
         )
 
     def _for_rollbacks(self, row: BackupRepository, today: int) -> tuple[str, ...]:
@@ -121,7 +128,7 @@ class Members:
         snapshots only if there are no scheduled backups to do that.
         """
         assert self._performer.backup is not None
-        if any(self.repository(each).shrunk for each in self.records):
+        if any(self.repository(each).shrunk for each in self._all):
             return False
         return self._operation.is_scheduled or not self._performer.backup.cron
 
@@ -210,9 +217,9 @@ class Members:
 
     def _newest_to_restore(self, listings: dict[str, list[Snapshot]]) -> tuple[dict[str, Snapshot], str]:
         """By volume, the snapshots to restore if the user has named none; and a warning. Raises: Conflict."""
-        needs_one_moment = len(listings) > 1 and any(
-            each.backup and each.backup.stop_tasks for each in self._all
-        )
+        stops = any(each.backup and each.backup.may_stop for each in self._all)
+        has_frozen = any(listing[-1].was_frozen for listing in listings.values())
+        needs_one_moment = len(listings) > 1 and (stops or has_frozen)
         chosen = taken_together(listings) if needs_one_moment else {}
         if chosen:
             _require_newest_pause(listings, chosen)

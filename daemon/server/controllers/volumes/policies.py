@@ -35,11 +35,17 @@ def with_policies(
     """The records of these volumes, by name, with their new blocks. Raises: EncampError."""
     records = []
     for name, policy in sorted(policies.items()):
-        call.require("host-volume-create", namespace)
         named = (
             each for each in context.state.volumes.all() if (each.namespace, each.name) == (namespace, name)
         )
-        if (stored := next(named, None)) is None:
+        stored = next(named, None)
+        if stored and stored.backup and stored.owner == policy.project and policy.only_softens(stored.backup):
+            # an unchanged project needs no further right. If its volume is busy, the next submission does this
+            if stored.state == READY and not stored.step:
+                records.append(replace(stored, backup=policy))
+            continue
+        call.require("host-volume-create", namespace)
+        if stored is None:
             raise NotFound(f'nothing was released: volume "{name}" was deleted meanwhile; try again')
         if stored.state != READY:
             raise Conflict(

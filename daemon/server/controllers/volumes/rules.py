@@ -28,6 +28,8 @@ MOVE_RETRY_NS = 300 * NS_PER_S
 _INTERRUPTED_RETRY_NS = 900 * NS_PER_S
 #: how long a scheduled backup waits for the disruption budget.
 BACKUP_WAIT_NS = 3600 * NS_PER_S
+STEPS_WITHOUT_STOP = Step.CHECK, Step.BACKUP, Step.PRUNE
+STEPS_WITH_STOP = Step.CHECK, Step.UPLOAD, Step.WAIT, Step.PAUSED_BACKUP, Step.PRUNE
 _RETURNING = (Availability.STARTING, Availability.SETTLING)
 
 
@@ -43,7 +45,7 @@ def backup_due_ns(volume: DynamicVolume, wall_ns: int) -> int:
     due_ns = next_launch_ns(schedule, volume.backup_tried_ns)
     if last is None or last.kind != BACKUP or not last.error:
         return due_ns
-    if not policy.stop_tasks:
+    if not policy.may_stop:
         return min(due_ns, volume.backup_tried_ns + BACKUP_RETRY_NS)
     # tasks are stopped again only if that is likely to help, and only near the time that the user has chosen
     retry_ns = max(wall_ns, volume.backup_tried_ns + _INTERRUPTED_RETRY_NS)
@@ -62,8 +64,8 @@ def backup_steps(state: State, volumes: Sequence[DynamicVolume]) -> tuple[Step, 
     jobs = (state.job(user.namespace, user.job_id) for user in state.volumes.users(volumes, leaving=False))
     is_unused = all(job is not None and job.is_one_off for job in jobs)
     if not any(each.stop_tasks or (each.before and is_unused) for each in policies):
-        return Step.CHECK, Step.BACKUP, Step.PRUNE
-    return Step.CHECK, Step.UPLOAD, Step.WAIT, Step.PAUSED_BACKUP, Step.PRUNE
+        return STEPS_WITHOUT_STOP
+    return STEPS_WITH_STOP
 
 
 class Obstacle(NamedTuple):

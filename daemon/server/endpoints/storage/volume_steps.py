@@ -1,5 +1,7 @@
 """Node.BeginVolumeStep and Node.ReportVolumeStep: confirms the steps of volume operations, and stores their results."""
 
+import asyncio
+
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
@@ -9,6 +11,7 @@ from daemon.model.storage.backup import DAY_NS
 from daemon.model.storage.volume import READY, RESTORE, DynamicVolume, Step, VolumeOperation
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
+from daemon.server.controllers.volumes.meetings import Meetings
 from daemon.server.controllers.volumes.migrations import awaits_migration
 from daemon.server.controllers.volumes.orders import Members
 from daemon.server.controllers.volumes.replacements import arriving_tasks
@@ -17,20 +20,23 @@ from daemon.state.commands import BackupRepositoryUpdate
 
 #: these run a `before` action, take a snapshot, or lead to a stop.
 _NOT_IN_MIGRATIONS = (Step.CHECK, Step.BACKUP, Step.WAIT, Step.PAUSED_BACKUP)
+#: how long one call waits for the other nodes of a freeze, and how often it looks.
+_MEETING_S = 2.0
+_MEETING_POLL_S = 0.01
 
 
 class VolumeStepEndpoints(Endpoints):
     """The handlers."""
 
-    async def _performing(self, request: api.StepReport) -> DynamicVolume:
+    async def _performing(self, request: api.StepReport | api.FreezeVote, step: Step) -> DynamicVolume:
         """The record whose current step the node speaks of. Raises: NotFound."""
         await self._context.read_barrier()
         node = authenticate(self._context.state, request.node_id, request.secret_id)
         for each in self._context.state.volumes.in_operation(request.operation_id):
             is_reported_volume = each.id == request.volume_id and each.node_id == node.id
-            if is_reported_volume and each.step_to_perform == request.step:
+            if is_reported_volume and each.step_to_perform == step:
                 return each
-        raise NotFound(f"the step {request.step} of operation {request.operation_id} is over")
+        raise NotFound(f"the step {step} of operation {request.operation_id} is over")
 
     def _day_of_step(self, record: DynamicVolume) -> int:
         """The day on which the current step began, which is the same in its grant and at its end."""
@@ -44,7 +50,7 @@ class VolumeStepEndpoints(Endpoints):
         A node asks before it touches any data, because it may know the step from a server that lags behind.
         Raises: NotFound, Conflict, Unavailable.
         """
-        record = await self._performing(request)
+        record = await self._performing(request, request.step)
         assert record.operation is not None
         _require_performable(record.operation)
         state = self._context.state
@@ -84,16 +90,46 @@ class VolumeStepEndpoints(Endpoints):
             if record.operation is not None and record.operation.in_place and not record.copy_of
         }
 
+    @handles(api.NODE_MEET_FOR_FREEZE)
+    async def meet_for_freeze(self, request: api.FreezeVote, call: Call) -> api.FreezeVerdict:
+        """Respond when all nodes of a backup have come equally far. Raises: NotFound, Conflict, Unavailable."""
+        record = await self._performing(request, Step.BACKUP)
+        assert record.operation is not None
+        state = self._context.state
+        node_ids = {each.node_id for each in state.volumes.in_operation(request.operation_id)}
+        is_alone = len(node_ids) == 1
+        if self._awaits_migration(record.operation):
+            if request.meeting is api.Meeting.READY:
+                raise Unavailable("a migration is running", retry_after_s=0.5)
+            request = replace(request, problem="a migration has begun")
+        members = Members(state, record)
+        tags = {each.storage_id: members.tags(each) for each in members.records}
+        meetings = self._leader().volumes.meetings.setdefault(request.operation_id, Meetings())
+        meetings.add(request, is_alone=is_alone)
+        for _ in range(round(_MEETING_S / _MEETING_POLL_S)):
+            if (problem := meetings.problem(request, node_ids)) is not None:
+                return api.FreezeVerdict(index=state.index, problem=problem, is_alone=is_alone, tags=tags)
+            await asyncio.sleep(_MEETING_POLL_S)
+        # its vote was lost with an earlier leader
+        if any(
+            each.operation and each.operation.is_step_done
+            for each in state.volumes.in_operation(request.operation_id)
+        ):
+            raise Conflict("the leader has changed during the freeze; try again", interrupted=True)
+        raise Unavailable("another node of the backup is not ready yet", retry_after_s=0.1)
+
     @handles(api.NODE_REPORT_STEP)
     async def report_step(self, request: api.StepReport, call: Call) -> Empty:
         """Keep a step's progress in the leader's memory, and write its end to the log."""
-        record = await self._performing(request)
+        record = await self._performing(request, request.step)
         context = self._context
         volumes = self._leader().volumes
         progress = volumes.progress.setdefault((request.operation_id, request.step), {})
         progress[record.id] = request.done_bytes, request.total_bytes
         if not request.has_ended:
             return Empty(index=context.state.index)
+        if request.is_unfrozen and request.step is Step.BACKUP:
+            return Empty(index=await volumes.end_unfrozen(record, request.error))
         if request.step.uses_restic:
             return Empty(index=await self._end_for_all(record, request))
         index = await volumes.end_step(

@@ -48,6 +48,16 @@ def test_the_third_failure_in_a_row_restarts_the_tasks():
     assert restarts(made(check), [BAD, BAD, GOOD, BAD, BAD, GOOD]) == []
 
 
+def test_a_failure_that_a_freeze_may_have_caused_does_not_count():
+    check = watched(check_restart=CheckRestart(limit=1, grace_ns=0))
+    checks = made(check)
+    checks.record("a", GOOD, 0)
+    checks.suspend()
+    assert restarts(checks, [BAD] * 5) == [] and checks.health([check]) == Health.PASSING
+    checks.resume(10 * SECOND)
+    assert restarts(checks, [BAD] * 2, every_s=3, start_s=11) == [14]
+
+
 def test_the_grace_holds_again_after_each_restart():
     check = watched(check_restart=CheckRestart(limit=1, grace_ns=4 * SECOND))
     assert restarts(made(check), [BAD] * 7) == [5, 9, 13]

@@ -46,7 +46,7 @@ LEAST = {
         ClientLogArchive.List ClientLogArchive.Read ClientTasks.Preflight Node.LogOwners ClientIngress.Logs
         Node.CSIVolume Node.ReportCSI ClientVolume.Export ClientVolume.Import ClientVolume.CheckSeed ClientVolume.Read
         Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
-        Node.ReportUnlistedVolume
+        Node.MeetForFreeze Node.ReportUnlistedVolume
         Agent.SuspendTasks ClientNetwork.Check ClientNetwork.Status Node.ReportNetwork Node.WatchNetwork
         Node.PublicAddresses
         Node.RegistryCredentials Node.ReadEncryptedEnv Node.WriteResult
@@ -145,7 +145,7 @@ OF_NODES = """HTTPS.Sign HTTPS.Watch Node.IssueCertificate Node.ReadCatalog
     Node.SignIdentities Node.TakeTurn Node.UpdateAlloc Node.UpdateStatus
     Node.SignMesh Node.WatchMesh Node.WatchIngress Node.ReportLoad Node.CSIVolume Node.ReportCSI
     Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
-    Node.ReportUnlistedVolume Node.KeptImages""".split()
+    Node.MeetForFreeze Node.ReportUnlistedVolume Node.KeptImages""".split()
 ACL = AclSettings(enabled=True, token_min_expiration_ttl_s=1)
 
 

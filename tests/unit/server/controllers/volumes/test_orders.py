@@ -11,7 +11,7 @@ from daemon.model.storage.snapshots import Snapshot
 from daemon.model.storage.volume import Step
 from tests.unit.server.endpoints.storage.test_volume_data import ATTRIBUTES, NIGHTLY, using
 
-WHILE_RUNNING = BackupPolicy(target="offsite")
+WHILE_RUNNING = BackupPolicy(target="offsite", before="dump")
 ANONYMOUS = "db.g.anonymous"
 
 
