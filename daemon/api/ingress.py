@@ -1,12 +1,13 @@
 """Messages about routes, ingress nodes and their certificates. Pure."""
 
-from daemon.api.access import Filtered, InCluster, InNamespace, OwnNode
+from daemon.api.access import Filtered, InCluster, InNamespace, OwnNode, Target
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.api.usage import MissingNode
 from daemon.model.base import Wire
 from daemon.model.networking.ingress import (
     AcmeSettings,
+    Departure,
     FirstProbe,
     IngressConfig,
     IngressReport,
@@ -53,6 +54,10 @@ class RouteStatus(Wire, frozen=True, kw_only=True):
     problems: tuple[str, ...] = ()
     #: no client can use its URL, and that stays so until somebody acts on its problems.
     needs_operator: bool = False
+    #: visitors get a page, whatever the status is.
+    in_maintenance: bool = False
+    #: the names of the ingress nodes that have not confirmed the latest change of routes or pages.
+    outdated_nodes: tuple[str, ...] = ()
     #: the latest failed request on each ingress node, in the last five minutes.
     errors: tuple[str, ...] = ()
 
@@ -96,6 +101,22 @@ class RouteRetryRequest(Write, frozen=True, kw_only=True):
 
     host: str
     replace: bool = False
+
+
+class MaintenanceRequest(Write, frozen=True, kw_only=True):
+    """Show a page at a job's routes or, without `enabled`, end that. The other fields are as in `Maintenance`."""
+
+    job_id: str
+    enabled: bool = False
+    page: str = ""
+    allow: tuple[str, ...] = ()
+
+
+class OutagePageRequest(Write, frozen=True, kw_only=True):
+    """Set the HTML for a job's routes without an instance; "": the plain page."""
+
+    job_id: str
+    page: str = ""
 
 
 class IngressNode(Wire, frozen=True, kw_only=True):
@@ -168,6 +189,23 @@ class IngressWatchResponse(Answer, frozen=True, kw_only=True):
     #: these come with `pools`. By pool: the probes that are a service's HTTP check.
     checks: dict[str, ProbeRequest] = {}
     first_probes: tuple[FirstProbe, ...] = ()
+    #: the pools whose instances are away on purpose, so that their requests wait.
+    awaited: tuple[str, ...] = ()
+    departures: tuple[Departure, ...] = ()
+
+
+class AwaitReleaseRequest(Query, frozen=True, kw_only=True):
+    """A node waits until the ingress nodes are done with one of its stopping allocations."""
+
+    node_id: str
+    secret_id: str
+    alloc_id: str
+
+
+class AwaitReleaseResponse(Answer, frozen=True, kw_only=True):
+    """`is_released`: no other instance serves its routes, and it has had its last request."""
+
+    is_released: bool = False
 
 
 _MANAGE = InCluster("cluster:manage")
@@ -182,6 +220,12 @@ ROUTE_USAGE = Operation(
 ROUTE_RETRY = Operation(
     "Route.Retry", RouteRetryRequest, Empty, Kind.WRITE,
     needs=InNamespace("register-job"), http="PUT /v1/route/{host}/retry")
+JOB_MAINTENANCE = Operation(
+    "Job.SetMaintenance", MaintenanceRequest, Empty, Kind.WRITE,
+    needs=InNamespace("register-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/maintenance")
+JOB_OUTAGE_PAGE = Operation(
+    "Job.SetOutagePage", OutagePageRequest, Empty, Kind.WRITE,
+    needs=InNamespace("register-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/outage-page")
 INGRESS_ROOT = Operation(
     "Ingress.Root", Query, IngressRootResponse, Kind.READ, needs=InNamespace("read-job"), http="GET /v1/ingress/ca")
 INGRESS_STATUS = Operation(
@@ -192,5 +236,7 @@ INGRESS_APPROVE = Operation(
 INGRESS_ACME = Operation(
     "Ingress.SetAcme", IngressAcmeRequest, Empty, Kind.WRITE, needs=_MANAGE, http="PUT /v1/ingress/acme")
 INGRESS_UI = Operation("Ingress.SetUI", IngressUiRequest, Empty, Kind.WRITE, needs=_MANAGE, http="PUT /v1/ingress/ui")
+NODE_AWAIT_RELEASE = Operation(
+    "Node.AwaitRelease", AwaitReleaseRequest, AwaitReleaseResponse, Kind.LEADER_READ, needs=OwnNode(), http=None)
 NODE_WATCH_INGRESS = Operation(
     "Node.WatchIngress", IngressWatchRequest, IngressWatchResponse, Kind.LEADER_READ, needs=OwnNode(), http=None)

@@ -146,6 +146,9 @@ class JobResponse(Answer, frozen=True, kw_only=True):
     schedules: tuple[Launches, ...] = ()
     #: the runs that have not ended, and the latest detached ones; the newest first.
     runs: tuple[RunStub, ...] = ()
+    #: its routes show a page, except to the clients in these networks.
+    in_maintenance: bool = False
+    maintenance_allow: tuple[str, ...] = ()
 
 
 class JobVersionsResponse(Answer, frozen=True, kw_only=True):

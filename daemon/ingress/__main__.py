@@ -21,9 +21,11 @@ from daemon.ingress import caddy, handover, reloads
 from daemon.ingress.access_log import AccessLog
 from daemon.ingress.certificates import CertificateServer
 from daemon.ingress.config import base_config
+from daemon.ingress.departures import Departures
 from daemon.ingress.error_rates import ErrorWindow
 from daemon.ingress.first_probes import FirstProbes
 from daemon.ingress.forwarding import CLIENT_FILE, instance_name, without_kind
+from daemon.ingress.gate import HEAD_BYTES_MAX, Gate
 from daemon.ingress.loader import CertificateFilter, Loader
 from daemon.ingress.outliers import TICK_S, Outliers
 from daemon.ingress.probe import ask, send_probe
@@ -32,7 +34,7 @@ from daemon.ingress.site import Site
 from daemon.ingress.table import Report, Table
 from daemon.ingress.upstreams import Upstreams
 from daemon.model.base import decode
-from daemon.model.networking.ingress import ErrorRate
+from daemon.model.networking.ingress import ErrorRate, Frontend
 from daemon.model.networking.route_log import LogPage, LogQuery
 from daemon.proxy import control
 from plugins.helpers.kinds import CADDY
@@ -43,6 +45,7 @@ log = logging.getLogger("encamp.ingress")
 #: a new route and its certificate arrive within this time, and share a reload.
 _BATCH_S = 0.25
 _RETRY_S = 2.0
+_DEPARTURES_S = 0.05
 #: the instances of a route are watched for so long after a request has arrived.
 _WATCHED_S = 10.0
 _REJECTED_CERTIFICATE = "Caddy rejects the certificate; replace it with one from another tool"
@@ -55,11 +58,13 @@ class Ingress:
     """
 
     def __init__(
-        self, scope: Scope, upstreams: Upstreams, certificates: CertificateServer, site: Site
+        self, scope: Scope, upstreams: Upstreams, certificates: CertificateServer, gate: Gate, site: Site
     ) -> None:
         self._scope = scope
         self._upstreams = upstreams
         self._certificates = certificates
+        self._gate = gate
+        self._departures = Departures()
         self._loader = Loader(site, upstreams)
         #: the newest table, that of the latest reload, and the one that Caddy serves.
         self._table = self._loading = self._loaded = Table()
@@ -89,17 +94,33 @@ class Ingress:
         """Read the agent's new table. Returns False if it has no routes, so that this process should exit."""
         table = self._table = decode(Path(path).read_bytes(), Table)
         # until the reload, Caddy asks for the pools of its configuration
-        in_use = (*self._loaded.config.frontends, *self._loading.config.frontends)
-        old = {frontend.pool: self._upstreams.pools.get(frontend.pool, ()) for frontend in in_use}
-        self._upstreams.set_pools(old | table.pools, monotonic())
+        old = {frontend.pool: self._upstreams.pools.get(frontend.pool, ()) for frontend in self._frontends}
+        self._upstreams.pools = old | table.pools
+        self._upstreams.awaited = table.awaited
+        self._follow_with_gate()
         self._upstreams.sticky_pools = {
             frontend.pool for frontend in table.config.frontends if frontend.route.sticky
         }
         self._log.routes = {frontend.route.id: frontend.route for frontend in table.config.frontends}
+        in_maintenance = {row.key for row in table.config.pages if row.maintenance is not None}
+        self._log.in_maintenance = {
+            each.route.id
+            for each in table.config.frontends
+            if (each.namespace, each.job_id) in in_maintenance
+        }
         self._recent.follow(table.config.frontends)
         self._first_probes.follow_table()
         self._changed.notify()
         return table.is_needed
+
+    def _follow_with_gate(self) -> None:
+        self._gate.follow(self._table, self._frontends, self._upstreams.pools)
+
+    @property
+    def _frontends(self) -> list[Frontend]:
+        """Those that Caddy has, or will have."""
+        tables = (self._loaded, self._loading, self._table)
+        return [frontend for table in tables for frontend in table.config.frontends]
 
     def recent_requests(self, path: str) -> LogPage:
         """The response to the `LogQuery` in a file."""
@@ -118,7 +139,7 @@ class Ingress:
                 errors[frontend.route.id] = _REJECTED_CERTIFICATE
         report = Report(
             version=self._loaded.config_version,
-            problem=self._problem,
+            problem=self._problem or self._gate.problem,
             warning=self._fallback_reason,
             errors=errors,
             rejected_certificates=tuple(rejected),
@@ -126,6 +147,7 @@ class Ingress:
             failed_probes=self._outliers.failed_probes(),
             first_probes=self._first_probes.results,
             front_pages=self._first_probes.front_pages,
+            released=tuple(sorted(self._departures.released)),
             release=encamp.__version__,
         )
         if with_statistics:
@@ -214,15 +236,31 @@ class Ingress:
         """Tell the outlier detection about the pools that are in use. Runs for ever."""
         while True:
             await asyncio.sleep(TICK_S)
+            if self._gate.problem:
+                self._follow_with_gate()
             pools = set(self._upstreams.asked_since(monotonic() - _WATCHED_S))
             busy: set[str] = set()
             frontends = []
             if pools:
-                busy = set(map(without_kind, await caddy.busy_instances()))
+                busy = set(map(without_kind, await caddy.busy_instances() or ()))
                 frontends = [frontend for frontend in self._table.config.frontends if frontend.pool in pools]
             responded, abandoned = self._log.take_instances()
             self._outliers.observe(frontends, busy=busy, responded=responded, abandoned=abandoned)
             self._first_probes.note_responses(responded)
+
+    async def watch_departures(self) -> None:
+        """Find out when stopping instances have finished their requests. Runs for ever."""
+        while True:
+            seen = self._changed.value
+            departures = self._table.departures
+            now_s = monotonic()
+            busy = await caddy.busy_instances() if departures else set()
+            if busy is not None:
+                pools = self._upstreams.pools
+                listed = [each for frontend in self._frontends for each in pools.get(frontend.pool, ())]
+                self._departures.observe(departures, listed, busy, now_s)
+            is_waiting = any(each.id not in self._departures.released for each in departures)
+            await self._changed.wait_past(seen, _DEPARTURES_S if is_waiting else None)
 
     def end_predecessors(self) -> None:
         while self._predecessors:
@@ -321,16 +359,21 @@ async def _serve(agent: socket.socket) -> None:
     dns_server = await asyncio.start_server(upstreams.serve, "127.0.0.1", 0, backlog=4096)
     certificates = CertificateServer()
     certificate_server = await asyncio.start_server(certificates.serve, "127.0.0.1", 0, backlog=4096)
+    gate = Gate(caddy.HOME)
+    gate_server = await asyncio.start_server(gate.serve, "127.0.0.1", 0, backlog=4096, limit=HEAD_BYTES_MAX)
     site = Site(
         IngressNodeSettings(),
         dns_port=dns_server.sockets[0].getsockname()[1],
         certificates_url=f"http://127.0.0.1:{certificate_server.sockets[0].getsockname()[1]}/{certificates.secret}",
+        gate_port=gate_server.sockets[0].getsockname()[1],
+        gate_secret=gate.secret,
     )
     async with Scope("ingress") as scope:
-        ingress = Ingress(scope, upstreams, certificates, site)
+        ingress = Ingress(scope, upstreams, certificates, gate, site)
         scope.keep("Caddy", ingress.run)
         scope.keep("probes", upstreams.probe)
         scope.keep("instances", ingress.watch_instances)
+        scope.keep("departures", ingress.watch_departures)
         await control.serve(agent, ingress.load, ingress.report, ingress.recent_requests)
         ingress.end_predecessors()
     shutil.rmtree(caddy.HOME, ignore_errors=True)

@@ -1,12 +1,12 @@
 """Counts the requests of each route in Caddy's log, and passes them on to be kept for a while. Pure."""
 
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 import msgspec
 
 from daemon.ingress.error_rates import Sample
-from daemon.ingress.forwarding import DOWN, WAITING, without_kind
+from daemon.ingress.forwarding import DOWN, GATE, WAITING, without_kind
 from daemon.ingress.recent import RecentRequests
 from daemon.model.networking.ingress import Requests
 from daemon.model.networking.route import Route
@@ -66,6 +66,8 @@ class AccessLog:
         self.last_message = ""
         #: by id, for their limits.
         self.routes: Mapping[str, Route] = {}
+        #: the ids of the routes whose page is no error.
+        self.in_maintenance: Collection[str] = ()
         self._rest = b""
         #: why Caddy could not read the rest of the response whose line comes next.
         self._read_error = ""
@@ -108,11 +110,12 @@ class AccessLog:
 
         counts = self._counts[route_id]
         counts.total += 1
-        if line.status >= 500:
+        is_turned_away = instance.startswith(GATE) and route_id in self.in_maintenance
+        if line.status >= 500 and not is_turned_away:
             counts.errors += 1
-        if not is_forwarded:
+        if not is_forwarded or is_turned_away:
             self._unforwarded[route_id] += 1
-        elif instance.startswith((WAITING, DOWN)):
+        elif instance.startswith((WAITING, DOWN, GATE)):
             self.add_error(route_id, f"status {line.status}: no upstreams available", now_s)
         else:
             self._watch_instance(instance, line, None if grpc_status == _DEADLINE_EXCEEDED else headers_ns)

@@ -152,12 +152,12 @@ async def ping() -> None:
         await _ask("GET /reverse_proxy/upstreams", b"", _LOAD_S)
 
 
-async def busy_instances() -> set[str]:
-    """The names of the instances that have open requests; none if Caddy does not say."""
+async def busy_instances() -> set[str] | None:
+    """The names of the instances that have open requests; None if Caddy does not say."""
     with suppress(OSError, ValueError):
         instances = json.loads(await _ask("GET /reverse_proxy/upstreams", b"", _QUERY_S))
         return {instance["address"] for instance in instances if instance["num_requests"]}
-    return set()
+    return None
 
 
 async def stop_listening(predecessor_pid: int) -> None:

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from daemon.config.settings import IngressNodeSettings
-from daemon.ingress import certificates, forwarding, paths, proxies, recent, reloads
+from daemon.ingress import certificates, forwarding, pages, paths, proxies, recent, reloads
 from daemon.ingress.site import STREAMS, Json, Site
 from daemon.model.networking.ingress import CHALLENGE_PATH, Frontend, IngressConfig
 from daemon.model.networking.route import ACME, NO_TLS
@@ -78,8 +78,9 @@ def caddy_config(config: IngressConfig, site: Site) -> Json:
 
 
 def _server(port: int, rules: list[Json], config: IngressConfig, site: Site) -> Json:
+    page_headers = {name: [value] for name, value in pages.HEADERS.items()}
     on_error = [
-        _when(forwarding.HAS_NO_INSTANCE, _respond(503, "")),
+        _when(forwarding.HAS_NO_INSTANCE, _respond(503, pages.UNAVAILABLE, page_headers)),
         {"handle": [_respond("{http.error.status_code}", "")]},
     ]
     server = {
@@ -212,8 +213,9 @@ def _routes(frontend: Frontend, match: Json, config: IngressConfig, site: Site) 
         yield _when(match | paths.unstrippable(route), _respond(400, f"Write {prefix}/ unencoded.\n"))
         yield from _slash_redirects(match, prefix)
     rewrite = [{"handler": "rewrite", "strip_path_prefix": prefix}] if prefix else []
+    gate = forwarding.gate(frontend, site, {"Connection": [_CONNECTION]})
     for share, handler in forwarding.handlers(frontend, config, site):
-        yield _when(match | share, *rewrite, handler)
+        yield _when(match | share, gate, *rewrite, handler)
 
 
 def _slash_redirects(match: Json, prefix: str) -> Iterator[Json]:

@@ -2,7 +2,8 @@
 
 Theory: Caddy does not cache a DNS response without records, and looks up under one lock for all routes. So an empty
 pool has a record too, with the name `WAITING` or `DOWN`. For those, a header gets a value that cannot be sent. The
-attempt then fails without any connection, and the rules for retries decide whether the request waits.
+attempt then fails without any connection, and the rules for retries decide whether the request waits. That concerns
+only the requests that were under way when the pool became empty; later ones stop at the gate (`gate.py`).
 """
 
 import hashlib
@@ -18,10 +19,16 @@ from daemon.model.networking.route import BY_ADDRESS, BY_COOKIE, UPSTREAMS_REFRE
 
 #: in Caddy's working directory.
 CLIENT_FILE = "client.pem"
+#: there too, with the name of a pool: its requests must pass the gate.
+CLOSED_PREFIX = "closed-"
+#: the gate's name in Caddy's log, where no instance has an address for a name.
+GATE = "127.0.0.1:"
+#: tells the gate the address of the client.
+CLIENT_HEADER = "Encamp-Client"
 ZONE = "route.encamp."
 #: prefixes of a pool's name: for its canaries if it has any, and for its instances of both kinds.
 CANARY, ALL = "canary-", "all-"
-#: the names in the record of a pool that has just become empty, and of one that has been so for long.
+#: the names in the record of an empty pool: if an instance is expected, and if none is.
 WAITING, DOWN = f"waiting.{ZONE}", f"down.{ZONE}"
 #: WebSockets and event streams are mostly idle. For them, pools and instances have this as the second label of their
 #: names, so that Caddy counts them apart from other open requests.
@@ -90,6 +97,23 @@ def handlers(frontend: Frontend, config: IngressConfig, site: Site) -> Iterator[
             drawn["not"] = [_has_cookie(_cookie(route, ""))]
         yield drawn, canaries
     yield {}, _handler(frontend, "", config, site)
+
+
+def gate(frontend: Frontend, site: Site, response_headers: Json) -> Json:
+    """The handler that asks the gate while the pool is closed. Its response is the client's, unless it is 204."""
+    ask = {
+        "handler": "reverse_proxy",
+        "upstreams": [{"dial": f"{GATE}{site.gate_port}"}],
+        # as a GET, the question leaves the body for the instance
+        "rewrite": {"method": "GET", "uri": f"/{site.gate_secret}/{frontend.pool}?"},
+        "headers": {
+            "request": {"set": {CLIENT_HEADER: [proxies.client_address(site)]}},
+            "response": {"set": response_headers},
+        },
+        "handle_response": [{"match": {"status_code": [204]}, "routes": [{"handle": [{"handler": "vars"}]}]}],
+    }
+    is_closed = {"file": {"try_files": [f"{CLOSED_PREFIX}{frontend.pool}"]}}
+    return {"handler": "subroute", "routes": [{"match": [is_closed], "handle": [ask]}]}
 
 
 def _cookie(route: Route, subset: str) -> str:

@@ -33,7 +33,8 @@ class Loader:
             self._source = self._source_of(config)
 
     def _source_of(self, config: IngressConfig) -> tuple[IngressConfig, IngressNodeSettings]:
-        """The inputs whose change needs a reload. Certificates are not among them if Caddy fetches them itself."""
+        """The inputs whose change needs a reload. Pages are not among them, nor certificates that Caddy fetches."""
+        config = replace(config, pages=())
         if self.site.has(DYNAMIC):
             config = replace(config, certificates={}, default_certificate=None)
         return config, self.site.settings

@@ -18,11 +18,13 @@ DYNAMIC: Version = (2, 11, 2)
 
 
 class Site(NamedTuple):
-    """One ingress node. `dns_port` and `certificates_url` are those of its ingress process."""
+    """One ingress node. The ports, the URL and the secret are those of its ingress process."""
 
     settings: IngressNodeSettings
     dns_port: int
     certificates_url: str
+    gate_port: int
+    gate_secret: str
     version: Version = OLDEST
     reloads: int = 0
 

@@ -3,6 +3,7 @@
 from daemon.config.settings import IngressNodeSettings
 from daemon.model.base import Wire
 from daemon.model.networking.ingress import (
+    Departure,
     ErrorRate,
     FirstProbe,
     FrontPage,
@@ -28,6 +29,8 @@ class Table(Wire, frozen=True, kw_only=True):
     suspected: tuple[str, ...] = ()
     checks: dict[str, ProbeRequest] = {}
     first_probes: tuple[FirstProbe, ...] = ()
+    awaited: tuple[str, ...] = ()
+    departures: tuple[Departure, ...] = ()
 
     @property
     def is_needed(self) -> bool:
@@ -51,6 +54,7 @@ class Report(Wire, frozen=True, kw_only=True):
     failed_probes: dict[str, dict[str, ProbeResult]] = {}
     first_probes: dict[str, ProbeResult] = {}
     front_pages: dict[str, FrontPage] = {}
+    released: tuple[str, ...] = ()
     #: the rest, but for `release`, comes only with the statistics.
     error_rates: dict[str, ErrorRate] = {}
     #: by route, since the agent has last asked for statistics.

@@ -32,8 +32,6 @@ _IN_USE_S, _DEADLINE_S = 10.0, 5.0
 _RECORDS_MAX = 64
 #: a sticky route needs the same instances in each response, as many as a DNS message holds.
 _STICKY_RECORDS_MAX = 900
-#: after a pool has been empty for so long, its requests no longer wait for an instance.
-_WAITING_S = 30.0
 
 
 def eligible_instances(
@@ -85,23 +83,16 @@ class Upstreams:
         self.is_ejected: Callable[[Upstream], bool] = lambda _: False
         #: whether Caddy can send a request's body after an attempt with the name `WAITING`.
         self.keeps_bodies = False
-        self._empty_since_s: dict[str, float] = {}
+        #: the empty pools for which an instance is expected.
+        self.awaited: Collection[str] = ()
         #: pool -> when Caddy has last asked for it.
         self._asked: dict[str, float] = {}
         #: address -> the probes since its last response.
         self._silent: dict[str, int] = {}
 
-    def set_pools(self, pools: Mapping[str, Sequence[Upstream]], now_s: float) -> None:
-        self.pools = pools
-        self._empty_since_s = {
-            name: self._empty_since_s.get(name, now_s)
-            for name, pool in pools.items()
-            if all(each.is_canary for each in pool)
-        }
-
-    def _substitute(self, name: str, now_s: float) -> str:
+    def _substitute(self, name: str) -> str:
         """The name in the record of an empty pool; "": it gets no record."""
-        if now_s - self._empty_since_s.get(name, now_s) > _WAITING_S:
+        if name not in self.awaited:
             return DOWN
         return WAITING if self.keeps_bodies else ""
 
@@ -122,7 +113,7 @@ class Upstreams:
             if name in self.pools:
                 self._asked[name] = monotonic()
             instances = self._instances(name, subset=label.removesuffix(name))
-            substitute = "" if instances else self._substitute(name, monotonic())
+            substitute = "" if instances else self._substitute(name)
             response = query[:2] + _response(query[2:], tuple(instances), substitute)
             writer.write(len(response).to_bytes(2) + response)
         writer.close()

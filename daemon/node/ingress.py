@@ -41,6 +41,8 @@ _REPORT_S, _IDLE_S, _RELOADING_S = 3.0, 60.0, 0.1
 _CALL_S, _RETRY_S = 5.0, 0.5
 #: a deployment waits for the first response of a new instance, so for a while there are more reports.
 _PROBING_S, _PROBING_FOR_S = 0.2, 30.0
+#: requests are held while the signal of a departing instance waits for this node's report.
+_DEPARTING_S = 0.05
 
 
 def _place(instance: Upstream) -> str:
@@ -84,11 +86,19 @@ class NodeIngress:
 
     @property
     def _pause_s(self) -> float:
+        if not self._report.problem and self._awaits_departure:
+            return _DEPARTING_S
         if self._report.version != self._table.config_version and not self._report.problem:
             return _RELOADING_S
         if self._table.first_probes and monotonic() < self._first_probes_since_s + _PROBING_FOR_S:
             return _PROBING_S
         return _REPORT_S if self._table.is_needed else _IDLE_S
+
+    @property
+    def _awaits_departure(self) -> bool:
+        return self._table.is_needed and any(
+            each.id not in self._report.released for each in self._table.departures
+        )
 
     async def watch(self) -> None:
         """Follow the leader."""
@@ -139,6 +149,11 @@ class NodeIngress:
             suspected=news.suspected,
             checks=news.checks,
             first_probes=tuple(map(self._detoured_probe, probes)),
+            awaited=news.awaited,
+            departures=tuple(
+                replace(each, instances=tuple(map(self._detoured, each.instances)))
+                for each in news.departures
+            ),
         )
 
     def _detoured_probe(self, probe: FirstProbe) -> FirstProbe:
@@ -259,6 +274,7 @@ class NodeIngress:
             },
             first_probes=status.first_probes,
             front_pages=status.front_pages,
+            released=status.released,
         )
 
     def _choose_program(self, program: str | None) -> None:

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from daemon.model.job import Job
 from daemon.model.networking.ingress import IngressSettings
+from daemon.model.networking.maintenance import Maintenance
 from daemon.model.networking.route import Claim, Route
 from daemon.model.networking.route_changes import RouteChanges
 from daemon.model.networking.service import Service
@@ -36,6 +37,10 @@ class Routes:
         proof = self.settings.approved.get(node.id, "")
         key = self._tables.keys.get(proof)
         return proof == proof_of(node) or (key is not None and key.node_id == node.id)
+
+    def maintenance(self, namespace: str, job_id: str) -> Maintenance | None:
+        row = self._tables.job_pages.get((namespace, job_id))
+        return row.maintenance if row is not None else None
 
     def others(self, claim: Claim) -> Iterator[Claim]:
         """The claims of others on the same host name."""

@@ -25,6 +25,7 @@ from daemon.model.monitoring.log_archive import JobLogs
 from daemon.model.monitoring.usage import FormerNodes
 from daemon.model.networking.ingress import FailingRoutes, HostCertificate, IngressSettings, ServedPages
 from daemon.model.networking.intention import Intention
+from daemon.model.networking.maintenance import JobPages
 from daemon.model.networking.private_network import EnabledNetwork, Member
 from daemon.model.networking.service import ServiceInstance
 from daemon.model.node import Node, RemovedNode
@@ -198,6 +199,7 @@ class Tables:
         self.removed_nodes = table("removed_nodes", RemovedNode, lambda row: row.id, "keys", _FEW)
         self.failing_routes = table("failing_routes", FailingRoutes, _job_key, "jobs", _FEW)
         self.served_pages = table("served_pages", ServedPages, _job_key, "ingress", _FEW)
+        self.job_pages = table("job_pages", JobPages, _job_key, "jobs", _FEW)
         self.uptime = table("uptime", Uptime, lambda row: "", "uptime", _FEW)
         self.ingress = table("ingress", IngressSettings, lambda row: "", "ingress", _FEW)
         self.network = table("network", EnabledNetwork, lambda row: "", "network", _FEW)

@@ -7,7 +7,6 @@ import socket
 import ssl
 import sys
 import time
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from pathlib import Path
 
@@ -40,7 +39,7 @@ def process_of(alloc_id):
     return next(each for each in found if (each.info["environ"] or {}).get("NOMAD_ALLOC_ID") == alloc_id)
 
 
-def test_a_connection_outlasts_a_renewal_and_no_request_is_lost_after_a_refusal(machines):
+def test_a_connection_outlasts_a_renewal_and_a_maintenance_and_no_request_is_lost_after_a_refusal(machines):
     node, *_, desk = machines
     form_cluster(node, caddy=installed("caddy"))
 
@@ -58,6 +57,9 @@ def test_a_connection_outlasts_a_renewal_and_no_request_is_lost_after_a_refusal(
                 assert client.ask(path)["status"] == status
         Browser(desk, node, ca=renew()).wait(200, "/a")
         assert browser.ask("/a", b"order")["status"] == 200
+        for switch, status in (("on", 503), ("off", 200)):
+            node.as_root("maintenance", switch, "shop")
+            assert browser.ask("/a")["status"] == status
 
 
 @pytest.mark.long
@@ -118,29 +120,17 @@ def test_a_canary_that_hangs_is_not_promoted(machines):
 
 
 @pytest.mark.long
-def test_requests_wait_for_an_instance_only_at_the_beginning_of_an_outage(machines, caddy):
+@pytest.mark.parametrize("bridge", [False, True])
+def test_requests_wait_for_the_only_instance(machines, caddy, bridge):
     node, *_, desk = machines
     form_cluster(node, caddy=caddy)
-    run(node, routed(route=PLAIN, bridge=True))
-    browser = Browser(desk, node)
+    run(node, routed(route=PLAIN, bridge=bridge))
+    with Load(Browser(desk, node)) as load:
+        run(node, routed(route=PLAIN, bridge=bridge, version="2"))
+    assert not load.failed
     node.as_root("job", "scale", "shop", "0")
-    browser.wait(503)
-
-    def seconds_until_refusal():
-        began_s = time.monotonic()
-        assert browser.once("/", b"order")["status"] == 503
-        return time.monotonic() - began_s
-
-    assert seconds_until_refusal() > 4
-    with ThreadPoolExecutor(1) as thread:
-        thread.submit(node.as_root, "job", "scale", "shop", "1")
-        while (seen := browser.once("/", b"order"))["status"] == 503:
-            pass
-    assert (seen["status"], seen["size"]) == (200, 5)
-    node.as_root("job", "scale", "shop", "0")
-    browser.wait(503)
-    wait_for("a refusal at once", lambda: seconds_until_refusal() < 0.2, 60)
-    assert "no upstreams available" in node.as_root("route", "status", browser.host, code=None)
+    Browser(desk, node).wait(503, "/", b"order")
+    wait_for("the error", lambda: "no upstreams" in node.as_root("route", "status", "shop.example.com"), 30)
 
 
 @pytest.mark.long

@@ -3,6 +3,8 @@
 import asyncio
 
 from daemon.api import catalog as api
+from daemon.ingress.departures import Departures
+from daemon.ingress.forwarding import instance_name
 from daemon.model.errors import EncampError
 from daemon.model.networking.ingress import ErrorRate, FrontPage, IngressReport, ProbeResult
 from daemon.model.policies import SECOND
@@ -20,6 +22,8 @@ class SimProxy:
         self._frontends = ()
         self._pools = {}
         self._first_probes = ()
+        self._departing = ()
+        self._departures = Departures()
         #: its probes reach no instance.
         self.is_behind_firewall = False
         self.services = services
@@ -37,7 +41,8 @@ class SimProxy:
         table = api.IngressWatchResponse()
         while True:
             results = {probe.id: self._probe(probe.instance) for probe in self._first_probes}
-            wait_s = _PROBING_S if results else _WAIT_S
+            released = self._released()
+            wait_s = _PROBING_S if results or len(released) < len(self._departing) else _WAIT_S
             request = api.IngressWatchRequest(
                 node_id=self._identity.node_id,
                 secret_id=self._identity.secret_id,
@@ -48,6 +53,7 @@ class SimProxy:
                     first_probes=results,
                     front_pages=self._front_pages(),
                     error_rates=self._error_rates(),
+                    released=released,
                 ),
                 max_query_time_ns=int(wait_s * SECOND),
             )
@@ -61,6 +67,18 @@ class SimProxy:
             if table.pools is not None:
                 self._pools = table.pools
                 self._first_probes = table.first_probes
+                self._departing = table.departures
+
+    def _released(self):
+        stopping = {
+            instance_name(instance): self._world.port_owners.get((instance.address, instance.port))
+            for departure in self._departing
+            for instance in departure.instances
+        }
+        busy = {name for name, task in stopping.items() if task is not None and task.has_open_request}
+        listed = [instance for pool in self._pools.values() for instance in pool]
+        self._departures.observe(self._departing, listed, busy, asyncio.get_running_loop().time())
+        return tuple(sorted(self._departures.released))
 
     def _probe(self, instance):
         task = self._world.port_owners.get((instance.address, instance.port))

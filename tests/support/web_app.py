@@ -5,6 +5,7 @@ import hashlib
 import json
 import os
 import sys
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 
@@ -16,7 +17,12 @@ class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         if key := self.headers["Sec-WebSocket-Key"]:
             return self.echo(key)
-        size = len(self.rfile.read(int(self.headers["Content-Length"] or 0)))
+        received = self.rfile.read(int(self.headers["Content-Length"] or 0))
+        size = len(received)
+        if self.path == "/order":
+            time.sleep(0.2)  # sleep: so that a stop meets open requests
+            with open(os.environ["ORDERS"], "ab") as orders:
+                orders.write(received.partition(b" ")[0] + b"\n")
         if self.path == "/hang":
             self.rfile.read()
         if self.path == "/drop":

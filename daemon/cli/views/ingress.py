@@ -32,6 +32,10 @@ def _job(route: RouteStatus, now_ns: int) -> str:
     return route.job_id if route.namespace == "default" else f"{route.job_id}@{route.namespace}"
 
 
+def _status(route: RouteStatus, now_ns: int) -> Cell:
+    return status("maintenance" if route.in_maintenance and route.status == "ready" else route.status)
+
+
 def _instances(route: RouteStatus, now_ns: int) -> str:
     return "redirect" if route.redirect_to else str(route.instances)
 
@@ -59,7 +63,7 @@ ROUTES: Listing[RouteStatus] = Listing(
     fields=(
         Field("URL", lambda route, now_ns: route.url, width=26, grows=True),
         Field("Job", _job, width=16),
-        Field("Status", lambda route, now_ns: status(route.status), width=12),
+        Field("Status", _status, width=12),
         Field("Instances", _instances, width=9, rank=1, sort_key=lambda route: route.instances),
         Field("Requests/s", _requests, width=10, sort_key=lambda route: route.requests_per_second),
         Field("Certificate", _certificate, width=24, rank=1),

@@ -69,6 +69,9 @@ def job_pairs(answer: JobResponse) -> Report:
         items.append(("Health", status(answer.health)))
     if answer.health_description:
         items.append(("Health Description", answer.health_description))
+    if answer.in_maintenance:
+        allowed = ", ".join(answer.maintenance_allow)
+        items.append(("Maintenance", f"on, except for {allowed}" if allowed else "on"))
     if job.status_description:
         items.append(("Status Description", job.status_description))
     if job.periodic is not None:

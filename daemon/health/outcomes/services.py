@@ -5,6 +5,7 @@ Any other group fails with its first allocation, or when `healthy_deadline` has 
 waits for the handover of routes, because whoever looks at the site then expects the new version.
 """
 
+import shlex
 from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
@@ -213,6 +214,8 @@ def _is_handing_over(attempt: Attempt, since_ns: int) -> bool:
 def _route_warnings(routes: Sequence[RouteStatus]) -> Iterator[str]:
     for route in routes:
         yield from (f"route {route.id}: {problem}" for problem in route.problems)
+        if route.in_maintenance:
+            yield f"route {route.id} shows a page until `encamp maintenance off {shlex.quote(route.job_id)}`"
         if route.status == "pending" and not route.problems:
             yield f"route {route.id}: it is not ready yet; see `encamp route list`"
 

@@ -8,6 +8,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from daemon.model.base import Wire
+from daemon.model.networking.maintenance import JobPages
 from daemon.model.networking.route import NO_TLS, Route
 from daemon.model.networking.service import Check, Service
 from daemon.model.security.acl import Sealed
@@ -126,6 +127,7 @@ class IngressConfig(Wire, frozen=True, kw_only=True):
     roots: dict[str, str] = {}
     client: KeyPair | None = None
     thumbprint: str = ""
+    pages: tuple[JobPages, ...] = ()
 
 
 class Upstream(NamedTuple):
@@ -135,6 +137,17 @@ class Upstream(NamedTuple):
     port: int
     node_id: str = ""
     is_canary: bool = False
+
+
+class Departure(Wire, frozen=True, kw_only=True):
+    """A stopping allocation whose routes have no other instance. Its signal waits for the ingress nodes' word."""
+
+    #: another one for each stop of the allocation.
+    id: str
+    alloc_id: str
+    instances: tuple[Upstream, ...] = ()
+    #: Caddy cannot count its streams apart from its other requests.
+    hides_streams: bool = False
 
 
 class ProbeRequest(Wire, frozen=True, kw_only=True):
@@ -304,3 +317,5 @@ class IngressReport(Wire, frozen=True, kw_only=True):
     first_probes: dict[str, ProbeResult] = {}
     #: by the same id, of those that have responded.
     front_pages: dict[str, FrontPage] = {}
+    #: the ids of the departures that get no more requests from this node, and have none open but streams.
+    released: tuple[str, ...] = ()

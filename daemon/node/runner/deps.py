@@ -111,5 +111,9 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     is_cut_off: Callable[[], bool] = lambda: False
     #: asks now, for a decision that cannot be taken back.
     reaches_leader: Callable[[], Awaitable[bool]] = lambda: asyncio.sleep(0, True)
+    #: whether a stopping allocation is its routes' last, and has had its last request. A no takes the given seconds.
+    is_released: Callable[[str, float], Awaitable[bool]] = lambda alloc_id, wait_s: asyncio.sleep(
+        wait_s, False
+    )
     #: see `Allocations`.
     drained_namesake: Callable[[Placed], str] = lambda placed: ""

@@ -23,7 +23,7 @@ RunScript = Callable[[Probe], Coroutine[None, None, Result]]
 #: seconds until the thread has ended.
 _END_S = 5.0
 #: how often an eager check is tried, and for how long.
-_EAGER_EVERY_S, _EAGER_FOR_S = 0.7, 60.0
+_EAGER_EVERY_S, _EAGER_SCRIPT_EVERY_S, _EAGER_FOR_S = 0.1, 0.7, 60.0
 #: what applications respond to a `Host` header that they do not know.
 _UNKNOWN_HOST = (400, 403, 404, 421)
 
@@ -92,9 +92,10 @@ class Prober:
         starting_s = probe.start_period_s
         eager_until_s = now_s() + _EAGER_FOR_S if probe.is_eager else 0.0
         due_s = now_s() + (probe.start_interval_s or probe.interval_s) / 2
+        eager_s = _EAGER_SCRIPT_EVERY_S if probe.type == "script" else _EAGER_EVERY_S
         while True:
-            is_early = now_s() + _EAGER_EVERY_S < min(due_s, eager_until_s)
-            await asyncio.sleep(_EAGER_EVERY_S if is_early else due_s - now_s())
+            is_early = now_s() + eager_s < min(due_s, eager_until_s)
+            await asyncio.sleep(eager_s if is_early else due_s - now_s())
             result = await self._run(probe, run_script)
             if probe.route_host and result.code in _UNKNOWN_HOST:
                 named = replace(probe, header=(*probe.header, ("Host", probe.route_host)), route_host="")

@@ -124,6 +124,8 @@ NAMED = {
     "Ingress.SetAcme": "acme.directory | acme.email acme.skip_check",
     "Ingress.SetUI": "route.host | route.tls route.allow",
     "Route.Retry": "host",
+    "Job.SetMaintenance": "job_id | enabled allow",
+    "Job.SetOutagePage": "job_id",
     "Notifier.Delete": "name",
     "Notifier.Test": "name",
     "Alert.Silence": "pattern | duration_ns in_namespace job_id node",

@@ -37,6 +37,7 @@ from daemon.server.endpoints.networking.connect import ConnectEndpoints
 from daemon.server.endpoints.networking.consul import ConsulEndpoints
 from daemon.server.endpoints.networking.ingress import IngressEndpoints
 from daemon.server.endpoints.networking.instances import InstanceEndpoints
+from daemon.server.endpoints.networking.maintenance import MaintenanceEndpoints
 from daemon.server.endpoints.networking.private_network import PrivateNetworkEndpoints
 from daemon.server.endpoints.networking.route_logs import RouteLogEndpoints
 from daemon.server.endpoints.networking.services import ServiceEndpoints
@@ -94,6 +95,7 @@ _SUBJECTS: tuple[type[Endpoints], ...] = (
     HttpsEndpoints,
     IngressEndpoints,
     InstanceEndpoints,
+    MaintenanceEndpoints,
     JobListEndpoints,
     JobSourceEndpoints,
     JoinEndpoints,

@@ -1,6 +1,7 @@
 """Adds to `job why` what keeps traffic from running allocations: the problems of routes and of the mesh's proxies."""
 
 import asyncio
+import shlex
 from collections.abc import Iterable
 from contextlib import suppress
 
@@ -51,6 +52,13 @@ def with_routes(answer: JobWhyResponse, routes: Iterable[tuple[str, RouteStatus]
         for problem in route.problems
     }
     return _with_problems(answer, "a route", found)
+
+
+def with_maintenance(answer: JobWhyResponse, state: State, job: Job) -> JobWhyResponse:
+    if state.routes.maintenance(*job.key) is None:
+        return answer
+    note = f"Its routes show a maintenance page; `encamp maintenance off {shlex.quote(job.id)}` ends that."
+    return replace(answer, notes=(note, *answer.notes))
 
 
 def _with_problems(answer: JobWhyResponse, subject: str, found: set[tuple[str, str]]) -> JobWhyResponse:

@@ -1,16 +1,24 @@
-"""Apply: ingress nodes, the ACME account, and the certificates of routes. Pure."""
+"""Apply: ingress nodes, the ACME account, and the certificates and pages of routes. Pure."""
 
 from typing import Any
 
 from msgspec.structs import replace
 
-from daemon.model.errors import Conflict
+from daemon.model.errors import Conflict, NotFound
 from daemon.model.networking.ingress import Attempts, HostCertificate
+from daemon.model.networking.maintenance import JobPages
 from daemon.model.networking.route import Claim
 from daemon.state import since
 from daemon.state.apply.acl import key_fault
 from daemon.state.apply.draft import Draft, applies
-from daemon.state.commands import CertificatesUpdate, IngressAcmePut, IngressApprove, IngressUiPut
+from daemon.state.commands import (
+    CertificatesUpdate,
+    IngressAcmePut,
+    IngressApprove,
+    IngressUiPut,
+    MaintenancePut,
+    OutagePagePut,
+)
 from daemon.state.routes import Routes
 
 
@@ -46,6 +54,30 @@ def apply_ui(draft: Draft, command: IngressUiPut) -> None:
             draft.changes.result = Conflict(conflicts[0])
             return
     _set(draft, ui=command.route)
+
+
+@applies(MaintenancePut)
+def apply_maintenance(draft: Draft, command: MaintenancePut) -> None:
+    _set_pages(draft, command.namespace, command.job_id, maintenance=command.maintenance)
+
+
+@applies(OutagePagePut)
+def apply_outage_page(draft: Draft, command: OutagePagePut) -> None:
+    _set_pages(draft, command.namespace, command.job_id, outage_page=command.page)
+
+
+def _set_pages(draft: Draft, namespace: str, job_id: str, **fields: Any) -> None:
+    """A job with neither a page nor a maintenance has no row."""
+    empty = JobPages(namespace=namespace, job_id=job_id)
+    if empty.key not in draft.tables.jobs:
+        draft.changes.result = NotFound(f'there is no job "{job_id}"')
+        return
+    rows = draft.tables.job_pages
+    row = replace(rows.get(empty.key) or empty, **fields)
+    if row == empty:
+        draft.remove(rows, row.key)
+    else:
+        draft.put(rows, row)
 
 
 @applies(CertificatesUpdate)

@@ -262,6 +262,7 @@ def purge_job(draft: Draft, job: Job, *, keeps_history: bool = False) -> None:
         draft.remove_deployment(deployment)
     draft.remove(draft.tables.rollouts, job.key)
     draft.remove(draft.tables.served_pages, job.key)
+    draft.remove(draft.tables.job_pages, job.key)
     draft.remove(draft.tables.purges, job.key)
     draft.remove_job(job)
 

@@ -317,7 +317,7 @@ def test_an_invitation_through_the_route_of_the_web_ui_trusts_the_routes_certifi
 
 
 @pytest.mark.long
-def test_a_request_waits_for_an_instance_and_is_repeated_only_if_that_is_safe(machines):
+def test_a_request_is_repeated_only_if_that_is_safe(machines):
     node, *_, desk = machines
     form_cluster(node)
     run(node, routed(route='tls = "none"'))
@@ -335,7 +335,3 @@ def test_a_request_waits_for_an_instance_and_is_repeated_only_if_that_is_safe(ma
         shop.send(b"b")
         assert response.read() == b"a" * 9000 + b"b"
         shop.close()
-    node.as_root("job", "scale", "shop", "0")
-    shop.wait(503)
-    began_s = time.monotonic()
-    assert shop.once("/", b"order")["status"] == 503 and time.monotonic() - began_s > 4

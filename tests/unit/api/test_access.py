@@ -108,6 +108,7 @@ Upload.Put                          register-job                 operator
 Upload.Read                         register-job                 operator
 Upload.Survey                       register-job                 operator
 Upload.Write                        register-job                 operator
+Node.AwaitRelease                   -                            node
 Node.WatchIngress                   -                            node
 Node.ReportLoad                     -                            node
 Notifier.Compare                    cluster:manage               operator
@@ -354,6 +355,8 @@ Rollout.Stage                       register-job                 operator
 Rollout.Unblock                     unblock-deployment           operator
 Route.List                          read-job                     operator reader
 Route.Logs                          read-logs                    operator reader
+Job.SetMaintenance                  register-job                 operator
+Job.SetOutagePage                   register-job                 operator
 Route.Retry                         register-job                 operator
 Route.Usage                         read-job                     operator reader
 Scaling.GetPolicy                   read-scaling-policy          operator reader

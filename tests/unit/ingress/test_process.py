@@ -3,7 +3,6 @@
 import asyncio
 import json
 import random
-import time
 from types import SimpleNamespace
 
 import dns.message
@@ -34,9 +33,9 @@ def line(route="a.com", status=200, error="", headers_ms="1.5", **fields):
     return json.dumps(found | {"msg": "handled request"} | fields).encode() + b"\n"
 
 
-async def respond(wire, age_s=0, **pools):
+async def respond(wire, **pools):
     upstreams, reader, sent = Upstreams(), asyncio.StreamReader(), []
-    upstreams.set_pools(pools, time.monotonic() - age_s)
+    upstreams.pools = pools
     reader.feed_data(len(wire).to_bytes(2) + wire)
     await upstreams.serve(reader, SimpleNamespace(write=sent.append, close=lambda: None))
     return [record for each in sent for rrset in dns.message.from_wire(each[2:]).answer for record in rrset]
@@ -103,9 +102,9 @@ async def test_damaged_input_is_survived(seed):
         assert b"KEY" not in server.response(request) or server.secret.encode() in request
 
 
-async def test_a_pool_that_stays_empty_has_a_record_that_caddy_can_cache():
+async def test_an_empty_pool_has_a_record_that_caddy_can_cache():
     query = dns.message.make_query("p.x", "SRV").to_wire()
-    (record,) = await respond(query, age_s=31, p=[CANARY])
+    (record,) = await respond(query, p=[CANARY])
     assert str(record.target) == "down.route.encamp."
 
 

@@ -49,6 +49,7 @@ def show(
             "Job": answer.job,
             "Health": answer.health,
             "HealthDescription": answer.health_description,
+            "InMaintenance": answer.in_maintenance,
             "Failures": answer.failures,
             "Launches": answer.launches,
             "NextLaunch": answer.next_launch_ns,

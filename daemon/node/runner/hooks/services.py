@@ -4,7 +4,6 @@ Theory: after each iteration of the runner, `sync` derives the registered servic
 state. A check's result reaches the core only if it changes something.
 """
 
-import asyncio
 from collections.abc import Callable, Mapping
 from functools import partial
 
@@ -34,6 +33,7 @@ from daemon.node.services.registrations import (
 from daemon.node.services.script import Expand, FindTask, run_script
 
 _DRAIN_POLL_S = 0.25
+_RELEASE_POLL_S = 1.0
 _CHECK_EVENTS = {
     Health.FAILING: EventType.CHECK_FAILING,
     Health.WARNING: EventType.CHECK_WARNING,
@@ -59,7 +59,7 @@ class ServiceHook:
         # what passed before a reboot says nothing about the tasks that start after it
         self.checks = Checks({} if deps.rebooted else core.record.checks)
         #: its clients have been waiting since the machine went down.
-        self._is_eager = deps.rebooted and core.record.started
+        self._has_rebooted = deps.rebooted and core.record.started
         self._placed: Placed | None = None
         self._rendered: Mapping[str, Mapping[str, str]] = {}
         self._registrations: tuple[Registration, ...] = ()
@@ -191,11 +191,23 @@ class ServiceHook:
         )
         self._deps.prober.set_checks(
             self._core.spec.alloc_id,
-            {id_: replace(check.probe, is_eager=self._is_eager) for id_, check in wanted.items()},
+            {id_: replace(check.probe, is_eager=self._is_awaited) for id_, check in wanted.items()},
             self._on_result,
             self._run_script,
         )
         self._report()
+
+    @property
+    def _is_awaited(self) -> bool:
+        """Whether clients wait for its checks to pass: after a reboot, or as a route's only instance returns."""
+        if self._has_rebooted:
+            return True
+        condition = self._core.record.condition
+        placed = self._placed
+        if placed is None or not placed.group.routed or self._core.spec.shares_routes:
+            return False
+        is_restarted = condition is not None and condition.stop is not None
+        return is_restarted or bool(placed.alloc.previous_allocation and not placed.alloc.overlaps)
 
     def _on_result(self, check_id: str, result: Result) -> None:
         """Record the result of a check, and restart tasks if `check_restart` says so."""
@@ -294,8 +306,28 @@ class ServiceHook:
             return spec
         return replace(spec, drains_requests=True, shutdown_delay_ns=ROUTE_DELAY_NS)
 
+    @property
+    def may_shorten_delay(self) -> bool:
+        """Whether its shutdown delay is only the time for the ingress nodes, and it may be their only instance."""
+        spec = self._core.spec
+        return spec.drains_requests and spec.shutdown_delay_ns == ROUTE_DELAY_NS and not spec.shares_routes
+
+    async def shorten_delay(self) -> None:
+        """End the shutdown delay that has just begun as soon as the ingress nodes are done with the instance."""
+        delay_ends_ns = self._core.delay_ends_ns
+        while self._deps.now_ns() < delay_ends_ns:
+            is_released = await self._deps.is_released(self._core.spec.alloc_id, _RELEASE_POLL_S)
+            if self._core.delay_ends_ns != delay_ends_ns:
+                return
+            if is_released:
+                self._post(i.GroupDelayOver())
+                return
+
     async def drain_requests(self, placed: Placed) -> None:
-        """Prolong the shutdown delay that has just passed while requests are open, and then tell the core."""
+        """Prolong the shutdown delay that has just passed while requests are open, and then tell the core.
+
+        Streams count only while another instance serves, because otherwise new requests wait for this stop.
+        """
         core = self._core
         if self._formerly_routed is not None and self._deps.now_ns() < self._former_requests_end_ns:
             placed = self._formerly_routed
@@ -305,9 +337,11 @@ class ServiceHook:
         delay_began_ns = delay_ends_ns - core.spec.shutdown_delay_ns
         until_ns = delay_began_ns + REQUEST_DRAIN_NS
         while self._deps.now_ns() < until_ns and await self._deps.prober.has_connections(listeners):
-            await asyncio.sleep(_DRAIN_POLL_S)
+            is_released = await self._deps.is_released(core.spec.alloc_id, _DRAIN_POLL_S)
             if core.delay_ends_ns != delay_ends_ns:
                 return  # meanwhile a stop has begun a new delay, or has skipped this one
+            if is_released:
+                break
         self._post(i.GroupDelayOver())
 
     def close(self) -> None:

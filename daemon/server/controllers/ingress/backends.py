@@ -44,6 +44,8 @@ class Backend(NamedTuple):
     omits_canaries: bool = False
     #: the service in the job file.
     service: Service | None = None
+    #: an instance is away on purpose, so requests wait if there is no other.
+    is_awaited: bool = False
 
     @property
     def is_served(self) -> bool:

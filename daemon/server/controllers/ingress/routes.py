@@ -24,6 +24,7 @@ from daemon.model.networking.addresses import parse_ip
 from daemon.model.networking.connect import AUTHORITY as MESH
 from daemon.model.networking.ingress import (
     DEFAULT_HOST,
+    Departure,
     FirstProbe,
     Frontend,
     IngressConfig,
@@ -43,6 +44,7 @@ from daemon.rpc.address import parse_address
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
+from daemon.server.controllers.ingress.absences import departures_of, with_absences
 from daemon.server.controllers.ingress.backends import Backend, backends_of, by_route
 from daemon.server.controllers.ingress.failures import current_failure
 from daemon.server.controllers.ingress.first_probes import NewInstance, new_instances
@@ -135,6 +137,11 @@ class RouteController(Controller):
         self.suspected: tuple[str, ...] = ()
         self.checks: dict[str, ProbeRequest] = {}
         self.first_probes: tuple[FirstProbe, ...] = ()
+        self.awaited: tuple[str, ...] = ()
+        #: by allocation.
+        self.departures: dict[str, Departure] = {}
+        #: notified when an ingress node reports that it is done with departures.
+        self.releases = Signal()
         self.pools_version = ""
         #: by route.
         self.backends: dict[str, Backend] = {}
@@ -151,6 +158,7 @@ class RouteController(Controller):
     def reset(self) -> None:
         self._of_jobs: dict[tuple[str, str], list[Backend]] = {}
         self.new_instances: dict[tuple[str, str], list[NewInstance]] = {}
+        self._departing: dict[tuple[str, str], list[Departure]] = {}
         self._with_suspects: set[tuple[str, str]] = set()
         self._stale_jobs = set(self._context.state.routes.claims)
         self._is_config_stale = True
@@ -162,7 +170,10 @@ class RouteController(Controller):
         """Note the jobs whose backends are out of date, and whether the configuration is."""
         if changes.jobs:
             self._observe_jobs(changes.jobs)
-        if self._of_jobs:
+        if with_new_pages := changes.keys_of("job_pages"):
+            self._stale_jobs.update(with_new_pages)
+            self._is_config_stale = True
+        if self._of_jobs or self._departing:
             self._observe_instances(changes)
         is_in_use = bool(self.backends) or "ingress" in changes.tables
         if is_in_use and self._affects_config(changes):
@@ -178,7 +189,7 @@ class RouteController(Controller):
             self._stale_jobs.update(key for key in keys if key in claims or key in self._of_jobs)
 
     def _observe_instances(self, changes: Changes) -> None:
-        """Mark the routed jobs as stale whose allocations, services or nodes have changed."""
+        """Mark the routed jobs as stale whose allocations, deployments, services or nodes have changed."""
         touched = {(alloc.namespace, alloc.job_id) for pair in changes.allocs for alloc in pair if alloc}
         # each row has the service instances of one allocation
         rows = [row for pair in changes.pairs_of("services") for row in pair]
@@ -186,7 +197,8 @@ class RouteController(Controller):
             if before and after and before.status != after.status:
                 rows.extend(self._context.state.services.of_node(after.id))
         touched.update((row[0].namespace, row[0].job_id) for row in rows if row)
-        self._stale_jobs.update(self._of_jobs.keys() & touched)
+        touched.update((each.namespace, each.job_id) for pair in changes.deployments for each in pair if each)
+        self._stale_jobs.update(self._of_jobs.keys() & touched, self._departing.keys() & touched)
         if changes.keys_of("services"):
             # `pairs_of` does not list the removal of a suspected instance, so all jobs that have one are refreshed
             self._stale_jobs.update(self._with_suspects)
@@ -239,14 +251,29 @@ class RouteController(Controller):
         """After a fault, the job keeps the backends that it had."""
         state = self._context.state
         job = state.job(*key)
-        backends = [] if job is None or job.stop else backends_of(state, job)
+        backends = [] if job is None else self._backends_of(job)
         instances = new_instances(state, job, backends) if job is not None and backends else []
+        departures = list(departures_of(state, job, backends)) if job is not None else []
+        if job is not None:
+            backends = with_absences(state, job, backends, self._context.clock.now_ns())
+        self._departing.pop(key, None)
+        if departures:
+            self._departing[key] = departures
         self._of_jobs.pop(key, None)
         self.new_instances.pop(key, None)
         if backends:
             self._of_jobs[key] = backends
         if instances:
             self.new_instances[key] = instances
+
+    def _backends_of(self, job: Job) -> list[Backend]:
+        """A stopped job keeps its routes only for the page of its maintenance, and until another job takes them."""
+        state = self._context.state
+        if not job.stop:
+            return backends_of(state, job)
+        if state.routes.maintenance(*job.key) is None:
+            return []
+        return [backend._replace(is_retained=True) for backend in backends_of(state, job)]
 
     def _update_first_probes(self) -> None:
         due = (
@@ -275,7 +302,13 @@ class RouteController(Controller):
             for pool, backend in by_pool.items()
             if backend.service is not None and backend.service.checks
         }
-        self.pools_version = _version((self.pools, self.suspected, self.checks, self.first_probes))
+        self.awaited = tuple(
+            pool for pool, backend in by_pool.items() if backend.is_awaited and not backend.is_served
+        )
+        self.departures = {each.alloc_id: each for each in chain(*self._departing.values())}
+        self.pools_version = _version(
+            (self.pools, self.suspected, self.checks, self.first_probes, self.awaited, self.departures)
+        )
 
     def _of_ui(self) -> list[Backend]:
         """The backend of the web UI, which the servers serve, if it has a route."""
@@ -326,6 +359,7 @@ class RouteController(Controller):
             roots=roots,
             client=self._stored(CLIENT_ID).pair if MESH in roots else None,
             thumbprint=state.routes.settings.thumbprint,
+            pages=tuple(sorted(state.table("job_pages").values(), key=lambda row: row.key)),
         )
 
     def _or_else[T](self, derive: Callable[[Claim], T], claim: Claim, fallback: T) -> T:
@@ -443,7 +477,17 @@ class RouteController(Controller):
             self._behind[node_id] = _Outdated(now_s, report.version)
         if report.hanging != hanging_before:
             self.on_hanging()
+        if report.released:
+            self.releases.notify()
         self.on_probes()
+
+    def is_released(self, alloc_id: str, node_id: str) -> bool:
+        """Whether this allocation of the node is a departure with which all ingress nodes are done."""
+        departure = self.departures.get(alloc_id)
+        if departure is None or any(instance.node_id != node_id for instance in departure.instances):
+            return False
+        reports = [report for node, report in self.nodes() if self.is_approved(node) and not node.lost]
+        return bool(reports) and all(report and departure.id in report.released for report in reports)
 
     def failure_of(self, backend: Backend, reports: Sequence[IngressReport]) -> RouteFailure | None:
         """Whether the requests of a route keep failing. `reports`: those of the approved nodes."""

@@ -221,10 +221,15 @@ class Status:
             error_percent=round(100 * error_share(route.id, reports), 1),
             problems=tuple(in_namespace(problem, claim.namespace) for problem in problems),
             needs_operator=self._needs_operator(route),
+            outdated_nodes=tuple(node.name for node in nodes if node.approved and not node.current),
+            in_maintenance=self._is_in_maintenance(claim),
             errors=tuple(
                 f"{name}: {each.errors[route.id]}" for name, each in self._reports if route.id in each.errors
             ),
         )
+
+    def _is_in_maintenance(self, claim: Claim) -> bool:
+        return self._view.maintenance(claim.namespace, claim.job_id) is not None
 
     def _needs_operator(self, route: Route) -> bool:
         """A development agent has no clients but its user, and often no Caddy."""
@@ -250,7 +255,7 @@ class Status:
         problems = []
         if not self.nodes:
             problems.append(_NO_NODE)
-        if not _instances(backend) and not claim.redirect_to:
+        if not (_instances(backend) or claim.redirect_to or self._is_in_maintenance(claim)):
             problems.append(f"there is no healthy instance; see `encamp job why {shlex.quote(claim.job_id)}`")
         if problem := self._routes.problems.get(claim.route.id):
             problems.append(problem)
@@ -431,7 +436,7 @@ class Status:
     def _unavailability(self, backend: Backend, health: Assessment | None, *, is_unserved: bool) -> str:
         """Why a route is unavailable, as the end of a sentence about it, or ""."""
         claim = backend.claim
-        if not (_instances(backend) or claim.redirect_to):
+        if not (_instances(backend) or claim.redirect_to or self._is_in_maintenance(claim)):
             return "has no healthy instance" if health is not None and self._is_wanted(claim, health) else ""
         if is_unserved:
             return "has no working ingress node"

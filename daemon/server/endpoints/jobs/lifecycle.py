@@ -45,7 +45,7 @@ lazy from daemon.jobspec.diff import annotate, diff_jobs
 lazy from daemon.server.endpoints.jobs.outlook import colocated_on, planned_volumes
 lazy from daemon.server.why.job import why, with_namespace_in_commands
 lazy from daemon.server.why.overtaking import with_overtakers
-lazy from daemon.server.why.traffic import with_proxies, with_routes
+lazy from daemon.server.why.traffic import with_maintenance, with_proxies, with_routes
 
 SOURCE_BYTES_MAX = 1_000_000
 
@@ -340,6 +340,7 @@ class JobEndpoints(Endpoints):
             answer = replace(answer, waits=(*answer.waits, *routes.awaited_responses(call.target)))
         with suppress(NotLeader):
             answer = self._with_waits_and_notes(answer, call.target)
+        answer = with_maintenance(answer, self._context.state, call.target)
         answer = await with_proxies(answer, self._context.state, call.target, self._to_node)
         return with_namespace_in_commands(answer, call.target.namespace)
 

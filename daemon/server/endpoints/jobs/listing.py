@@ -247,6 +247,7 @@ class JobListEndpoints(Endpoints):
             job = find_job(state, *key)
             launches = state.launches(*job.key) if is_parent(job) else None
             found = self._context.health.of(job)
+            maintenance = state.routes.maintenance(*key)
             return api.JobResponse(
                 index=max(job.modify_index, launches.modify_index if launches is not None else 0),
                 job=job,
@@ -263,6 +264,8 @@ class JobListEndpoints(Endpoints):
                 health_description=found.problem or revert_notice(state, job),
                 schedules=self._schedules(job),
                 runs=self._runs(job),
+                in_maintenance=maintenance is not None,
+                maintenance_allow=maintenance.allow if maintenance is not None else (),
             )
 
         launches = ("launches",) if is_parent(call.target) else ()

@@ -192,4 +192,20 @@ class IngressEndpoints(Endpoints):
             suspected=routes.suspected if is_approved else (),
             checks=routes.checks if sends_probes else {},
             first_probes=routes.first_probes if sends_probes else (),
+            awaited=routes.awaited if sends_probes else (),
+            departures=tuple(routes.departures.values()) if sends_probes else (),
         )
+
+    @handles(api.NODE_AWAIT_RELEASE)
+    async def await_release(self, request: api.AwaitReleaseRequest, call: Call) -> api.AwaitReleaseResponse:
+        """Wait until all ingress nodes are done with an allocation. Raises: NotFound, PermissionDenied."""
+        context = self._context
+        until_s = context.clock.mono_s() + min(_WAIT_MAX_S, request.max_query_time_ns / NS_PER_S)
+        node = authenticate(context.state, request.node_id, request.secret_id)
+        while True:
+            routes = self._leader().routes
+            is_released = routes.is_released(request.alloc_id, node.id)
+            left_s = until_s - context.clock.mono_s()
+            if is_released or left_s <= 0:
+                return api.AwaitReleaseResponse(index=context.state.index, is_released=is_released)
+            await routes.releases.wait_past(routes.releases.value, left_s)

@@ -172,7 +172,7 @@ def test_a_check_that_does_not_verify_leaves_the_others_alone():
     ("is_eager", "expected"),
     [
         (False, [(1, False), (3, True), (5, True)]),
-        (True, [(1, False), (1.7, True), (3.7, True), (5.7, True)]),
+        (True, [(1, False), (1.6, True), (3.6, True), (5.6, True)]),
     ],
 )
 async def test_a_check_runs_after_half_its_interval_and_an_eager_one_only_passes_sooner(
@@ -186,7 +186,7 @@ async def test_a_check_runs_after_half_its_interval_and_an_eager_one_only_passes
             raise asyncio.CancelledError
 
     async def run(_probe):
-        return Result(good=sum(waits) > 1.5)
+        return Result(good=sum(waits) > 1.55)
 
     loop = SimpleNamespace(time=lambda: sum(waits), call_soon_threadsafe=lambda call, *given: call(*given))
     made = prober.Prober()

@@ -48,7 +48,7 @@ LEAST = {
         Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
         Node.MeetForFreeze Node.ReportUnlistedVolume
         Agent.SuspendTasks ClientNetwork.Check ClientNetwork.Status Node.ReportNetwork Node.WatchNetwork
-        Node.PublicAddresses
+        Node.PublicAddresses Node.AwaitRelease
         Node.RegistryCredentials Node.ReadEncryptedEnv Node.WriteResult
         Node.GetUpload Node.ReadBlob Server.BlobBacklog Server.HoldBlobs Server.ReadBlob Server.WriteBlobs
         Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
@@ -75,6 +75,7 @@ LEAST = {
     "plan-job": "Job.Plan",
     "read-job revert-job": "Job.PlanRollback",
     "register-job": """HostVolume.Release Job.Lock Job.Register Rollout.Stage Route.Retry
+        Job.SetMaintenance Job.SetOutagePage
         Registry.List Registry.Login Registry.Logout Env.Change Env.Reveal Batch.JobFile
         Image.Hosts Image.Prepare Upload.Delete Upload.Put Upload.Read Upload.Survey Upload.Write""",
     "unblock-deployment": "Deployment.Unblock Rollout.Unblock",
@@ -145,7 +146,7 @@ OF_NODES = """HTTPS.Sign HTTPS.Watch Node.IssueCertificate Node.ReadCatalog
     Node.SignIdentities Node.TakeTurn Node.UpdateAlloc Node.UpdateStatus
     Node.SignMesh Node.WatchMesh Node.WatchIngress Node.ReportLoad Node.CSIVolume Node.ReportCSI
     Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
-    Node.MeetForFreeze Node.ReportUnlistedVolume Node.KeptImages""".split()
+    Node.MeetForFreeze Node.ReportUnlistedVolume Node.AwaitRelease Node.KeptImages""".split()
 ACL = AclSettings(enabled=True, token_min_expiration_ttl_s=1)
 
 

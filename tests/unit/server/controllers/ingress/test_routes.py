@@ -69,7 +69,7 @@ class Cluster(Kit):
         return {"chain": signing.sign(root, public, signing.Names(dns=[asked["host"]]), **common).certificate}
 
     async def do(self, operation, **fields):
-        if operation.is_write and operation.name.startswith(("Ingress.", "Route.")):
+        if operation.is_write and operation.name.startswith(("Ingress.", "Route.", "Job.Set")):
             # it is sent again, as after a lost response
             request = operation.request(
                 write_id=WriteId(writer=f"{self.server.context.state.index}", number=1), **fields

@@ -1,0 +1,88 @@
+"""Finds the routes whose instances are away on purpose, and the last instances of routes that are stopping. Pure.
+
+Theory: whoever stops an instance records why, and until when it may be absent. Only such a record makes requests wait.
+The ingress nodes bound the wait, so nothing here must be derived again when time passes.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from daemon.model.alloc import AllocOutline
+from daemon.model.job import Job
+from daemon.model.monitoring.condition import Phase
+from daemon.model.networking.ingress import Departure
+from daemon.model.scheduling.stops import StopRecord
+from daemon.server.controllers.ingress.backends import Backend, upstream_of
+from daemon.state.state import State
+
+
+def with_absences(state: State, job: Job, backends: Sequence[Backend], now_ns: int) -> list[Backend]:
+    """The job's backends, of which those are marked that lack an instance because of planned work."""
+    if all(backend.is_served or backend.claim.redirect_to for backend in backends):
+        return list(backends)
+    reverted = _groups_with_revert(state, job)
+    returning = {
+        alloc.task_group
+        for alloc in state.alloc_outlines(*job.key)
+        if _is_planned(_current_stop(alloc, outlasts_failure=alloc.task_group in reverted), now_ns)
+    }
+    wanted = {name for name in returning if job.running_group(name) is not None}
+    return [backend._replace(is_awaited=backend.claim.group in wanted) for backend in backends]
+
+
+def _is_planned(stop: StopRecord | None, now_ns: int) -> bool:
+    return stop is not None and stop.reason.is_planned_work and now_ns < stop.until_ns
+
+
+def _current_stop(alloc: AllocOutline, *, outlasts_failure: bool) -> StopRecord | None:
+    """The stop that explains why the allocation does not serve. A successor takes it over, until it fails."""
+    if alloc.server_terminal:
+        return alloc.stop if outlasts_failure or not alloc.next_allocation else None
+    condition = alloc.condition
+    if alloc.client_terminal or (condition is not None and condition.is_failing):
+        return None
+    if condition is not None and (condition.has_been_ready or condition.crash):
+        return condition.stop
+    return alloc.predecessor_stop
+
+
+def _groups_with_revert(state: State, job: Job) -> set[str]:
+    """The groups that get their former version back if their release fails, or are getting it."""
+    deployment = state.latest_deployment(*job.key)
+    if deployment is None or not (deployment.active or deployment.has_reverted(job)):
+        return set()
+    return {name for name, group in deployment.task_groups.items() if group.auto_revert}
+
+
+def departures_of(state: State, job: Job, backends: Sequence[Backend]) -> Iterator[Departure]:
+    """The job's stopping allocations whose routes have no other instance."""
+    served = {backend.claim.route.id for backend in backends if backend.or_fallbacks().is_served}
+    if backends and all(
+        backend.claim.route.id in served or backend.claim.redirect_to for backend in backends
+    ):
+        return
+    stops = {alloc.id: id_ for alloc in state.alloc_outlines(*job.key) if (id_ := _stop_id(alloc))}
+    for alloc in filter(None, state.allocs_by_id(list(stops))):
+        version = state.job_version(*job.key, alloc.job_version) or job
+        if (group := version.group(alloc.task_group)) is None:
+            continue
+        routes = [route for _, service, _ in group.routed for route in service.routes]
+        if not routes or any(route.id in served for route in routes):
+            continue
+        instances = (upstream_of(state, alloc, group, label) for _, _, label in group.routed)
+        yield Departure(
+            id=stops[alloc.id],
+            alloc_id=alloc.id,
+            instances=tuple(filter(None, instances)),
+            hides_streams=any(route.sticky or route.protocol == "h2c" for route in routes),
+        )
+
+
+def _stop_id(alloc: AllocOutline) -> str:
+    """Tells the allocation's present stop from its earlier restarts; "": it is not stopping."""
+    if alloc.client_terminal:
+        return ""
+    if alloc.server_terminal:
+        return alloc.id
+    condition = alloc.condition
+    is_stopping = condition is not None and condition.phase is Phase.STOPPING
+    return f"{alloc.id}:{condition.since_ns}" if condition is not None and is_stopping else ""
