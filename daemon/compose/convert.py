@@ -130,6 +130,7 @@ def _empty_plan(
         environments=project.environments,
         place=place,
         backup=_backup(project, cluster),
+        refuses_backups=project.settings.get("backup") is False,
         homes={} if is_in_place else Homes(project, services, cluster).by_path,
         bypassed=sorted(_names_of_paths(project, services) & cluster.volumes) if is_bypassing else [],
         builds=builds_of(services),
@@ -155,9 +156,10 @@ def _had_stop(project: Project, cluster: ClusterFacts) -> bool:
 
 
 def _backup(project: Project, cluster: ClusterFacts) -> BackupPolicy | None:
-    if (value := project.section("x-encamp").get("backup")) is None:
+    if (value := project.section("x-encamp").get("backup")) is None or value.data is False:
         return None
     given = {key: each for key, each in value.plain().items() if not key.startswith("x-")}
+    given.pop("exclude", None)
     given["cron"] = stored_cron(given.get("cron"))
     if cluster.feature_level >= BackupPolicy.newer["project"]:
         given["project"] = project.name

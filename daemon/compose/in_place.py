@@ -34,7 +34,7 @@ def choose_place(project: Project, services: list[Service], cluster: ClusterFact
     if volume in cluster.volumes:
         return _recorded(project, services, cluster, directory)
     if directory:
-        return InPlace(directory, volume if "backup" in settings else "")
+        return InPlace(directory, volume if settings.get("backup") else "")
     is_wanted = settings.get("in_place", True) and not (options.root or project.is_spread)
     if not (is_wanted and any(relative_mounts(services))):
         return InPlace()
@@ -60,7 +60,7 @@ def _recorded(project: Project, services: list[Service], cluster: ClusterFacts, 
     record = cluster.registered.get(volume)
     settings = project.settings
     if record is not None and directory and os.path.normpath(directory) != record.path:
-        if "backup" in settings:
+        if settings.get("backup"):
             message = f'backups would still read {record.path}, which is the volume "{volume}"'
             advice = (
                 f"stop the job, and run `encamp volume delete {volume}`, which leaves that folder as it is"

@@ -200,8 +200,17 @@ SERVICE: dict[str, Form] = {
     ),
 }
 _BACKUP = keyed(
-    forms(f.text, "target cron time_zone rehearse") | {"keep": named(f.integer), "stop_tasks": f.flag}
+    forms(f.text, "target cron time_zone rehearse")
+    | {"keep": named(f.integer), "stop_tasks": f.flag, "exclude": _TEXTS}
 )
+
+
+def _no_backup(value: Value) -> bool:
+    if f.flag(value):
+        f.refuse(value, "a backup needs a target", "write `backup: {target: NAME}`")
+    return False
+
+
 _SHARED: dict[str, Form] = {
     **forms(f.text, "name driver"),
     **forms(f.anything, "labels driver_opts"),
@@ -241,7 +250,9 @@ FILE = keyed(
                 "spread": f.flag,
                 "in_place": f.flag,
                 "override": f.flag,
-                "backup": _BACKUP,
+                "backup": lambda value, origin: (
+                    _BACKUP(value, origin) if isinstance(value.data, dict) else _no_backup(value)
+                ),
                 "environments": _unsupported("move it into the main file"),
                 "edition": f.integer,
                 "datacenters": _TEXTS,

@@ -35,6 +35,8 @@ class ProjectPlan:
     builds: list[Build]
     #: for all its own volumes.
     backup: BackupPolicy | None
+    #: the file says `backup: false`.
+    refuses_backups: bool
     place: InPlace
     #: by the absolute form of a relative path.
     homes: dict[Path, Home]

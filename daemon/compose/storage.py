@@ -20,7 +20,7 @@ from daemon.compose.folders import Filling, Home
 from daemon.compose.leaks import check_mounted
 from daemon.compose.plan import ProjectPlan
 from daemon.compose.service import Service
-from daemon.compose.unsaved import backup_advice
+from daemon.compose.unsaved import backup_advice, may_be_covered
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import DiagnosticError, nearest
 from daemon.jobspec.writer import Writer, literal
@@ -162,7 +162,7 @@ class Storage:
             real = os.path.realpath(mount["local"])
             folder = os.path.realpath(self.service.project.folder)
             if not Path(real).is_relative_to(folder):
-                self._warn_of_link(entry, mount, real)
+                self._check_backup_of_link(entry, mount, real)
                 if folder == place.directory:
                     self.plan.link_targets.add(real)
         elif place.directory:
@@ -170,25 +170,36 @@ class Storage:
         else:
             forms.refuse(entry, "the project's folder on its node is unknown", "use an absolute path")
 
-    def _warn_of_link(self, entry: Value, mount: dict[str, Any], target: str) -> None:
+    def _check_backup_of_link(self, entry: Value, mount: dict[str, Any], target: str) -> None:
         """A service uses a registered directory only if it names that."""
-        if self.plan.backup is not None and not mount.get("read_only"):
+        if self._must_be_backed_up(mount):
             advice = f"write {target} in place of this link; that path can be registered as a volume"
-            self.service.warn(
-                entry, f"the data in {mount['source']} is not backed up with the project", advice
-            )
+            self._refuse_unsaved(entry, mount, advice)
 
-    def _warn_of_no_backup(self, entry: Value, mount: dict[str, Any], path: str) -> None:
+    def _must_be_backed_up(self, mount: dict[str, Any]) -> bool:
+        if self.plan.backup is None or mount.get("read_only"):
+            return False
+        excluded = self.service.project.settings["backup"].get("exclude", ())
+        return not any(Path(mount["source"]).is_relative_to(path) for path in excluded)
+
+    def _refuse_unsaved(
+        self, entry: Value, mount: dict[str, Any], advice: str, *, is_certain: bool = True
+    ) -> None:
+        report = self.service.error if is_certain else self.service.warn
+        remedy = f"add it to `exclude` of `x-encamp.backup` if it needs none; otherwise {advice}"
+        report(entry, f"the data in {mount['source']} is not backed up with the project", remedy)
+
+    def _check_backup(self, entry: Value, mount: dict[str, Any], path: str) -> None:
         """`path`: where the data is on the node; "": in a network share."""
         service, policy = self.service, self.plan.backup
-        if policy is None or mount.get("read_only"):
+        if policy is None or not self._must_be_backed_up(mount):
             return
         if path:
             advice = backup_advice(path, service.project.name, policy, service.cluster)
         else:
             advice = "back it up on its server; or mount it on the node, and use that path here"
         if advice:
-            service.warn(entry, f"the data in {mount['source']} is not backed up with the project", advice)
+            self._refuse_unsaved(entry, mount, advice, is_certain=not may_be_covered(path, service.cluster))
 
     def _in_volume(self, entry: Value, mount: dict[str, Any], home: Home) -> None:
         path = Path(os.path.abspath(mount["local"]))
@@ -217,7 +228,7 @@ class Storage:
         self.plan.originals[self.service.name, target] = source
         if not OF_THE_SYSTEM.fullmatch(source):
             self.data_paths.append(source)
-            self._warn_of_no_backup(entry, mount, source)
+            self._check_backup(entry, mount, source)
 
     def _use(self, label: str, name: str, source: str, *, is_own: bool) -> None:
         """`name`: that of the volume in the cluster. `source`: where Compose has its data."""
@@ -309,7 +320,7 @@ class Storage:
             self._record(
                 MountKind.ENGINE_VOLUME, mount["target"], source=name, is_writable=not mount.get("read_only")
             )
-            self._warn_of_no_backup(entry, mount, "")
+            self._check_backup(entry, mount, "")
         else:
             advice = (
                 "mount its folder by an absolute path; or create it with `encamp volume create` or `register`, "

@@ -38,6 +38,13 @@ def backup_advice(path: str, project: str, policy: BackupPolicy, cluster: Cluste
     return f"to back it up as a volume, run this{lookup}: {command}"
 
 
+def may_be_covered(path: str, cluster: ClusterFacts) -> bool:
+    """Whether a volume might back it up: no cluster was asked, or the project has no node yet."""
+    volumes = (each for each in cluster.registered.values() if each.has_backup and not each.is_superseded)
+    is_inside = any(PurePath(os.path.normpath(path)).is_relative_to(volume.path) for volume in volumes)
+    return bool(path) and (cluster.is_offline or (is_inside and not cluster.running_nodes()))
+
+
 def _register_command(name: str, node_id: str, path: str, policy: BackupPolicy, options: list[str]) -> str:
     settings = {
         "target": policy.target,

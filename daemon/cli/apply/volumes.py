@@ -14,7 +14,7 @@ from daemon.cli.commands.volume import csi as csi_command
 from daemon.cli.commands.volume import lifecycle as volume_command
 from daemon.cli.connection.session import Session
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
-from daemon.model.storage.backup_policy import backup_after
+from daemon.model.storage.backup_policy import NO_BACKUP, backup_after
 from daemon.model.storage.volume import MKDIR, DynamicVolume, node_changes
 lazy from daemon.cli.compose.mount_data import archive_of
 lazy from daemon.cli.volumes.archives import upload
@@ -89,7 +89,7 @@ class HostVolume(Resource):
         if not self.beside:
             spec = replace(self.spec, backup=backup_after(found.backup, self.spec.backup))
             return changed_fields(found, spec, (*node_changes(found, self.spec), "backup"))
-        if self.spec.backup is None:
+        if self.spec.backup in (None, NO_BACKUP):
             return Difference()
         if (
             self.private_groups
@@ -100,6 +100,7 @@ class HostVolume(Resource):
                 "up; keep that data in a named volume, or set `x-encamp: {stateless: true}`"
             )
         written = self.spec.backup
+        assert written is not None
         if written.project and found.backup and replace(found.backup, project=written.project) == written:
             # to record only who has set the block would take rights that an unchanged project does not need
             return Difference()

@@ -117,7 +117,7 @@ def _confirm_hosts(console: Console, running: Job, job: Job, options: ReleaseOpt
 
 def confirm_end_of_backups(console: Console, job: Job, plan: ProjectPlan, options: ReleaseOptions) -> None:
     """A key is easily lost, as with a forgotten override file. Raises: Conflict, click.Abort."""
-    if not (ended := ended_schedules(job, plan)):
+    if plan.refuses_backups or not (ended := ended_schedules(job, plan)):
         return
     effect = clean(
         f'"{job.id}" no longer has `x-encamp.backup`, which ends the scheduled backups of {", ".join(sorted(ended))}; '

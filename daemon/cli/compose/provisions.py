@@ -19,7 +19,7 @@ from daemon.compose.folders import Filling
 from daemon.compose.plan import ProjectPlan
 from daemon.model.errors import PermissionDenied
 from daemon.model.job import Job, Task, TaskGroup
-from daemon.model.storage.backup_policy import BackupPolicy
+from daemon.model.storage.backup_policy import NO_BACKUP, BackupPolicy
 from daemon.model.storage.local_data import anonymous_paths, leaves_anonymous_volume_unused
 from daemon.model.storage.seeds import writable_copies
 from daemon.model.storage.shared_volumes import HAS_DOCKER, circle_of, volume_constraints, without_volumes
@@ -54,14 +54,17 @@ def ended_schedules(job: Job, plan: ProjectPlan) -> dict[str, BackupPolicy]:
     return {
         name: replace(policy, cron="", rehearse="")
         for name, policy in plan.cluster.backups.items()
-        if name in names and policy.project == job.id and policy.cron
+        if name in names
+        and policy.cron
+        and (policy.project == job.id or (policy.is_default and plan.refuses_backups))
     }
 
 
 def _own_volume(job: Job, plan: ProjectPlan, name: str, node_id: str) -> DynamicVolume:
+    is_opted_out = plan.refuses_backups and name not in plan.cluster.volumes
     volume = replace(
         project_volume(job, name),
-        backup=plan.backup or ended_schedules(job, plan).get(name),
+        backup=plan.backup or ended_schedules(job, plan).get(name, NO_BACKUP if is_opted_out else None),
         node_id=plan.place.node_id or node_id,
         mounted_at=mounted_at(job, name),
     )

@@ -10,7 +10,7 @@ from daemon.model.base import Wire
 class BackupPolicy(Wire, frozen=True, kw_only=True):
     """The `backup` block of a volume."""
 
-    newer: ClassVar[dict[str, int]] = {"project": 7, "stops_if_unfrozen": 7}
+    newer: ClassVar[dict[str, int]] = {"project": 7, "stops_if_unfrozen": 7, "is_default": 7}
 
     target: str = ""
     #: "": only on request.
@@ -27,6 +27,8 @@ class BackupPolicy(Wire, frozen=True, kw_only=True):
     rehearse: str = ""
     #: the Compose project whose file has set it; "": a volume file has, or that is not known.
     project: str = ""
+    #: the servers have given it to a new volume whose file said nothing about backups.
+    is_default: bool = False
 
     @property
     def schedule(self) -> tuple[str, str]:
@@ -78,6 +80,10 @@ NEVER = "never"
 _DAILY = "0 3 * * *"
 #: stands for `backup { enabled = false }` in a volume that was read from a file. No request has it.
 NO_BACKUP = BackupPolicy(cron=NEVER)
+
+
+def default_policy(target: str) -> BackupPolicy:
+    return BackupPolicy(target=target, cron=_DAILY, keep={"daily": 14}, is_default=True)
 
 
 def stored_cron(written: str | None) -> str:

@@ -10,7 +10,7 @@ from daemon.compose.facts import ClusterFacts, Registered
 from daemon.jobspec.diagnostics import render
 from daemon.jobspec.volume_file import read_volume
 from daemon.model.releases.pins import ImagePin
-from daemon.model.storage.backup_policy import BackupPolicy
+from daemon.model.storage.backup_policy import NO_BACKUP, BackupPolicy, default_policy
 from tests.support.compose_projects import one, read
 
 BACKUP = "name: p\nx-encamp: {backup: {target: nas, cron: '0 3 * * *', keep: {daily: 7}}}"
@@ -22,7 +22,7 @@ NODE_ID = "3c9e0000-0000-4000-8000-000000000000"
     [
         ("[]", (), False, False),
         ("[]", ("/data",), False, True),
-        ("['/srv/a:/data']", ("/data",), False, False),
+        ("['/srv/a:/data:ro']", ("/data",), False, False),
         ("[/data]", (), False, True),
         ("[]", None, False, True),
         ("[]", (), True, True),
@@ -42,7 +42,7 @@ def test_only_a_service_that_may_have_anonymous_volumes_gets_a_volume_for_them(
 def warnings(folder, node_ids=(NODE_ID,), **registered):
     deployed = ClusterFacts(registered=registered, running_nodes=lambda: frozenset(node_ids))
     result = read(folder, one("volumes: ['/mnt/data/pictures:/a']", BACKUP), lambda *_: deployed)
-    return [warning for warning in result.warnings if "not backed up" in warning.summary]
+    return [warning for warning in result.diagnostics if "not backed up" in warning.summary]
 
 
 def test_the_advice_for_a_host_path_is_a_complete_volume_file(tmp_path):
@@ -64,9 +64,24 @@ def test_the_advice_for_a_host_path_is_a_complete_volume_file(tmp_path):
         (Registered(NODE_ID, "/mnt/data/pictures", True, has_backup=True), "another directory"),
     ],
 )
-def test_the_warning_ends_when_a_volume_backs_the_path_up(tmp_path, volume, advice):
+def test_the_refusal_ends_when_a_volume_backs_the_path_up(tmp_path, volume, advice):
     text = render(warnings(tmp_path, pics=volume))
     assert advice in text and bool(text) == bool(advice)
+    assert all(each.is_error for each in warnings(tmp_path, pics=volume))
+
+
+@pytest.mark.parametrize(
+    ("mount", "excluded", "is_accepted"),
+    [
+        ("/srv/cache/a:/a", "/srv/cache", True),
+        ("/srv/caches:/a", "/srv/cache", False),
+        ("/srv/b:/a:ro", "", True),
+    ],
+)
+def test_a_backup_misses_no_writable_path_unless_it_excludes_that(tmp_path, mount, excluded, is_accepted):
+    settings = f"name: p\nx-encamp: {{backup: {{target: nas, exclude: [{excluded}]}}}}"
+    result = read(tmp_path, one(f"volumes: ['{mount}']", settings), lambda *_: ClusterFacts())
+    assert (result.job is not None) == is_accepted
 
 
 def test_a_volume_of_one_node_does_not_end_the_warning_for_a_project_that_may_run_on_another(tmp_path):
@@ -93,3 +108,22 @@ def test_a_backup_freezes_and_only_a_project_that_had_a_stop_falls_back_to_it(
     text = one("", f"name: p\nx-encamp: {{backup: {{target: nas, {key}}}}}")
     policy = read(tmp_path, text, lambda *_: deployed).plan.backup
     assert (policy.stop_tasks, policy.stops_if_unfrozen) == (stops, falls_back)
+
+
+@pytest.mark.parametrize(
+    ("setting", "stored", "expected"),
+    [
+        ("", None, None),
+        ("backup: false", None, NO_BACKUP),
+        ("", default_policy("nas"), None),
+        ("backup: false", default_policy("nas"), replace(default_policy("nas"), cron="")),
+        ("backup: false", BackupPolicy(target="nas", cron="@daily"), None),
+    ],
+)
+def test_false_opts_out_of_the_default_but_not_of_a_volume_file(tmp_path, setting, stored, expected):
+    facts = (
+        ClusterFacts(volumes=frozenset(["p-data"]), backups={"p-data": stored}) if stored else ClusterFacts()
+    )
+    top = f"name: p\nvolumes: {{data: }}\nx-encamp: {{{setting}}}"
+    result = read(tmp_path, one("volumes: ['data:/data']", top), lambda *_: facts)
+    assert [volume.spec.backup for volume in needed(result.job, result.plan)] == [expected]

@@ -77,6 +77,7 @@ EXEMPT = {
     ("services", "name"): "it is read before the other keys",
     ("spread", "in_place"): "it matters only on the machine of a node",
     ("spread", "edition"): "it has no effect",
+    ("target", "exclude"): "it only accepts a path that the backup misses",
     ("consistency", "consistency"): "it matters only on macOS",
     ("host_ip", "name"): "it only describes the port",
     ("host_ip", "app_protocol"): "it only describes the port",

@@ -111,3 +111,25 @@ async def test_a_volume_of_an_older_version_keeps_to_its_schedule_also_beside_a_
     await create(cluster, "media")
     await release(cluster, names=("data", "media"))
     assert await operation_after(cluster, 12) is None
+
+
+@pytest.mark.parametrize(
+    ("says_nothing", "second_target", "is_backed_up"),
+    [(True, False, True), (False, False, False), (True, True, False)],
+)
+async def test_a_new_volume_is_backed_up_to_the_only_target(
+    cluster, says_nothing, second_target, is_backed_up
+):
+    if second_target:
+        [first] = cluster.kit.server.context.state.table("backup_targets").values()
+        await cluster.call(api.TARGET_PUT, target=replace(first, name="other", repository="/mnt/other"))
+    record = DynamicVolume(
+        id=str(uuid.uuid4()), name="data", node_id="", plugin_id="mkdir", capabilities=USUAL_CAPABILITIES
+    )
+    await cluster.call(api.VOLUME_PUT, volume=record, is_new=True, keeps_backup=says_nothing)
+    await cluster.settle(rounds=1)
+    await release(cluster)
+    assert (await operation_after(cluster, 12) is not None) == is_backed_up
+    if is_backed_up:
+        policy = (await volume(cluster)).backup
+        assert (policy.cron, policy.keep, policy.stop_tasks) == ("0 3 * * *", {"daily": 14}, False)

@@ -195,6 +195,8 @@ def _report_ready(session: Session, volume: DynamicVolume, namespace: str) -> No
     """Print where the volume is, and warn if its backups cannot work."""
     place = f"node {node_label(session, volume.node_id)} at {clean(volume.host_path)}"
     session.console.progress([f'Volume "{volume.name}" with ID {volume.id} is {volume.state} on {place}.'])
+    if volume.backup and volume.backup.is_default:
+        session.console.progress([f'It is backed up to "{clean(volume.backup.target)}" every day.'])
     if volume.backup:
         problem = session.call(VOLUME_GET, id=volume.id, namespace=namespace).backup_problem
         if problem:

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from daemon.jobspec.rules.volumes import check_volume
 from daemon.jobspec.validate import errors
 from daemon.model.errors import Conflict, InvalidInput, NotFound
-from daemon.model.storage.backup_policy import BackupPolicy
+from daemon.model.storage.backup_policy import BackupPolicy, default_policy
 from daemon.model.storage.volume import READY, DynamicVolume
 from daemon.rpc.dispatch import Call
 from daemon.server.context import ServerContext
@@ -27,6 +27,16 @@ def require_valid(state: State, volume: DynamicVolume, call: Call) -> None:
         call.require(capability, volume.namespace)
     if volume.backup.rehearse:
         call.require("host-volume-restore", volume.namespace)
+
+
+def with_default_policy(state: State, new: DynamicVolume, wall_ns: int) -> DynamicVolume:
+    """A volume that encamp creates is backed up, if there is no doubt where to."""
+    targets = list(state.table("backup_targets").values())
+    if len(targets) != 1 or not new.plugin_id or state.feature_level < BackupPolicy.newer["is_default"]:
+        return new
+    return replace(
+        new, backup=default_policy(targets[0].name), backup_tried_ns=wall_ns, awaits_first_backup=True
+    )
 
 
 def with_policies(

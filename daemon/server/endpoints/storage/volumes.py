@@ -34,7 +34,7 @@ from daemon.server.controllers.volumes.placement import (
     placed,
     require_new_name,
 )
-from daemon.server.controllers.volumes.policies import require_valid
+from daemon.server.controllers.volumes.policies import require_valid, with_default_policy
 from daemon.server.controllers.volumes.repositories import stored_repository
 from daemon.server.endpoints.base import Endpoints, Parts, blocks_on
 from daemon.server.nodes import evals
@@ -88,6 +88,8 @@ class VolumeEndpoints(Endpoints):
             if why := out_of_reach(state, stored):
                 raise Conflict(f'volume "{stored.name}" cannot be changed: {why}')
             return await self._write(changed(stored, wanted))
+        if request.keeps_backup and wanted.backup is None:
+            wanted = with_default_policy(state, wanted, self._context.clock.wall_ns())
         return await self._create(wanted, space, request)
 
     def _requested_volume(self, request: api.VolumePutRequest) -> DynamicVolume:
