@@ -154,7 +154,7 @@ def _one_set(state: State, volumes: list[DynamicVolume]) -> list[DynamicVolume]:
     together = {volume.key for volume in backed_up_together(state, volumes[0])}
     if apart := [volume.name for volume in volumes if volume.key not in together]:
         raise Conflict(
-            f'the volumes "{volumes[0].name}" and "{apart[0]}" are backed up apart, so they cannot return in one '
+            f'the volumes "{volumes[0].name}" and "{apart[0]}" have no writer in common, so they cannot return in one '
             f"pause. Add `-volume NAME` for the one that the release has damaged, and repeat the command for any "
             f"other: {', '.join(volume.name for volume in volumes)}"
         )
