@@ -3,8 +3,6 @@
 import asyncio
 
 from daemon.api import catalog as api
-from daemon.ingress.departures import Departures
-from daemon.ingress.forwarding import instance_name
 from daemon.model.errors import EncampError
 from daemon.model.networking.ingress import ErrorRate, FrontPage, IngressReport, ProbeResult
 from daemon.model.policies import SECOND
@@ -23,7 +21,6 @@ class SimProxy:
         self._pools = {}
         self._first_probes = ()
         self._departing = ()
-        self._departures = Departures()
         #: its probes reach no instance.
         self.is_behind_firewall = False
         self.services = services
@@ -70,15 +67,12 @@ class SimProxy:
                 self._departing = table.departures
 
     def _released(self):
-        stopping = {
-            instance_name(instance): self._world.port_owners.get((instance.address, instance.port))
-            for departure in self._departing
-            for instance in departure.instances
-        }
-        busy = {name for name, task in stopping.items() if task is not None and task.has_open_request}
-        listed = [instance for pool in self._pools.values() for instance in pool]
-        self._departures.observe(self._departing, listed, busy, asyncio.get_running_loop().time())
-        return tuple(sorted(self._departures.released))
+        return tuple(each.id for each in self._departing if not any(map(self._is_in_use, each.instances)))
+
+    def _is_in_use(self, instance):
+        task = self._world.port_owners.get((instance.address, instance.port))
+        is_listed = any(instance in pool for pool in self._pools.values())
+        return is_listed or (task is not None and task.has_open_request)
 
     def _probe(self, instance):
         task = self._world.port_owners.get((instance.address, instance.port))
