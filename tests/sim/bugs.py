@@ -429,8 +429,9 @@ BUGS = {
         "with_deadlines_after_outages",
         lambda real: _read_names_of_outlines,
         "has hit a bug",
-        1,
+        10,
         "compose_alone",
+        first_seed=5,
     ),
     "read without asking the others": Bug(
         Log, "read_barrier", lambda real: _read_at_once, "no order of the answers", 5, "forgotten_leaders"
