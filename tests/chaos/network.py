@@ -25,6 +25,7 @@ HOST_NAMES = (
     "home.example.com",
     "guestbook.example.com",
     "staging.example.com",
+    "tickets.example.com",
     "login.preview.example.com",
     UI_HOST_NAME,
 )

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from tests.chaos import (
     batch,
+    busy_app,
     endurance,
     faults,
     home,
@@ -86,6 +87,7 @@ RECIPES = {
     **_actions(_EVERYTHING, recipes.remove_user, recipes.rehearse, teams.invitation, teams.teams),
     **_actions(_EVERYTHING, shipping.first_deploy, shipping.ship, shipping.ship_and_lose, shipping.week),
     **_actions(_EVERYTHING, spreading.spread, home.behind_nat, self_hosting.self_hosting, batch.batch),
+    **_actions(_EVERYTHING, busy_app.busy_app),
     # last, because a spare machine would lack the new installation
     **_actions(_EVERYTHING, upgrading.upgrade),
 }

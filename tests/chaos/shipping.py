@@ -135,35 +135,35 @@ class Alice:
 @contextmanager
 def with_alice(cluster: Cluster, *, installs: bool) -> Iterator[Alice]:
     with Laptop.of(cluster) as laptop, registry_for(*cluster.machines, laptop):
-        _import(
+        import_image(
             laptop,
             _PYTHON,
             django_images.python_tar(cluster.engine.cache),
             django_images.PYTHON_CHANGES,
         )
-        _import(laptop, _POSTGRES, *images.postgres_image())
+        import_image(laptop, _POSTGRES, *images.postgres_image())
         try:
             invite(cluster, "-management")
             alice = Alice(cluster, laptop)
             alice.install(for_real=installs or cluster.is_upgraded)
             yield alice
         finally:
-            _clean_up(cluster)
+            clean_up(cluster, JOB)
 
 
-def _import(laptop: Laptop, name: str, archive: bytes, changes: list[str]) -> None:
+def import_image(laptop: Laptop, name: str, archive: bytes, changes: list[str]) -> None:
     laptop.write("image.tar", archive)
     options = [word for change in changes for word in ("--change", change)]
     laptop.shell(shlex.join(["docker", "import", *options, "image.tar", name]))
     laptop.shell(f"docker push {name}")
 
 
-def _clean_up(cluster: Cluster) -> None:
+def clean_up(cluster: Cluster, name: str) -> None:
     for job in cluster.read("job status"):
-        if job["ID"] in (JOB, f"{JOB}-staging"):
+        if job["ID"] in (name, f"{name}-staging"):
             cluster.insist(f"job stop -yes -purge {job['ID']}")
     for volume in cluster.read("volume list"):
-        if volume["Name"].startswith(JOB):
+        if volume["Name"].startswith(name):
             cluster.insist(f"volume delete -yes {volume['ID']}")
     for token in cluster.read("acl token list"):
         if token["Name"] in (USER, "ci", "reviewer"):
