@@ -200,7 +200,11 @@ class GroupCensus:
         if not alloc.client_terminal:
             return True
         self._deadlines.check_again_in(_RECHECK_NS)
-        return waits_for_volume(self._state, self._job, self._group, alloc, self._deadlines.now_ns)
+        if waits_for_volume(self._state, self._job, self._group, alloc, self._deadlines.now_ns):
+            return True
+        # until the scheduler has seen the volume's new place, a drain's earlier failure to place it says nothing
+        evals = self._state.evals_by_job(*self._job.key)
+        return alloc.awaits_volume and any(each.status is EvalStatus.PENDING for each in evals)
 
     def _is_missed(self, alloc: Allocation) -> bool:
         """Whether it has failed, or had to leave and should have a replacement by now, whatever that waits for."""
