@@ -397,7 +397,7 @@ async def test_the_only_instance_does_not_come_up_as_it_did_before(user, order):
 @story(SINGLE)
 async def test_an_instance_that_is_restarted_faster_than_it_starts(user, order):
     on_call = await OnCall.begin(user)
-    for _ in range(6):
+    for _ in range(7):
         before = user.tasks
         await order(user)
         await user.until(lambda before=before: user.tasks and user.tasks != before)
