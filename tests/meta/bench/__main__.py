@@ -32,6 +32,7 @@ WORKLOADS = (
     "apply",
     "autoscaling",
     "volumes",
+    "pauses",
     "rebalance",
     "templates",
     "list",
