@@ -80,6 +80,7 @@ def work():
         for job in redis("BRPOP jobs 1")[1:]:
             ordered, seconds, name = job.split(",")
             waited = time.time() - float(ordered)
+            # sleep: this is the work of the job
             time.sleep(float(seconds))
             redis(f"LPUSH done {name},{waited:.1f}")
 
