@@ -39,6 +39,11 @@ class BackupPolicy(Wire, frozen=True, kw_only=True):
         return not (self.before or self.stop_tasks)
 
     @property
+    def is_own_block(self) -> bool:
+        """Whether somebody has written it for this volume, and neither a project nor the servers have given it."""
+        return not (self.project or self.is_default)
+
+    @property
     def may_stop(self) -> bool:
         return self.stop_tasks or self.stops_if_unfrozen
 

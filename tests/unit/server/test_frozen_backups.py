@@ -97,7 +97,10 @@ async def test_a_node_that_knows_no_freeze_takes_no_copy_that_looks_consistent(e
     await empty.call(api.NODE_REGISTER, node=replace(node, attributes=node.attributes | {ATTRIBUTE: "6"}))
     with pytest.raises(Conflict, match="upgraded"):
         await empty.call(api.VOLUME_BACKUP, id="shop-data")
-    await change_policy(empty, project="")
+    await change_policy(empty, project="", is_default=True)
+    with pytest.raises(Conflict, match="upgraded"):
+        await empty.call(api.VOLUME_BACKUP, id="shop-data")
+    await change_policy(empty, is_default=False)
     await empty.call(api.VOLUME_BACKUP, id="shop-data")
     assert "may be unusable" in volume(empty).operation.warning and not volume(empty).operation.freezes
     await empty.call(api.VOLUME_CANCEL, id="shop-data")

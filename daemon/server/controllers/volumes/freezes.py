@@ -64,7 +64,7 @@ def with_method(state: State, volumes: Sequence[DynamicVolume], backup: VolumeOp
     why = "no task can be frozen until its node and all servers are upgraded"
     if may_stop(volumes):
         return replace(backup, steps=STEPS_WITH_STOP)
-    if any(policy.project for policy in policies):
+    if not all(policy.is_own_block for policy in policies):
         raise Conflict(f"{why}. {ADVICE}")
     # an upgrade ends no backups, and such a block has worked so until now
     return replace(backup, warning=f"the files are read while they change, so they may be unusable: {why}")
