@@ -429,7 +429,7 @@ BUGS = {
         "with_deadlines_after_outages",
         lambda real: _read_names_of_outlines,
         "has hit a bug",
-        10,
+        1,
         "compose_alone",
         first_seed=5,
     ),
