@@ -7,6 +7,7 @@ from itertools import accumulate
 from typing import Any
 
 import pytest
+from msgspec import msgpack
 
 from tests.support.harness import wait_for
 from tests.support.jobs import service
@@ -168,13 +169,20 @@ def elect(upgrade: Upgrade, server: str) -> None:
     wait_for(f"{server} to lead", leads, 60, lambda: logs(upgrade.cluster))
 
 
-def snapshot_of(upgrade: Upgrade, server: str) -> bytes:
-    """Equal states give equal bytes."""
+def snapshot_of(upgrade: Upgrade, server: str) -> list[bytes]:
+    """Its records. Each is encoded anew, because the size of a map's header depends on how many fields a type has."""
     path = upgrade.directory / f"{server}.snap"
     path.unlink(missing_ok=True)
     done = upgrade.cluster.run("operator", "snapshot", "save", "-stale", str(path), server=server)
     assert done.returncode == 0, done.stderr
-    return path.read_bytes()
+    rest, records = path.read_bytes().partition(b"\n")[2], []
+    # a frame has its size, a checksum and its record's size; the last one has no record
+    while len(rest) > 8:
+        end = 12 + int.from_bytes(rest[8:12], "little")
+        records.append(msgpack.encode(msgpack.decode(rest[12:end])))
+        rest = rest[end:]
+    assert len(records) > 10
+    return records
 
 
 def work_on(node: str, other_node: str, shop: Shop) -> None:
