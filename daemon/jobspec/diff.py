@@ -19,7 +19,8 @@ from daemon.jobspec.updates import changes_pin, replaces_task
 from daemon.model.base import encode, wire_name
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.releases.projects import as_if_encrypted, is_encrypted_in
-from daemon.model.releases.recipes import NO_VARIABLES, compared
+from daemon.model.releases.recipes import compared
+from daemon.model.releases.task_variables import NO_VARIABLES
 from daemon.model.resources import Network
 from daemon.model.scheduling.annotation import GroupAnnotation
 

@@ -32,7 +32,7 @@ from daemon.model.releases.enclosure import Enclosure
 from daemon.model.releases.multiregion import Multiregion
 from daemon.model.releases.pins import ImagePin
 from daemon.model.releases.rehearsal import CopyOf
-from daemon.model.releases.task_variables import TaskVariables
+from daemon.model.releases.task_variables import NO_VARIABLES, TaskVariables
 from daemon.model.resources import PRIVATE_MODE, Network, Resources
 from daemon.model.runs.batch import Workspace
 from daemon.model.runs.one_off import RunSpec, Schedule
@@ -208,7 +208,7 @@ class Task(Wire, frozen=True, kw_only=True):
     #: not in Nomad: how names in `encrypted_env` are made; see daemon/model/releases/recipes.py. Nodes get the results.
     recipes: dict[str, str] = {}
     #: set by the servers.
-    variables: TaskVariables = TaskVariables()
+    variables: TaskVariables = NO_VARIABLES
     #: not in Nomad.
     workspace: Workspace | None = None
 

@@ -9,7 +9,8 @@ from daemon.model import job_fields
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.releases.encrypted_files import without_secret_ids
 from daemon.model.releases.env_overrides import without_overrides
-from daemon.model.releases.recipes import NO_VARIABLES, written_recipes
+from daemon.model.releases.recipes import written_recipes
+from daemon.model.releases.task_variables import NO_VARIABLES
 from daemon.model.summary import JobSummary
 
 #: versions kept, including the latest.

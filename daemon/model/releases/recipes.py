@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.releases.substitution import Reference, names_in, split_words, substituted
-from daemon.model.releases.task_variables import TaskVariables
+from daemon.model.releases.task_variables import NO_VARIABLES
 
 RECIPES_SINCE = 7
 #: the prefixes of the names for a part of a command or a label. The second is for one that is split into words.
@@ -29,7 +29,6 @@ PASSED_ON = ""
 VARIABLES_MAX = 50
 #: in the value of a `WORDS_PART`. No word can have a NUL.
 WORD_BREAK, _NO_WORDS = "\0", "\0none\0"
-NO_VARIABLES = TaskVariables()
 
 #: takes the id of a value. Raises: NotFound, Unavailable.
 Read = Callable[[str], str]

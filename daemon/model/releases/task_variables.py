@@ -27,3 +27,7 @@ class TaskVariables(Wire, frozen=True, kw_only=True):
     env_files: tuple[EnvFile, ...] = ()
     #: a formula -> an older one with the same value; "": the task's own `env` has that value.
     equals: dict[str, str] = {}
+
+
+#: a task's default. A record omits a default only if it is this very object.
+NO_VARIABLES = TaskVariables()

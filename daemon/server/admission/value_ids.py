@@ -15,7 +15,6 @@ from daemon.model.releases.enclosure import TaskValues
 from daemon.model.releases.encrypted_env import has_encrypted_env
 from daemon.model.releases.env_overrides import without_overrides
 from daemon.model.releases.recipes import (
-    NO_VARIABLES,
     RECIPES_SINCE,
     Held,
     Read,
@@ -28,7 +27,7 @@ from daemon.model.releases.recipes import (
     with_variables,
 )
 from daemon.model.releases.substitution import names_in
-from daemon.model.releases.task_variables import EnvFile, TaskVariables
+from daemon.model.releases.task_variables import NO_VARIABLES, EnvFile, TaskVariables
 from daemon.server.context import ServerContext
 from daemon.server.submission import Submission
 
