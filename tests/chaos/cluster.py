@@ -130,7 +130,7 @@ class Cluster:
         )
         self.encamp("notifier apply ops.notifier.hcl")
         self.encamp(f"var put backup/s3 {' '.join(s3.ASSIGNMENTS)}")
-        self._apply_target()
+        self.apply_target()
         self.encamp("var put -job db -job shop shop/db password=secret")
         self.encamp("var put -job worker worker/queue key=secret")
         # not the first leader, so that rounds can strike either
@@ -183,11 +183,12 @@ class Cluster:
     def run_ledger(self) -> str:
         return f"job run -var VERSION={self.versions['ledger']} -f ledger/spread.yaml ledger/compose.yaml"
 
-    def _apply_target(self) -> None:
+    def apply_target(self) -> None:
         """The share is a folder of the host, which versions since 0.7 take for a disk of the machine."""
         target = self.share / "offsite.backup-target.hcl"
-        if not re.search(r"v0\.[1-6]\.", self.encamp("version")):
-            target.write_text(target.read_text() + "local = true\n")
+        text = target.read_text()
+        if "local = true" not in text and not re.search(r"v0\.[1-6]\.", self.encamp("version")):
+            target.write_text(text + "local = true\n")
         self.encamp(f"backup-target apply {target.name}")
 
     def _fill_share(self) -> None:

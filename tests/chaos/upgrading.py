@@ -57,6 +57,8 @@ def upgrade(cluster):
             _upgrade(cluster, machine, installer.name)
         cluster.command = _COMMAND
         cluster.is_upgraded = True
+        # the changelog's step for a target on an own disk; it is refused until the new level is in effect
+        retry(cluster.apply_target, 60)
         pause(_WATCH_S)
         cluster.encamp("cluster status")
     for process, job in before.items():
