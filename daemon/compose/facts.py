@@ -49,6 +49,8 @@ class ClusterFacts:
     has_private_ports: bool = False
     guards_ports: bool = True
     has_public_nodes: bool = False
+    #: False: nobody has asked for the volumes, so the next five say nothing.
+    knows_volumes: bool = True
     #: the names of the dynamic volumes in the project's namespace. The next four are by these names.
     volumes: frozenset[str] = frozenset()
     registered: Mapping[str, Registered] = field(default_factory=dict)
@@ -115,7 +117,7 @@ LookUp = Callable[[str, str], ClusterFacts]
 
 def offline(namespace: str, name: str) -> ClusterFacts:
     """The `LookUp` of a command that needs no agent."""
-    return ClusterFacts(is_offline=True, has_private_ports=True)
+    return ClusterFacts(is_offline=True, knows_volumes=False, has_private_ports=True)
 
 
 def _has_own_volume(job: Job | None, volume: str) -> bool:

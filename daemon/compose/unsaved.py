@@ -39,10 +39,10 @@ def backup_advice(path: str, project: str, policy: BackupPolicy, cluster: Cluste
 
 
 def may_be_covered(path: str, cluster: ClusterFacts) -> bool:
-    """Whether a volume might back it up: no cluster was asked, or the project has no node yet."""
+    """Whether a volume might back it up: the volumes are unknown, or the project has no node yet."""
     volumes = (each for each in cluster.registered.values() if each.has_backup and not each.is_superseded)
     is_inside = any(PurePath(os.path.normpath(path)).is_relative_to(volume.path) for volume in volumes)
-    return bool(path) and (cluster.is_offline or (is_inside and not cluster.running_nodes()))
+    return bool(path) and (not cluster.knows_volumes or (is_inside and not cluster.running_nodes()))
 
 
 def _register_command(name: str, node_id: str, path: str, policy: BackupPolicy, options: list[str]) -> str:

@@ -118,7 +118,7 @@ def _of_file(
         lacking_folder = "" if allowances.is_below(folder, roots) else folder
         return config.name if in_place or not lacking_folder else ""
 
-    cluster = ClusterFacts(find_node=find_node)
+    cluster = ClusterFacts(knows_volumes=False, find_node=find_node)
     result = job_file.parse(file, look_up=lambda *_: cluster, **given)
     if result.job is None or result.errors:
         job_file.checked(console, file, result)

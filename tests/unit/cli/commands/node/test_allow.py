@@ -38,8 +38,8 @@ class Node:
         self.own.parent.mkdir()
         self.own.write_text(OWN % "/srv/mine")
 
-    def allow(self, keys, *options):
-        write(self.folder / "p", one(keys))
+    def allow(self, keys, *options, rest=""):
+        write(self.folder / "p", one(keys, rest))
         return self.cli("node", "allow", "-dir", str(self.folder), *options, str(self.folder / "p"))
 
     @property
@@ -83,6 +83,21 @@ def test_the_folder_of_a_project_is_allowed_only_on_request(node):
     node.allow("volumes: ['./data:/data']", "-in-place", "-yes")
     assert node.docker.volumes.allowed_paths == ("/srv/mine", str(node.folder / "p"))
     assert "-in-place" not in node.allow("volumes: ['./data:/data']", "-yes").out
+
+
+@pytest.mark.parametrize("options", [[], ["-in-place"]])
+@pytest.mark.parametrize(
+    ("mount", "rest"),
+    [
+        ("./data:/data", "x-encamp: {backup: {target: offsite}}"),
+        ("shared:/data", "volumes: {shared: {external: true}}"),
+    ],
+    ids=["backup", "external"],
+)
+def test_a_path_is_allowed_before_the_cluster_has_the_volumes_of_the_project(node, options, mount, rest):
+    """A directory can be registered only once it is allowed."""
+    node.allow(f"volumes: ['/media/library:/library', '{mount}']", "-yes", *options, rest=rest)
+    assert "/media/library" in node.docker.volumes.allowed_paths
 
 
 @pytest.mark.parametrize(("port", "stays"), [("8080:80", True), ("443:8443", False)])
