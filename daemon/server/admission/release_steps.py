@@ -1,9 +1,11 @@
 """The steps of admission that keep colleagues from overwriting each other's releases."""
 
 import shlex
+from collections.abc import Iterator
 
 from daemon.model.errors import Conflict
-from daemon.model.releases.history import ReleaseNote, ReleaseWish
+from daemon.model.releases.history import Origin, ReleaseNote, ReleaseWish
+from daemon.model.storage.volume import VolumeKind
 from daemon.server.submission import Submission
 from daemon.state.job_versions import same_spec
 from daemon.state.releases import locked
@@ -18,6 +20,8 @@ def refuse_other_origin(submission: Submission) -> None:
     verdicts = [wish.origin.is_same_project(each) for each in origins]
     if any(verdicts) or False not in verdicts:
         return
+    if any(map(wish.origin.is_same_project, _folders_in_place(submission))):
+        return
     if submission.current is None and not (
         state.volumes.bindings(*job.key) or job.key in state.table("waiting_env")
     ):
@@ -28,6 +32,15 @@ def refuse_other_origin(submission: Submission) -> None:
         f"are the same project, add `-name {shlex.quote(job.id)}` once",
         reason="other_origin",
     )
+
+
+def _folders_in_place(submission: Submission) -> Iterator[Origin]:
+    """The folder in which the stored project runs is its own, also once a restore has put it on another machine."""
+    state, current = submission.state, submission.current
+    for volume in state.volumes.of_job(current) if current is not None else ():
+        is_own_folder = volume.kind is VolumeKind.FOLDER and volume.owner == submission.job.id
+        if is_own_folder and (node := state.node(volume.node_id)):
+            yield Origin(machine=node.attributes.get("unique.hostname", ""), folder=volume.host_path)
 
 
 def refuse_early(submission: Submission) -> None:

@@ -2,6 +2,8 @@
 
 import json
 import shutil
+import socket
+import uuid
 
 import pytest
 from msgspec.structs import replace
@@ -11,6 +13,7 @@ from daemon.jobspec.diff import diff_jobs
 from daemon.jobspec.render import render_diff
 from daemon.model.errors import Conflict
 from daemon.model.job import MigrationBasis
+from daemon.model.storage.volume import DynamicVolume
 from tests.support.cli.repository import commit, git
 from tests.support.cli.two_regions import job_text, regions
 
@@ -266,6 +269,27 @@ def test_a_folder_of_the_same_name_takes_no_project_over(encamp, regions, tmp_pa
     assert refused.code == 1 and f"{ours}, with its data" in refused.err and "`-name app`" in refused.err
     assert encamp(*words, "-detach", "-yes", "-name", "app", str(theirs)).code == 0
     assert [encamp(*words, "-detach", "-yes", str(folder)).code for folder in (theirs, ours)] == [0, 0]
+
+
+@pytest.mark.parametrize(
+    ("user", "machine", "code"), [("home", "", 0), ("home", "elsewhere", 1), ("bob", "", 1)]
+)
+def test_the_folder_in_which_a_project_runs_is_that_project(encamp, regions, tmp_path, user, machine, code):
+    """After a recovery, no release has come from there yet."""
+    folders = {each: folder_of(tmp_path, each) for each in ("ada", "bob", "home")}
+    service = {"image": "web:1", "restart": "always", "volumes": ["./data:/data"]}
+    for folder in folders.values():
+        (folder / "compose.yaml").write_text(json.dumps({"services": {"web": service}}))
+    node = regions.nodes["east"]
+    node = replace(node, attributes=node.attributes | {"unique.hostname": machine or socket.gethostname()})
+    regions.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=node))
+    volume = DynamicVolume(
+        id=str(uuid.UUID(int=1)), name="app..folder", node_id=node.id, host_path=str(folders["home"])
+    )
+    regions.call(api.VOLUME_PUT, api.VOLUME_PUT.request(volume=volume, is_new=True))
+    assert encamp("job", "run", "-detach", str(folders["ada"])).code == 0
+    done = encamp("job", "run", "-detach", str(folders[user]))
+    assert (done.code, "`-name app`" in done.err) == (code, bool(code))
 
 
 @pytest.mark.parametrize("depth", [(), ("--depth=1",)])
