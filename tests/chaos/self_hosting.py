@@ -4,7 +4,7 @@ import re
 import shutil
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 
 from tests.chaos import django_images
@@ -150,8 +150,12 @@ def _upgrade_and_undo(owner: Owner, photos: set[str]) -> set[str]:
     owner.machine.shell(f"cd {_FOLDER} && sed s/photos:1/photos:3/ compose.yaml >next.yaml")
     with owner.no_failed_request():
         owner.encamp("job rehearse photos")
-        with suppress(Refusal):
+        try:
             owner.encamp("job rehearse -file next.yaml photos")
+        except Refusal as refusal:
+            if "nothing was submitted" in str(refusal):
+                raise
+        else:
             raise Failure("the rehearsal of an upgrade that cannot migrate has passed")
     photos |= owner.add_photo()
     owner.require_photos(photos)
